@@ -1,4 +1,6 @@
-"""What clients send by mistake. Each case gets an answer in the protocol's own form, and changes nothing."""
+"""Sends invalid requests. Each must get an error response in the protocol's format and change
+nothing.
+"""
 
 import json
 import socket
@@ -39,22 +41,22 @@ def jobs(three):
     ]:
         assert ask(request) == answer, (request[:40], ask(request))
 
-    # Neither a request that waits nor the end holds back the answer before it.
+    # Neither a blocking request nor `quit` delays the response to the previous request.
     assert ask(b"list-tube-used\r\nquit\r\n") == b"USING default\r\n"
     assert ask(b"watch nothing\r\nignore default\r\nreserve\r\n") == b"WATCHING 2\r\n"
-    # Cut in the middle: no job comes of it.
+    # A truncated request creates no job.
     with socket.create_connection(("127.0.0.1", three.port)) as client:
         client.sendall(b"put 0 0 60 100\r\nhalf")
-    # A client vanishes with its job. Another one gets it, at another replica.
+    # A client disconnects while it holds a job. A client of another replica then reserves the job.
     with socket.create_connection(("127.0.0.1", three.port)) as client:
         client.sendall(b"reserve\r\n")
         assert client.makefile("rb").readline() == b"RESERVED 2 65535\r\n"
     assert ask(b"reserve-with-timeout 10\r\n", three.port + 1) == b"RESERVED 2 65535\r\n"
-    # The job is its client's until all know that the client has gone.
+    # The job stays reserved until the disconnect is committed.
     while ask(b"delete 2\r\n", three.port + 2) == b"NOT_FOUND\r\n":
         time.sleep(0.1)
     assert ask(b"peek-ready\r\n") == b"NOT_FOUND\r\n"
-    print("jobs: all mistakes are answered")
+    print("jobs: all invalid requests were rejected")
 
 
 def logs(three):
@@ -82,11 +84,11 @@ def logs(three):
     app = {"app": "test"}
     for body, code, reason in [
         (line({}, now), 400, "at least one label"),
-        (line(app, now + 3_600_000_000_000), 400, "from the future"),
+        (line(app, now + 3_600_000_000_000), 400, "timestamp too new"),
         (line(app, 5), 400, "too old"),
-        (line(app, "soon"), 400, "no time in nanoseconds"),
-        (line(app, now, "x" * 300_000), 400, "at most 262144 are allowed"),
-        (line(app, now, "x" * 8_388_608), 413, "8388608 bytes at most"),
+        (line(app, "soon"), 400, "invalid timestamp"),
+        (line(app, now, "x" * 300_000), 400, "(limit: 262144)"),
+        (line(app, now, "x" * 8_388_608), 413, "(limit: 8388608 bytes)"),
         (b"{", 400, "EOF"),
         (line(app, now), 204, ""),
     ]:
@@ -95,14 +97,14 @@ def logs(three):
     assert push(b"garbage", "application/x-protobuf")[0] == 400
     with urllib.request.urlopen(f"{url}/loki/api/v1/index/stats") as answer:
         assert json.load(answer)["entries"] == 1
-    print("logs: all mistakes are answered")
+    print("logs: all invalid requests were rejected")
 
 
 def sql(three):
     url = f"http://127.0.0.1:{three.port + 1}"
 
     def run(*statements):
-        """Returns the first error's code."""
+        """Returns the code of the first error."""
         requests = [{"type": "execute", "stmt": {"sql": statement}} for statement in statements]
         answer = post(json.dumps({"requests": requests}).encode())
         errors = [result["error"]["code"] for result in answer["results"] if result["type"] == "error"]
@@ -138,14 +140,15 @@ def sql(three):
         (["INSERT INTO t VALUES (1, 'two')"], "SQLITE_CONSTRAINT"),
         (["INSERT INTO t VALUES (?, 'two')"], "ARGS_INVALID"),
         (["BEGIN", "DELETE FROM t"], None),
-        # Endless: its rows are too many, and then its time is over.
+        # An infinite query hits the response size limit in the first case and the timeout in the
+        # second.
         ([f"{endless} SELECT i, hex(zeroblob(1000)) FROM n"], "RESPONSE_TOO_LARGE"),
         ([f"{endless} SELECT count(*) FROM n"], "SQLITE_INTERRUPT"),
     ]:
         answer = run(*statements)
         assert answer == code, (statements, answer)
 
-    # A client vanishes in the middle of a transaction. The next one needn't wait for long.
+    # A client disappears in the middle of a transaction. The next writer is not blocked for long.
     lost = libsql.connect(url, auth_token="")
     lost.execute("DELETE FROM t")
     begun = time.time()
@@ -153,7 +156,7 @@ def sql(three):
     assert time.time() - begun < 5
     for port in three.ports():
         assert ask_sql(f"http://127.0.0.1:{port}", "SELECT a, b FROM t") == [(1, "still one")]
-    print("sql: all mistakes are answered")
+    print("sql: all invalid requests were rejected")
 
 
 for app, test, port in [("jobs", jobs, 11490), ("logs", logs, 11500), ("sql", sql, 11510)]:

@@ -1,4 +1,6 @@
-"""A machine is lost with its disk. A new replica takes its place, and has everything."""
+"""Replaces a replica whose host and disk were lost, and checks that the new replica has all
+data.
+"""
 
 import shutil
 import subprocess
@@ -24,7 +26,7 @@ def reserve(client):
         try:
             return client.reserve(timeout=30)
         except greenstalk.Error:
-            pass  # A read waits only five seconds for a new leader.
+            pass  # A read times out if no leader is elected within five seconds.
 
 
 def main():
@@ -42,7 +44,7 @@ def main():
         for replica in replicas.values():
             replica.kill()
             replica.wait()
-    print("replica 4 goes on with the data of the group")
+    print("replica 4 serves the cluster's data")
 
 
 main()

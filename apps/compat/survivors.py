@@ -1,6 +1,11 @@
-"""64 clients of the two followers never retry, while the leader is lost in four ways: `survivors.py jobs|logs [ROUNDS]`.
+"""Tests leader failover with 64 clients that use the two followers and never retry.
 
-No call may fail, and each job or line must be there once, in its client's order. Each replica has a network namespace, which needs root."""
+Usage: `survivors.py jobs|logs [ROUNDS]`
+
+The leader fails in four ways. No request may fail, and each job or line must be stored
+exactly once, in the order in which its client sent it. Each replica runs in a network
+namespace, which requires root.
+"""
 
 import concurrent.futures
 import contextlib
@@ -26,20 +31,20 @@ from network import Network
 
 PORT = 11620
 MEMBERS = [1, 2, 3]
-FAULTS = ["killed", "paused", "cut off", "handing over"]
+FAULTS = ["killed", "paused", "partitioned", "shut down"]
 CLIENTS = 64
 PAUSE_SECONDS = 0.02
-# Longer than the apps' own time limit for a change.
+# Longer than the apps' proposal timeout.
 BOUND_SECONDS = 60
 
 
 def address(host):
-    """The clients are host 9."""
+    """Returns the IP address of a host. The clients run on host 9."""
     return f"10.116.0.{host}"
 
 
 class Jobs:
-    """A client of `jobs` with a tube of its own."""
+    """A `jobs` client with its own tube."""
 
     def __init__(self, replica, name):
         self.client = greenstalk.Client((address(replica), PORT), use=name, watch=name)
@@ -68,7 +73,9 @@ class Jobs:
 
 
 class Logs:
-    """A client of `logs` with a stream of its own. It sends RELP without a uuid: `logs` would drop other repeated lines, and hide them."""
+    """A `logs` client with its own stream. It uses RELP without a UUID, because `logs`
+    deduplicates other input, which would hide duplicates.
+    """
 
     def __init__(self, replica, name):
         self.replica, self.name = replica, name
@@ -90,7 +97,7 @@ class Logs:
     def call(self, command, data):
         self.socket.sendall(f"{next(self.numbers)} {command} {len(data)} {data}\n".encode())
         answer = self.answers.readline()
-        assert b" 200 OK" in answer, f"{self.name}: the answer to {data!r} is {answer!r}"
+        assert b" 200 OK" in answer, f"{self.name}: unexpected response to {data!r}: {answer!r}"
         _, _, length, text = answer.split(b" ", 3)
         self.answers.read(int(length) + 1 - len(text))
 
@@ -119,7 +126,7 @@ class Group:
         return self.hosts[replica].start("/dev/stderr", f"target/{PROFILE}/{self.app}", "serve", *flags)
 
     def leader(self, replicas):
-        """Waits until these replicas all name one of themselves as the leader."""
+        """Waits until these replicas agree that one of them is the leader."""
         end = time.monotonic() + BOUND_SECONDS
         while True:
             try:
@@ -132,25 +139,27 @@ class Group:
             time.sleep(0.05)
 
     def begin_fault(self, fault, replica):
-        if fault == "cut off":
+        if fault == "partitioned":
             self.hosts[replica].cut_off()
         else:
-            signals = {"killed": signal.SIGKILL, "paused": signal.SIGSTOP, "handing over": signal.SIGTERM}
+            signals = {"killed": signal.SIGKILL, "paused": signal.SIGSTOP, "shut down": signal.SIGTERM}
             self.processes[replica].send_signal(signals[fault])
 
     def end_fault(self, fault, replica):
-        if fault == "cut off":
+        if fault == "partitioned":
             self.hosts[replica].connect()
         elif fault == "paused":
             self.processes[replica].send_signal(signal.SIGCONT)
         else:
             code = self.processes[replica].wait(BOUND_SECONDS)
-            assert fault == "killed" or code == 0, f"replica {replica} has not stopped in order: {code}"
+            assert fault == "killed" or code == 0, f"replica {replica} did not shut down cleanly: exit code {code}"
             self.processes[replica] = self.start(replica)
 
 
 def write(client, started, elected):
-    """Sends until a call that began after the election is answered. Returns each text with its seconds. A failed call raises."""
+    """Sends requests until one that started after the election succeeds. Returns the latency of
+    each text in seconds, and raises if a request fails.
+    """
     calls = {}
     started.wait()
     while True:
@@ -163,7 +172,7 @@ def write(client, started, elected):
 
 
 def run_round(group, fault, name):
-    """Returns the seconds of each call."""
+    """Returns the latency of each request in seconds."""
     leader = group.leader(MEMBERS)
     survivors = [replica for replica in MEMBERS if replica != leader]
     clients = [group.client(survivors[number % 2], f"{name}-{number}") for number in range(CLIENTS)]
@@ -172,7 +181,7 @@ def run_round(group, fault, name):
         writing = [threads.submit(write, client, started, elected) for client in clients]
         try:
             started.wait()
-            # The clients get out of step meanwhile, so that the fault meets calls at every stage.
+            # Let the clients drift apart, so that the fault hits requests at every stage.
             time.sleep(0.2)
             group.begin_fault(fault, leader)
             group.leader(survivors)
@@ -190,7 +199,9 @@ def run_round(group, fault, name):
 
 @contextlib.contextmanager
 def on(host):
-    """Moves this thread to the host for a while. Threads that it starts are there, too."""
+    """Temporarily moves this thread, and any thread that it starts, into the host's network
+    namespace.
+    """
     with open(f"/run/netns/{host.namespace}") as there, open("/proc/self/ns/net") as here:
         setns = ctypes.CDLL(None).setns
         assert setns(there.fileno(), 0) == 0
@@ -209,8 +220,8 @@ def main(app, rounds="2"):
             each = [run_round(group, fault, f"{fault.split()[0]}-{number}") for number in range(int(rounds))]
             longest = [1000 * max(seconds) for seconds in each]
             print(
-                f"{app}, leader {fault} {rounds} times: {sum(map(len, each))} calls, none failed, each stored once; "
-                f"the longest took {statistics.median(longest):.0f} ms ({min(longest):.0f} to {max(longest):.0f})"
+                f"{app}, leader {fault} {rounds} times: {sum(map(len, each))} requests, none failed, each stored once; "
+                f"maximum latency {statistics.median(longest):.0f} ms ({min(longest):.0f} to {max(longest):.0f})"
             )
 
 

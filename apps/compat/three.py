@@ -1,4 +1,4 @@
-"""Three replicas of an app, as its command `demo` starts them."""
+"""Runs a three-replica cluster of an app through its `demo` subcommand."""
 
 import atexit
 import os
@@ -15,7 +15,7 @@ PROFILE = os.environ.get("PROFILE", "release")
 
 
 def fail_at_the_end(failure):
-    """Python only prints the exception of a thread. With this hook, the test fails, too."""
+    """Makes the test fail on an uncaught exception in a thread, which Python would only print."""
     threading.__excepthook__(failure)
     atexit.register(lambda: (sys.stdout.flush(), os._exit(1)))
 
@@ -24,12 +24,12 @@ threading.excepthook = fail_at_the_end
 
 
 def address(port, replica):
-    """A replica with the address at which others reach it, as `--members` has it."""
+    """Returns a replica's ID and peer address in the format of `--members`."""
     return f"{replica}=127.0.0.1:{port + 1000 + replica}"
 
 
 def serve(app, port, directory, replica, members, *options):
-    """Starts one replica, whose clients connect to `port` and its number. It ends when the test does."""
+    """Starts one replica that serves clients on `port + replica` and exits with the test."""
     command = [f"target/{PROFILE}/{app}", "serve", "--with-parent", "--id", str(replica)]
     command += ["--members", ",".join(address(port, member) for member in members)]
     command += ["--listen", f"127.0.0.1:{port + replica}", "--data-dir", f"{directory}/{replica}"]
@@ -38,7 +38,7 @@ def serve(app, port, directory, replica, members, *options):
 
 class Three:
     def __init__(self, app, port, under=()):
-        """`under` is a command that runs the program, such as `strace`."""
+        """`under` is a wrapper command, such as `strace`."""
         self.port = port
         self.dir = tempfile.TemporaryDirectory(prefix=f"{app}-")
         command = [*under, f"target/{PROFILE}/{app}", "demo", "--data-dir", self.dir.name, "--port", str(port)]
@@ -51,20 +51,20 @@ class Three:
 
     def _read(self):
         for line in self.program.stdout:
-            if found := re.match(r"replica (\d) answers at .* \(process (\d+)\)", line):
+            if found := re.match(r"replica (\d) is listening on .* \(pid (\d+)\)", line):
                 self.processes[int(found[1])] = int(found[2])
-            elif found := re.match(r"replica (\d) has ended", line):
+            elif found := re.match(r"replica (\d) exited", line):
                 self.processes.pop(int(found[1]), None)
 
     def ports(self):
         return [self.port, self.port + 1, self.port + 2]
 
     def said(self):
-        """What the replicas wrote to their standard error."""
+        """Returns the standard error output of the replicas."""
         return pathlib.Path(self.errors.name).read_text()
 
     def kill(self, replica):
-        """Kills a replica, and waits until it has started again. Its clients lose their connections."""
+        """Kills a replica and waits until it has restarted. Its clients are disconnected."""
         process = self.processes[replica]
         subprocess.run(["kill", "-9", str(process)], check=True)
         self.kills += 1
@@ -72,7 +72,7 @@ class Three:
             time.sleep(0.1)
 
     def kill_all(self):
-        """Kills all three at once."""
+        """Kills all three replicas at once."""
         before = dict(self.processes)
         subprocess.run(["kill", "-9", *map(str, before.values())], check=True)
         self.kills += 3
@@ -85,7 +85,8 @@ class Three:
     def __exit__(self, *_):
         self.program.send_signal(signal.SIGKILL)
         self.program.wait()
-        # The replicas end when their input does, and with the last of them their common output.
+        # The replicas exit when their stdin closes. Their shared stdout closes when the last one
+        # exits.
         self.reader.join()
         self.errors.close()
         self.dir.cleanup()

@@ -1,4 +1,4 @@
-//! The archive of a running replica: the log that is kept for it, its writer, and its numbers.
+//! Continuous archiving for a running replica: log retention, the archiver and its metrics.
 
 use std::io::stderr;
 use std::sync::Arc;
@@ -13,12 +13,14 @@ use tracing_subscriber::prelude::*;
 
 use crate::metrics::Number;
 
-/// The log that a durable machine keeps, so that the archive can catch up after a new election or a failure of its store.
+/// The amount of log retained for a durable state machine, so that the archive can catch up after
+/// an election or an outage of the object store.
 const LOG_BYTES: u64 = 128 << 20;
-/// The longest time that a reader of the archive waits for the newest writes.
+/// The maximum time that a reader of the archive waits for the latest writes to be archived.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The archive that a replica writes while it leads. The default is none. Cheap to clone.
+/// A handle to the archive that a replica writes while it is the leader. The default value has no
+/// archive. Cloning is cheap.
 pub struct Archiving<M: RawStateMachine>(Option<(Archive, Arc<Archiver<M>>)>);
 
 impl<M: RawStateMachine> Archiving<M> {
@@ -34,25 +36,26 @@ impl<M: RawStateMachine> Archiving<M> {
         Ok(Self(Some((own, Arc::new(archiver)))))
     }
 
-    /// Returns how the archive is doing, if there is one.
+    /// Returns the archiver's status, or `None` if archiving is disabled.
     pub fn status(&self) -> Option<Status> {
         self.0.as_ref().map(|(_, archiver)| archiver.status())
     }
 
-    /// Returns the status as numbers. Without an archive, there are none.
+    /// Returns the archiver's metrics, which are empty if archiving is disabled.
     pub fn numbers(&self) -> Vec<Number> {
         self.status().iter().flat_map(numbers).collect()
     }
 
-    /// Returns the past of this group, if it has an archive. A leader first waits for some seconds until the newest writes are in it.
+    /// Returns this cluster's archive, if any. On the leader, it first waits several seconds at
+    /// most for the latest writes to be archived.
     pub fn flushed(&self) -> Option<Archive> {
         let (archive, archiver) = self.0.as_ref()?;
-        // If that fails, the earlier moments are still there.
+        // If the flush fails, earlier points in time can still be restored.
         archiver.flush(FLUSH_TIMEOUT);
         Some(archive.clone())
     }
 
-    /// Archives the last writes, and ends.
+    /// Archives the remaining writes and stops the archiver.
     pub(crate) fn stop(&self) {
         if let Some((_, archiver)) = &self.0 {
             archiver.stop();
@@ -72,7 +75,7 @@ impl<M: RawStateMachine> Clone for Archiving<M> {
     }
 }
 
-/// Lets the replica of a durable machine keep a longer log.
+/// Raises the log retention of a replica with a durable state machine.
 pub(crate) fn keep_log<M: RawStateMachine>(replica: Builder<M>) -> Builder<M> {
     replica.options(|options| options.retained_bytes = Some(LOG_BYTES))
 }
@@ -84,7 +87,7 @@ pub fn show_warnings() {
     let targets = Targets::new()
         .with_target("little_raft", Level::ERROR)
         .with_target("little_raft_archive", Level::INFO);
-    // This fails only if an earlier replica of this process has done it.
+    // This fails only if another replica in this process has already installed the subscriber.
     let _ = tracing_subscriber::registry()
         .with(lines)
         .with(targets)
@@ -99,17 +102,17 @@ fn numbers(status: &Status) -> [Number; 4] {
     [
         (
             "archive_is_writer",
-            "Whether this replica writes the archive",
+            "Whether this replica is the archive writer",
             status.is_writer.into(),
         ),
         (
-            "archive_behind_since_timestamp_seconds",
-            "Since when nothing was archived; 0 while the archive is up to date",
+            "archive_lagging_since_timestamp_seconds",
+            "Unix time since which the archive has been lagging, or 0 if it is up to date",
             seconds(status.behind_since),
         ),
         (
             "archive_last_snapshot_timestamp_seconds",
-            "When the newest snapshot was archived",
+            "Unix time at which the latest snapshot was archived",
             seconds(status.last_snapshot),
         ),
         (

@@ -23,7 +23,7 @@ use self::cluster::Reports;
 use self::reserve::Reserve;
 use crate::{Seldom, StatusChanges};
 
-/// The time between two checks of the disk.
+/// The interval between disk checks.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The time that a proposal waits for the reserve to release space to the log.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,4 +1,5 @@
-//! Notices that a client has hung up. `hyper` notices it only if the client has sent no byte after its request.
+//! Detects client disconnects. `hyper` detects them only if the client has sent nothing after its
+//! request.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::Shutdown;
@@ -12,20 +13,21 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-/// Time between two checks of a connection that has unread bytes.
+/// The polling interval for a connection that has unread bytes.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// A connection that can be watched while a server reads from it and writes to it.
+/// A TCP stream that can be monitored for a disconnect while a server uses it.
 #[derive(Debug)]
 pub struct WatchedStream(Arc<TcpStream>);
 
 impl WatchedStream {
-    /// Takes over a connection.
+    /// Wraps `stream`.
     pub fn new(stream: TcpStream) -> Self {
         Self(Arc::new(stream))
     }
 
-    /// Returns a future that ends shortly after the client has closed its side. It reads nothing, and keeps the connection open.
+    /// Returns a future that completes shortly after the client closes its side of the connection.
+    /// The future consumes no data and keeps the connection open.
     pub fn hung_up(&self) -> impl Future<Output = ()> + use<> {
         let stream = Arc::clone(&self.0);
         async move {

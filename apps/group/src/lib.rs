@@ -1,4 +1,5 @@
-//! The parts that all apps use: the options of a replica, its port for clients, its archive, and three replicas on one machine.
+//! Code shared by all apps: replica options, the client port, archiving, and a local three-replica
+//! demo cluster.
 
 mod archive;
 mod disk;
@@ -44,10 +45,10 @@ pub use status::StatusChanges;
 pub use three::ThreeOptions;
 pub use web::WebOptions;
 
-/// Time after which a command without a known outcome is given up.
+/// The timeout for a proposal, after which its outcome is reported as unknown.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The options of each command: it may take the time of [`PATIENCE`].
+/// Returns the options for all proposals, which time out after [`PATIENCE`].
 pub fn patiently() -> ProposeOptions {
     ProposeOptions::new().within(PATIENCE)
 }
@@ -59,7 +60,7 @@ pub fn unix_nanos(time: SystemTime) -> u64 {
     nanos.try_into().unwrap_or(u64::MAX)
 }
 
-/// Ends a program. An error is printed for people.
+/// Converts the result of `main` to an exit code, and prints the error, if any.
 pub fn end(result: Result<(), Box<dyn Error>>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,

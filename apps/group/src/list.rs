@@ -1,4 +1,4 @@
-//! The command that looks into an archive. It changes nothing, and needs no replica.
+//! The `archive` subcommand, which is read-only and needs no running replica.
 
 use std::error::Error;
 use std::io::{Write, stdout};
@@ -8,22 +8,22 @@ use little_raft_archive::args::KeyArgs;
 /// The subcommands of `archive`.
 #[derive(clap::Subcommand, Clone, Debug)]
 pub enum ArchiveCommand {
-    /// Lists the histories of an archive, and the moments that can be restored
+    /// List the timelines in an archive and the points in time that can be restored
     List {
-        /// The archive, as given to `serve`
+        /// URL of the archive, as passed to `serve`
         #[arg(long)]
         archive_url: String,
-        /// Its key
+        /// Encryption key of the archive
         #[command(flatten)]
         key: KeyArgs,
     },
 }
 
 impl ArchiveCommand {
-    /// Prints the list.
+    /// Prints the contents of the archive.
     ///
     /// # Errors
-    /// If the archive can't be read.
+    /// If the archive cannot be read.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
         crate::show_warnings();
         let Self::List { archive_url, key } = self;

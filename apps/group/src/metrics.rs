@@ -1,34 +1,35 @@
-//! Numbers for Prometheus.
+//! Prometheus metrics.
 
 use little_raft::status::Status;
 
-/// The `Content-Type` of a page with such numbers.
+/// The `Content-Type` of the Prometheus text format.
 pub const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
-/// A number that an app has of its own: its name, what it counts, and its value. If the name ends with `_total`, it only grows.
+/// An app-specific metric: name, description and value. It is a counter if the name ends in
+/// `_total`, and a gauge otherwise.
 pub type Number = (&'static str, &'static str, u64);
 
-/// Returns a page with what each replica can say, and an app's own numbers. It asks nobody else.
+/// Renders the app's own metrics and those common to all replicas, using only local state.
 pub fn metrics(app: &str, status: &Status, own: &[Number]) -> String {
     let all = [
         (
             "has_leader",
-            "Whether this replica knows a leader",
+            "Whether this replica has a known leader",
             status.leader.is_some().into(),
         ),
         (
             "is_leader",
-            "Whether this replica leads",
+            "Whether this replica is the leader",
             (status.leader == Some(status.id)).into(),
         ),
         (
             "committed",
-            "The last committed index of the log",
+            "Index of the last committed log entry",
             status.committed,
         ),
         (
             "applied",
-            "The last applied index of the log",
+            "Index of the last applied log entry",
             status.applied,
         ),
     ];

@@ -1,4 +1,4 @@
-//! The options of one replica.
+//! Command-line options and startup of a replica.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -13,58 +13,60 @@ use crate::archive::{Archiving, keep_log, show_warnings};
 use crate::process::end_process_with_input;
 use crate::unfinished;
 
-/// The members of a group for which none are named.
+/// The default for `--members`: a single-replica cluster.
 pub const ALONE: &str = "1=127.0.0.1:7000";
 
 /// The subdirectory of the data directory that the library passes to a durable state machine.
 pub(crate) const STATE_DIR: &str = "state";
 
-/// A replica that runs, and its archive.
+/// A running replica and its archive.
 pub type Started<M> = (Replica<M>, Archiving<M>);
 
-/// The options that each replica has, whatever it replicates.
+/// The replica options that all apps share.
 #[derive(clap::Args, Clone, Debug)]
 pub struct ReplicaOptions {
-    /// The number of this replica among the members
-    #[arg(long, default_value_t = 1)]
+    /// ID of this replica
+    #[arg(long, default_value_t = 1, help_heading = "Cluster")]
     pub id: u64,
-    /// All replicas of the group with the addresses at which they hear each other, such as 1=10.0.0.1:7000,2=10.0.0.2:7000
+    /// IDs and peer addresses of all replicas, such as 1=10.0.0.1:7000,2=10.0.0.2:7000
     #[arg(long, value_delimiter = ',', value_parser = member, default_value = ALONE)]
+    #[arg(help_heading = "Cluster")]
     pub members: Vec<(u64, String)>,
-    /// Join a group that runs already. `replace` on another machine then accepts this replica
-    #[arg(long)]
+    /// Join an existing cluster. Run `replace` afterwards to add this replica to it
+    #[arg(long, help_heading = "Cluster")]
     pub join: bool,
-    /// The directory for the data of this replica
-    #[arg(long)]
+    /// Data directory of this replica
+    #[arg(long, help_heading = "Storage")]
     pub data_dir: PathBuf,
-    /// The address for clients
-    #[arg(long)]
+    /// Address to listen on for client connections
+    #[arg(long, help_heading = "Client API")]
     pub listen: String,
-    /// Leave damaged or lost data to an operator, instead of getting it again from the other replicas
-    #[arg(long)]
+    /// Disable self-healing: do not restore corrupt or lost data from the other replicas
+    /// automatically
+    #[arg(long, help_heading = "Storage")]
     pub no_heal: bool,
-    /// End when the standard input ends
+    /// Exit when standard input is closed
     #[arg(long, hide = true)]
     pub with_parent: bool,
-    /// The archive
-    #[command(flatten)]
+    /// Archive options
+    #[command(flatten, next_help_heading = "Archive")]
     pub archive: WriteArgs,
 }
 
 pub fn member(text: &str) -> Result<(u64, String), String> {
-    let (id, address) = text.split_once('=').ok_or("write NUMBER=HOST:PORT")?;
-    let id = id.parse().map_err(|_| format!("{id:?} is no number"))?;
+    let (id, address) = text.split_once('=').ok_or("expected ID=HOST:PORT")?;
+    let id = id.parse().map_err(|_| format!("invalid replica ID {id:?}"))?;
     Ok((id, address.to_owned()))
 }
 
 impl ReplicaOptions {
-    /// Listens for clients.
+    /// Binds the client address.
     ///
     /// # Errors
-    /// If the address can't be used. The text names it.
+    /// If the address cannot be bound. The message includes the address.
     pub async fn bind(&self) -> Result<TcpListener, String> {
         let listener = TcpListener::bind(&self.listen).await;
-        listener.map_err(|error| format!("can't listen at {}: {error}", self.listen))
+        listener.map_err(|error| format!("cannot listen on {}: {error}", self.listen))
     }
 
     /// Starts a replica of the cluster `name`, and its archiver. `start` receives the configured
@@ -83,7 +85,8 @@ impl ReplicaOptions {
         }
         show_warnings();
         let archive = self.archive.open()?;
-        // The token keeps different apps with the same addresses apart.
+        // The token prevents replicas of different apps from forming a cluster if they reuse
+        // addresses.
         let builder = Replica::builder(self.id)
             .members(self.members.clone())
             .data_dir(&self.data_dir)

@@ -1,4 +1,5 @@
-//! The port for clients. Those that find no room wait in the system's queue, so that the replica can always open files for its log.
+//! The client port. Near the file descriptor limit, new connections stay in the listen backlog, so
+//! that the replica can always open its log files.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -12,22 +13,23 @@ use tokio::time::sleep;
 
 use crate::seldom::Seldom;
 
-/// The files that are left to the replica: its log, its snapshots and the connections to other replicas. If only a few may be open,
-/// it is half of them.
+/// The number of file descriptors reserved for the log, snapshots and peer connections. At most
+/// half of the limit is reserved.
 const RESERVE: u64 = 100;
-/// The most open files that macOS allows when it reports no limit.
+/// The maximum number of open files on macOS when it reports no limit.
 const FILES_MAX: u64 = 10_240;
-/// Clients that may wait until they are accepted; the system may allow fewer. After a restart, all come at once.
+/// The listen backlog, which the OS may cap. It is large because all clients reconnect at once
+/// after a restart.
 const WAITING_MAX: i32 = 4096;
-/// Time between two attempts to accept a client when there is no room.
+/// The backoff between accept attempts while file descriptors are exhausted.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Time in which the log says only once that clients wait.
+/// The minimum interval between log messages about delayed connections.
 const SILENCE: Duration = Duration::from_secs(3600);
 
-/// Time without traffic after which a client is asked whether it is still there, then the time between two questions, and their number.
+/// TCP keepalive settings: idle time, probe interval and probe count.
 const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(30), Duration::from_secs(10), 3);
 
-/// Accepts clients for as long as the process runs.
+/// A listener that accepts clients for the lifetime of the process.
 #[derive(Debug)]
 pub struct Port {
     listener: TcpListener,
@@ -35,14 +37,14 @@ pub struct Port {
 }
 
 impl Port {
-    /// Raises the limit of open files as far as the system allows.
+    /// Wraps `listener` and raises the soft limit on open files to the hard limit.
     ///
     /// # Errors
-    /// If the listener's queue can't be made longer.
+    /// If the listen backlog cannot be increased.
     pub fn new(listener: TcpListener) -> io::Result<Self> {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let current = Some(maximum.unwrap_or(FILES_MAX));
-        // If the system refuses, the old limit stays.
+        // On failure, the old limit remains in effect.
         let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
         SockRef::from(&listener).listen(WAITING_MAX)?;
         Ok(Self {
@@ -51,8 +53,10 @@ impl Port {
         })
     }
 
-    /// Waits for the next client, and for room if there is none. A client whose machine has died is disconnected after a minute, unless
-    /// something was sent to it: then after the time that the system goes on sending.
+    /// Accepts the next client, waiting for a free file descriptor if necessary.
+    ///
+    /// If the client's host fails, TCP keepalive closes the connection after a minute. With
+    /// unacknowledged data, the retransmission timeout of the OS applies instead.
     pub async fn accept(&mut self) -> (TcpStream, SocketAddr) {
         loop {
             let accepted = match check_room(&self.listener) {
@@ -64,11 +68,11 @@ impl Port {
                     keep_alive(&stream);
                     return (stream, from);
                 }
-                // The client has gone before it was accepted.
+                // The client disconnected before it was accepted.
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     self.log
-                        .say(format_args!("new clients have to wait: {error}"));
+                        .say(format_args!("delaying new connections: {error}"));
                     sleep(PAUSE).await;
                 }
             }
@@ -76,7 +80,8 @@ impl Port {
     }
 }
 
-/// The system gives each new file the lowest free number. So a number near the limit means that nearly all are taken, whoever has them.
+/// Fails if only reserved file descriptors are left. The OS assigns the lowest free descriptor, so
+/// a number near the limit means that nearly all are in use.
 fn check_room(listener: &TcpListener) -> io::Result<()> {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let reserve = RESERVE.min(files / 2);
@@ -84,8 +89,8 @@ fn check_room(listener: &TcpListener) -> io::Result<()> {
     match next.is_ok_and(|next| (next.as_raw_fd() as u64) < files - reserve) {
         true => Ok(()),
         false => Err(io::Error::other(format!(
-            "this process may open {files} files, and keeps the last {reserve} for its data. Raise that limit to have more clients: \
-             `ulimit -n`, or `LimitNOFILE` in a unit of systemd"
+            "open file limit reached (limit: {files}, reserved for the replica: {reserve}); raise \
+             it with `ulimit -n`, or with `LimitNOFILE` in the systemd unit"
         ))),
     }
 }
@@ -94,6 +99,6 @@ fn keep_alive(stream: &TcpStream) {
     let (time, interval, count) = KEEPALIVE;
     let keepalive = TcpKeepalive::new().with_time(time);
     let keepalive = keepalive.with_interval(interval).with_retries(count);
-    // This fails only if the client has gone already. Whoever reads from it hears that, too.
+    // This fails only if the client has already disconnected, which the next read reports.
     let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
 }

@@ -1,4 +1,5 @@
-//! The end of a replica's process. Only a program may use these functions: in a test, they would end all tests as passed.
+//! Process shutdown. Only binaries may call these functions: in a test, exiting would make the
+//! whole test binary pass.
 #![allow(clippy::exit)]
 
 use std::io::{Read, stdin};
@@ -39,7 +40,7 @@ pub fn end_process_with<M: RawStateMachine>(
         terminate.recv().await;
         IS_STOPPING.store(true, Ordering::SeqCst);
         let _ = spawn_blocking(move || archiver.stop()).await;
-        // The thread below tells how it has ended.
+        // The thread below reports the result.
         let _ = stopping.stop().await;
     });
     let (replica, archiving, options) = (replica.clone(), archiving.clone(), options.clone());
@@ -47,24 +48,26 @@ pub fn end_process_with<M: RawStateMachine>(
     thread::spawn(move || {
         runtime.block_on(log_changes(StatusChanges::new(&replica)));
         archiving.stop();
-        // This waits until its files are closed.
+        // This waits until the replica's files are closed.
         let reason = replica.stop().wait().err().or(replica.status().stopped);
         end(&options, &reason.unwrap_or(StopReason::Requested));
     });
     Ok(())
 }
 
-/// Returns when the replica has stopped.
+/// Logs leadership and repair events until the replica stops.
 async fn log_changes<M: RawStateMachine>(mut changes: StatusChanges<M>) {
     let (mut leader, mut was_repairing) = (None, false);
     while let Some(status) = changes.next().await {
         let id = status.id;
         if status.leader != leader && status.leader == Some(id) {
-            crate::log!("replica {id} leads");
+            crate::log!("replica {id} is the leader");
         }
         let repair = status.repair.filter(|repair| repair.ended.is_none());
         match &repair {
-            Some(it) if !was_repairing => crate::log!("replica {id} is repairing: {}", it.cause),
+            Some(repair) if !was_repairing => {
+                crate::log!("replica {id} is repairing: {}", repair.cause);
+            }
             None if was_repairing => crate::log!("replica {id} is repaired"),
             _ => {}
         }
@@ -80,10 +83,10 @@ fn end(options: &ReplicaOptions, reason: &StopReason) {
     process::exit(reason.is_failure().into());
 }
 
-/// Ends the process when its standard input ends.
+/// Exits the process when standard input is closed.
 pub fn end_process_with_input() {
     thread::spawn(|| {
-        // An error ends the input, too.
+        // A read error is treated as end of input.
         let _ = stdin().read_to_end(&mut Vec::new());
         process::exit(0);
     });

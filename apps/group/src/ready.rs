@@ -1,4 +1,4 @@
-//! Readiness probes. A replica is ready if it can serve a read now; knowing a leader is not enough.
+//! Readiness probes. A replica is ready if it can serve a read now; having a leader is not enough.
 
 use std::fmt::Display;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! An app's state at a moment of its archive, in a temporary directory.
+//! Rebuilds an app's state at a point in time from its archive, in a temporary directory.
 
 use std::fmt;
 use std::fs::{self, Permissions};
@@ -12,62 +12,68 @@ use little_raft_archive::{Archive, ArchiveError, Moment, Past};
 use tempfile::TempDir;
 use thiserror::Error;
 
-/// The beginning of the names of the temporary directories.
+/// The name prefix of the temporary directories.
 pub const REPLAY: &str = "replay-";
-/// The most snapshots that are tried for one moment. Each further one needs more entries.
+/// The maximum number of snapshots to try for one point in time. Each older snapshot requires
+/// replaying more entries.
 const SNAPSHOTS_MAX: usize = 3;
 
-/// The state machine of an app.
+/// A state machine that can be restored from an archive.
 pub trait Restorable: RawStateMachine + Sized {
-    /// The name with which its group is [started](crate::ReplicaOptions::start).
+    /// The cluster name that is passed to [`start`](crate::ReplicaOptions::start).
     const GROUP: &str;
 
     /// Creates an empty state machine that keeps all of its files in `dir`.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a file operation fails.
     fn create(dir: &Path) -> io::Result<Self>;
 
-    /// Checks a replayed state. Only a machine that goes on with damaged parts needs this.
+    /// Checks a replayed state for corruption. Only a state machine that keeps running with corrupt
+    /// parts needs to implement this.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] names the corrupt parts. Other errors prove no corruption.
+    /// [`io::ErrorKind::InvalidData`] names the corrupt parts. Other errors do not indicate
+    /// corruption.
     fn check(&self) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// The reason why a moment was not replayed.
+/// An error from replaying an archive.
 #[derive(Debug, Error)]
 pub enum ReplayError {
-    /// The archive can't give the moment.
+    /// The archive cannot provide the requested point in time.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// There is no place for the state.
-    #[error("can't make a temporary directory for the replay: {0}")]
+    /// The temporary directory could not be created.
+    #[error("cannot create a temporary directory for the replay: {0}")]
     Directory(#[from] io::Error),
     /// An I/O error prevented the check of the state.
     #[error("cannot check the replayed state: {0}")]
     Check(io::Error),
-    /// The state has this damage from each snapshot that was tried.
+    /// The state was corrupt with every snapshot that was tried.
     #[error(
-        "at this moment of the archive, {0}; no earlier snapshot helps, so choose a moment after the next snapshot"
+        "the archive is corrupt at this point in time, also with earlier snapshots: {0}; choose a \
+         time after the next snapshot"
     )]
     Damaged(String),
 }
 
-/// A state at a moment. Its files are removed when this is dropped. As text, it names the moment.
+/// The state at a point in time. Dropping it removes its files. `Display` prints the time and the
+/// timeline.
 pub struct Replayed<M> {
-    /// The state and its moment.
+    /// The state and its point in time.
     pub past: Past<M>,
     _dir: TempDir,
 }
 
 impl<M: Restorable> Replayed<M> {
-    /// Replays a moment in a temporary directory within `parent`. If `check` finds damage, it begins again with the snapshot before.
+    /// Replays the archive up to `moment` in a temporary directory under `parent`. If `check` finds
+    /// corruption, retries from the previous snapshot.
     ///
     /// # Errors
-    /// If the archive doesn't have the moment undamaged, and those of the store and the disk.
+    /// If the archive has no intact state for `moment`, or an object store or file operation fails.
     pub fn new(
         archive: &Archive,
         moment: Moment<M>,
@@ -83,7 +89,7 @@ impl<M: Restorable> Replayed<M> {
             if tried == SNAPSHOTS_MAX {
                 return Err(ReplayError::Damaged(damage));
             }
-            crate::log!("in the replay of the archive, {damage}; the snapshot before is tried");
+            crate::log!("replayed state is corrupt: {damage}; retrying from the previous snapshot");
             let earlier = archive.clone().before_snapshot_of(&replayed.past);
             drop(replayed);
             replayed = match Self::unchecked(&earlier, moment, parent) {
@@ -115,7 +121,7 @@ impl<M: Restorable> Replayed<M> {
 }
 
 impl ReplayError {
-    /// Returns whether the archive works, but the moment is missing or ambiguous.
+    /// Returns whether the archive is readable, but the point in time is missing or ambiguous.
     pub fn is_no_moment(&self) -> bool {
         use ArchiveError::{Ambiguous, AmbiguousTime, Empty, Gap, NoSuchMoment};
         matches!(
@@ -130,6 +136,6 @@ impl ReplayError {
 impl<M> fmt::Display for Replayed<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Past { time, history, .. } = self.past;
-        write!(f, "{} of history {history}", Utc(time))
+        write!(f, "{} on timeline {history}", Utc(time))
     }
 }

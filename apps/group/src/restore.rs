@@ -1,4 +1,4 @@
-//! A new group begins at a moment of an archive. Each of its replicas is restored by itself.
+//! Point-in-time recovery: bootstraps a new cluster from an archive, one replica at a time.
 
 use std::env;
 use std::error::Error;
@@ -13,39 +13,43 @@ use crate::options::{ALONE, member};
 use crate::replay::{ReplayError, Replayed, Restorable};
 use crate::unfinished::{Unfinished, check_unused};
 
-/// The options of the command `restore`.
+/// The options of the `restore` subcommand.
 #[derive(clap::Args, Clone, Debug)]
 pub struct RestoreOptions {
-    /// The archive, as given to `serve`
+    /// URL of the archive, as passed to `serve`
     pub url: String,
-    /// The moment
-    #[command(flatten)]
+    /// Point in time to restore
+    #[command(flatten, next_help_heading = "Recovery target")]
     pub moment: MomentArgs,
-    /// The history that the restore of the first replica has printed. The others get it in place of a moment
-    #[arg(long, value_name = "ID", conflicts_with_all = ["at", "at_cluster_time", "from_history"])]
+    /// Timeline ID printed by the restore of the first replica. Pass it to the other replicas
+    /// instead of a point in time
+    #[arg(long, value_name = "ID", help_heading = "Recovery target")]
+    #[arg(conflicts_with_all = ["at", "at_cluster_time", "from_history"])]
     pub history: Option<HistoryId>,
     /// Whether to write the data directory and the archive
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Restore mode")]
     pub access: AccessArgs,
-    /// Restore the rest if a part of the state is damaged in the archive. That part stays damaged
-    #[arg(long)]
+    /// Continue if part of the archived state is corrupt. That part remains corrupt
+    #[arg(long, help_heading = "Restore mode")]
     pub allow_damage: bool,
-    /// The number of this replica in the new group
-    #[arg(long, default_value_t = 1)]
+    /// ID of this replica in the new cluster
+    #[arg(long, default_value_t = 1, help_heading = "New cluster")]
     pub id: u64,
-    /// All replicas of the new group. `serve` must get the same
+    /// IDs and peer addresses of all replicas of the new cluster. Pass the same value to `serve`
     #[arg(long, value_delimiter = ',', value_parser = member, default_value = ALONE)]
+    #[arg(help_heading = "New cluster")]
     pub members: Vec<(u64, String)>,
-    /// The directory for the data of this replica. It must be new or empty
-    #[arg(long, required_unless_present = "dry_run")]
+    /// Data directory to create for this replica. It must be empty if it exists
+    #[arg(long, required_unless_present = "dry_run", help_heading = "New cluster")]
     pub data_dir: Option<PathBuf>,
 }
 
 impl RestoreOptions {
-    /// Makes the data directory of one replica, and says what to do next.
+    /// Creates the data directory of one replica and prints the next steps.
     ///
     /// # Errors
-    /// If the moment can't be restored, or the directory can't be made. No replica starts with a part of the data then.
+    /// If the point in time cannot be restored or the directory cannot be created. A replica
+    /// refuses to start from a partially restored directory.
     pub fn run<M: Restorable>(&self) -> Result<(), Box<dyn Error>> {
         crate::show_warnings();
         if let Some(data_dir) = self.data_dir.as_ref().filter(|_| !self.access.dry_run) {
@@ -65,7 +69,7 @@ impl RestoreOptions {
         Ok(())
     }
 
-    /// Fills a data directory. Returns the restored point in time, and the new history.
+    /// Populates a data directory. Returns the restored point in time and the new timeline.
     fn restore<M: Restorable>(
         &self,
         data_dir: &Path,
@@ -82,7 +86,7 @@ impl RestoreOptions {
 
     fn member<M: Restorable>(&self) -> Result<Restoration, String> {
         if !self.members.iter().any(|(id, _)| *id == self.id) {
-            return Err(format!("--id {} is not among --members", self.id));
+            return Err(format!("--id {} is not listed in --members", self.id));
         }
         Ok(Restoration::new(self.id, self.members.clone(), "").cluster_token(M::GROUP))
     }
@@ -93,7 +97,7 @@ impl RestoreOptions {
         let moment = self.history.map_or(self.moment.moment(), Moment::BeginOf);
         match Replayed::new(&archive, moment, parent, |machine| self.check(machine)) {
             Err(error @ ReplayError::Damaged(_)) => {
-                Err(format!("{error}, or restore the rest with --allow-damage").into())
+                Err(format!("{error}, or restore the intact parts with --allow-damage").into())
             }
             replayed => Ok(replayed?),
         }
@@ -110,14 +114,16 @@ impl RestoreOptions {
     }
 
     fn tell(&self, moment: &str, history: HistoryId) {
-        println!("replica {} is restored to {moment}", self.id);
+        println!("restored replica {} to {moment}", self.id);
         if self.history.is_none() && self.members.len() > 1 {
             match self.access.read_only {
                 true => println!(
-                    "Restore each other replica with --read-only and the same point in time. All must print the cluster id {history}."
+                    "Restore the other replicas with --read-only and the same point in time. Each \
+                     must print the cluster ID {history}."
                 ),
                 false => println!(
-                    "Restore each other replica with --history {history} in place of the moment."
+                    "Restore the other replicas with --history {history} instead of a point in \
+                     time."
                 ),
             }
         }

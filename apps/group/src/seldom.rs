@@ -1,10 +1,10 @@
-//! Lines of the log that clients can cause as often as they like.
+//! Rate limiting for log messages that clients can trigger at will.
 
 use std::fmt::Arguments;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Writes one kind of line to the log, at most once in an interval.
+/// Logs one kind of message at most once per interval.
 #[derive(Debug)]
 pub struct Seldom {
     interval: Duration,
@@ -12,13 +12,13 @@ pub struct Seldom {
 }
 
 impl Seldom {
-    /// Creates one that writes its first line at once.
+    /// Creates a throttle. The first message is always logged.
     pub const fn every(interval: Duration) -> Self {
         let said = Mutex::new(None);
         Self { interval, said }
     }
 
-    /// Writes the line, or drops it if another one was written within the interval.
+    /// Logs `line`, unless another line was logged within the interval.
     pub fn say(&self, line: Arguments<'_>) {
         let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
         if said.is_none_or(|said| said.elapsed() > self.interval) {

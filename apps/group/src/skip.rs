@@ -1,4 +1,4 @@
-//! An entry at which the replicas stop is skipped.
+//! The `skip` subcommand, which skips a poison entry.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -6,32 +6,34 @@ use std::path::{Path, PathBuf};
 use little_raft::error::EntryId;
 use little_raft_tools::skip::skip_entry;
 
-/// The options of the command `skip`.
+/// The options of the `skip` subcommand.
 #[derive(clap::Args, Clone, Debug)]
 pub struct SkipOptions {
-    /// The directory of a replica that has stopped at the entry
+    /// Data directory of a replica that stopped at the entry
     #[arg(long)]
     pub data_dir: PathBuf,
-    /// The entry as INDEX@TERM:CHECKSUM, from the message with which the replica has stopped
+    /// Entry to skip, as INDEX@TERM:CHECKSUM. The replica logs it when it stops
     pub entry: EntryId,
 }
 
 impl SkipOptions {
-    /// Lets the replica agree to the skip.
+    /// Records this replica's consent to skip the entry.
     ///
     /// # Errors
-    /// If the replica has not stopped at this entry, or its directory can't be changed.
+    /// If the replica did not stop at this entry, or its data directory cannot be written.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
         skip_entry(&self.data_dir, self.entry)?;
-        println!("this replica agrees to skip entry {}", self.entry);
+        println!("marked entry {} to be skipped on this replica", self.entry);
         println!(
-            "Do the same for the others that have stopped there, and start them. They go on once a majority has agreed."
+            "Repeat this on the other replicas that stopped at the entry, then start them. They \
+             resume once a majority has marked it."
         );
         Ok(())
     }
 }
 
-/// Returns the advice for the operator of a replica that has stopped at `entry`. Its last line is the command.
+/// Returns the operator hint for a replica that stopped at `entry`. The last line is the command to
+/// run.
 pub(crate) fn advice(data_dir: &Path, entry: EntryId) -> String {
     let program = quoted(&std::env::current_exe().unwrap_or_default());
     let dir = quoted(&std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.into()));
@@ -42,7 +44,7 @@ pub(crate) fn advice(data_dir: &Path, entry: EntryId) -> String {
     )
 }
 
-/// Returns a path as one word for a shell.
+/// Quotes a path for the shell.
 fn quoted(path: &Path) -> String {
     format!("'{}'", path.display().to_string().replace('\'', r"'\''"))
 }

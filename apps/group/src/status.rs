@@ -1,17 +1,17 @@
-//! Follows the status of a replica.
+//! A stream of a replica's status changes.
 
 use little_raft::Replica;
 use little_raft::raw::RawStateMachine;
 use little_raft::status::Status;
 
-/// The changes of a replica's status. A slow consumer skips to the latest one.
+/// The status changes of a replica. A slow consumer skips to the latest status.
 pub struct StatusChanges<M: RawStateMachine> {
     replica: Replica<M>,
     seen: u64,
 }
 
 impl<M: RawStateMachine> StatusChanges<M> {
-    /// Starts with the current status.
+    /// Creates a stream whose first item is the current status.
     pub fn new(replica: &Replica<M>) -> Self {
         let replica = replica.clone();
         Self { replica, seen: 0 }

@@ -1,4 +1,4 @@
-//! Three replicas on this machine, each in a process of its own.
+//! The `demo` subcommand, which runs three replicas as child processes on this host.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -8,37 +8,37 @@ use std::{env, io, thread};
 
 use little_raft_archive::args::WriteArgs;
 
-/// Time after which a replica that has ended starts again.
+/// The delay before a killed replica is restarted.
 const PAUSE: Duration = Duration::from_secs(3);
 
-/// The options of three replicas on one machine.
+/// The options of the `demo` subcommand.
 #[derive(clap::Args, Clone, Debug)]
 pub struct ThreeOptions {
-    /// The directory for the data of all three. Without it, they use one for temporary files
+    /// Parent of the three data directories. By default, it is in the system's temp directory
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
-    /// The port for clients of the first replica. Those of the others follow
+    /// Client port of the first replica. The other two use the next two ports
     #[arg(long)]
     pub port: Option<u16>,
-    /// The archive of the three
-    #[command(flatten)]
+    /// Archive options for all three replicas
+    #[command(flatten, next_help_heading = "Archive")]
     pub archive: WriteArgs,
 }
 
 impl ThreeOptions {
-    /// Starts three replicas of this program with `serve`, and starts each again that is killed. Without other options, their clients
-    /// connect to `port` and the next two.
+    /// Runs three replicas of this binary with `serve`, and restarts any that is killed. By
+    /// default, they serve clients on `port` and the next two ports.
     ///
     /// # Errors
-    /// If a process can't be started.
+    /// If a process cannot be spawned.
     pub fn run(&self, name: &str, port: u16) -> io::Result<()> {
         let port = self.port.unwrap_or(port);
         let default = || env::temp_dir().join(format!("little-raft-{name}"));
         let dir = self.data_dir.clone().unwrap_or_else(default);
         let members = [1, 2, 3].map(|id| format!("{id}=127.0.0.1:{}", port + 1000 + id));
         let members = members.join(",");
-        println!("Three replicas start. Their data is in {}.", dir.display());
-        println!("Kill any of them with `kill -9 PROCESS`, and it comes back. Ctrl-C ends all.");
+        println!("Starting three replicas with data in {}.", dir.display());
+        println!("Kill any replica with `kill -9 PID`; it restarts automatically. Press Ctrl-C to stop.");
         let program = env::current_exe()?;
         let replicas = [1, 2, 3].map(|id| {
             let mut replica = Command::new(&program);
@@ -53,13 +53,13 @@ impl ThreeOptions {
             thread::spawn(move || keep_running(id, &listen, replica))
         });
         for replica in replicas {
-            replica.join().expect("it doesn't panic")?;
+            replica.join().expect("supervisor thread should not panic")?;
         }
         Ok(())
     }
 }
 
-/// Returns the flags that give a replica this archive.
+/// Converts the archive options back to flags for `serve`.
 fn flags(archive: &WriteArgs) -> Vec<OsString> {
     let time = |duration: Duration| Some(format!("{}ms", duration.as_millis()).into());
     let values = [
@@ -77,16 +77,16 @@ fn keep_running(id: u16, listen: &str, mut replica: Command) -> io::Result<()> {
     loop {
         let mut running = replica.spawn()?;
         println!(
-            "replica {id} answers at {listen} (process {})",
+            "replica {id} is listening on {listen} (pid {})",
             running.id()
         );
-        // `wait` would close the input first, and so end it.
+        // `wait` would close the child's stdin, which makes it exit.
         let input = running.stdin.take();
         let status = running.wait()?;
         drop(input);
-        println!("replica {id} has ended ({status})");
+        println!("replica {id} exited ({status})");
         if status.code().is_some() {
-            // It wasn't killed. What it has said last would only come again.
+            // The replica exited on its own, so a restart would only repeat the error.
             return Ok(());
         }
         thread::sleep(PAUSE);

@@ -1,7 +1,8 @@
-//! A data directory that a restore fills.
+//! The staging directory of a restore.
 //!
-//! The directory may be a mounted volume, which can't be renamed. So all is made in a folder within it, and is then moved up. That folder
-//! is removed last. No replica starts while it is there, so a crash leaves nothing that starts with a part of the data.
+//! The data directory may be a mount point, which cannot be renamed. A restore therefore writes to
+//! a subdirectory, moves the files up, and removes the subdirectory last. A replica refuses to
+//! start while the subdirectory exists, so a crash cannot leave it running on partial data.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -14,17 +15,19 @@ use crate::options::STATE_DIR;
 
 const FOLDER: &str = "restoring";
 
-/// The directory in which a restore works. It is removed on drop or interrupt, unless finished.
+/// The staging directory of a restore in progress. Unless the restore finishes, the directory is
+/// removed on drop or interrupt.
 pub struct Unfinished {
     data_dir: PathBuf,
     folder: WorkDir,
 }
 
-/// Refuses a data directory whose restore has not ended.
+/// Fails if the data directory contains an incomplete restore.
 pub fn refuse(data_dir: &Path) -> Result<(), String> {
     match data_dir.join(FOLDER).exists() {
         true => Err(format!(
-            "a restore into {} has not ended; if it no longer runs, empty that directory and restore again",
+            "the restore into {} is incomplete; if it is no longer running, empty the directory \
+             and restore again",
             data_dir.display()
         )),
         false => Ok(()),
@@ -38,15 +41,15 @@ pub fn check_unused(data_dir: &Path) -> Result<(), String> {
     match is_empty(data_dir) {
         Ok(true) => Ok(()),
         Ok(false) => Err(format!(
-            "{shown} is not empty; move it aside, or name a new data directory"
+            "{shown} is not empty; move it aside, or use a new data directory"
         )),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(format!("can't make {shown}: {error}")),
+        Err(error) => Err(format!("cannot create {shown}: {error}")),
     }
 }
 
 impl Unfinished {
-    /// Creates the folder in a data directory that is new or empty.
+    /// Creates the staging directory in a new or empty data directory.
     pub fn begin(data_dir: &Path) -> Result<Self, String> {
         check_unused(data_dir)?;
         let folder = WorkDir::create(|| {
@@ -57,7 +60,7 @@ impl Unfinished {
         Ok(Self {
             data_dir: data_dir.into(),
             folder: folder
-                .map_err(|error| format!("can't make {}: {error}", data_dir.display()))?,
+                .map_err(|error| format!("cannot create {}: {error}", data_dir.display()))?,
         })
     }
 
@@ -65,7 +68,8 @@ impl Unfinished {
         self.folder.path()
     }
 
-    /// Returns the place for the log. The library wants to create that directory itself, so the machine has another one.
+    /// Returns the path for the log. The library must create this directory itself, so the state
+    /// machine uses a separate one.
     pub fn log_dir(&self) -> PathBuf {
         self.path().join("log")
     }
@@ -81,10 +85,10 @@ impl Unfinished {
         self.path().join("machine")
     }
 
-    /// Moves the files of the log and of the machine into the data directory, durably.
+    /// Durably moves the log and state machine files into the data directory.
     pub fn finish(self) -> Result<(), String> {
         let shown = self.data_dir.display();
-        let failed = |error| format!("can't fill {shown}: {error}; empty it, and restore again");
+        let failed = |error| format!("cannot move the restored files into {shown}: {error}; empty it and restore again");
         let parts = [self.machine_parent(), self.log_dir()];
         move_up(&parts, &self.folder.keep(), &self.data_dir).map_err(failed)
     }
@@ -110,7 +114,7 @@ fn private() -> DirBuilder {
     builder
 }
 
-/// A new volume has `lost+found`.
+/// Ignores `lost+found`, which exists on a new volume.
 fn is_empty(dir: &Path) -> io::Result<bool> {
     let mut files = fs::read_dir(dir)?;
     Ok(files.all(|file| file.is_ok_and(|file| file.file_name() == "lost+found")))

@@ -1,7 +1,9 @@
-//! Keeps web pages out. Any page can make a browser send requests to an app, also to one that listens only on the browser's machine.
+//! Rejects cross-origin requests. Any website can make a browser send requests to an app, even if
+//! the app listens only on loopback.
 //!
-//! A browser names the page in the header `Origin`, also when it opens a WebSocket. A page can avoid that for reads by pointing its own
-//! name at the app's address (DNS rebinding). The header `Host` then has that name.
+//! Browsers identify the site in the `Origin` header, including for WebSockets. A site can avoid
+//! that header on reads by resolving its own name to the app's address (DNS rebinding), but then
+//! the name appears in the `Host` header.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -15,30 +17,33 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use tower_http::cors::CorsLayer;
 
-/// The options of an app that speaks HTTP.
+/// The options of an app that serves HTTP.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct WebOptions {
-    /// Answer the web pages of these origins, such as https://app.example.com, or * for all. Other pages are refused
-    #[arg(long, value_delimiter = ',', value_name = "ORIGIN")]
+    /// Origins that may send cross-origin requests, such as https://app.example.com, or * for any.
+    /// All others are rejected
+    #[arg(long, value_delimiter = ',', value_name = "ORIGIN", help_heading = "Client API")]
     #[allow(rustdoc::bare_urls)]
     pub allow_origin: Vec<String>,
-    /// Answer requests for these host names, such as db.example.com or *.example.com, or * for all. Addresses and localhost are always
-    /// answered. Without this flag, other names are answered only if there is a login and --listen is not a loopback address
-    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    /// Host names to accept, such as db.example.com or *.example.com, or * for any. IP addresses
+    /// and localhost are always accepted. By default, other names are accepted only if
+    /// authentication is enabled and --listen is not a loopback address
+    #[arg(long, value_delimiter = ',', value_name = "NAME", help_heading = "Client API")]
     pub allow_host: Vec<String>,
 }
 
 impl WebOptions {
-    /// Returns the same pages, which refuse foreign web pages. `address` is where they are served.
+    /// Adds the origin and host checks to a router that is served on `address`.
     pub fn guard(&self, mut pages: Router, address: SocketAddr, has_login: bool) -> Router {
         let mut allowed = self.clone();
         if allowed.allow_host.is_empty() && has_login && !address.ip().to_canonical().is_loopback()
         {
-            // Clients on other machines use names that the app doesn't know. A page under a foreign name doesn't have the login.
+            // Remote clients use host names that the app cannot know. This is safe because a site
+            // that uses DNS rebinding has no credentials.
             allowed.allow_host.push("*".to_owned());
         }
         if !allowed.allow_origin.is_empty() {
-            // Only allowed pages get this far. Their browser needs to be told that they may read the answer.
+            // Only allowed origins reach this layer. The CORS headers let them read the response.
             pages = pages.layer(CorsLayer::very_permissive().allow_credentials(false));
         }
         pages.layer(from_fn_with_state(Arc::new(allowed), refuse_foreign))
@@ -53,18 +58,18 @@ impl WebOptions {
         let is_allowed = |name: &str| contains(&self.allow_host, name);
         if !is_fixed(name) && !is_allowed(name) && !wildcard.is_some_and(|wildcard| is_allowed(&wildcard)) {
             return Err(format!(
-                "requests for the host {name:?} are refused: allow them with --allow-host"
+                "host {name:?} is not allowed; add it with --allow-host"
             ));
         }
         let Some(origin) = text(ORIGIN) else {
             return Ok(());
         };
-        // Some libraries for WebSocket name the server itself as their origin.
+        // Some WebSocket libraries send the server's own address as the origin.
         let is_own = is_fixed(name) && origin.strip_prefix("http://") == Some(&*host);
         match is_own || contains(&self.allow_origin, &origin) {
             true => Ok(()),
             false => Err(format!(
-                "requests of web pages from {origin:?} are refused: allow them with --allow-origin"
+                "origin {origin:?} is not allowed; add it with --allow-origin"
             )),
         }
     }
@@ -81,7 +86,7 @@ async fn refuse_foreign(
     }
 }
 
-/// Returns whether no name server can change what this host means.
+/// Returns whether `host` resolves without DNS, which makes it immune to rebinding.
 fn is_fixed(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     address.is_ok() || host.eq_ignore_ascii_case("localhost")

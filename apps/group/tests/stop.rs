@@ -1,4 +1,5 @@
-//! A replica that a test starts must not end the test's process: the tests that still run would count as passed.
+//! Checks that a stopped replica does not exit the test process, which would make all running tests
+//! pass.
 
 #[path = "common/address.rs"]
 mod address;
@@ -12,7 +13,7 @@ use clap::Parser;
 use little_raft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 
-/// With this variable, the test is the inner one. Its value is the data directory.
+/// Set in the child process. Its value is the data directory.
 const INNER: &str = "APPS_GROUP_INNER_TEST";
 
 #[derive(Parser)]
@@ -35,9 +36,9 @@ fn stop_a_replica_and_fail(directory: &str) {
     let members = format!("--members=1={}", address::free_address());
     let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
     let started = options.replica.start("test", |builder| builder.start(|| Nothing));
-    let (replica, _) = started.expect("it starts");
+    let (replica, _) = started.expect("replica should start");
     let _ = replica.stop().wait();
-    // A thread that ends the process would do it now.
+    // Give any thread that would exit the process time to do so.
     thread::sleep(Duration::from_millis(300));
     panic!("the failure after the stop");
 }
@@ -47,13 +48,13 @@ fn a_test_can_fail_after_its_replica_has_stopped() {
     if let Ok(directory) = env::var(INNER) {
         return stop_a_replica_and_fail(&directory);
     }
-    let directory = tempfile::tempdir().expect("a directory");
-    let mut inner = Command::new(env::current_exe().expect("it has a path"));
+    let directory = tempfile::tempdir().expect("temp dir should be created");
+    let mut inner = Command::new(env::current_exe().expect("test binary should have a path"));
     let ended = inner
         .env(INNER, directory.path())
         .arg("--nocapture")
         .output();
-    let ended = ended.expect("it starts");
+    let ended = ended.expect("process should start");
     let said = String::from_utf8_lossy(&ended.stderr);
     assert!(said.contains("the failure after the stop"), "{said}");
     assert!(!ended.status.success());

@@ -1,4 +1,4 @@
-//! Web pages get no answer unless the operator has allowed them.
+//! Tests that requests with an unknown origin or host are rejected.
 
 use apps_group::WebOptions;
 use axum::Router;
@@ -9,7 +9,7 @@ use axum::routing::get;
 use clap::Parser;
 use tower::ServiceExt;
 
-/// The address of an app, and whether it has a login.
+/// The listen address, and whether authentication is enabled.
 type Listen = (&'static str, bool);
 
 const LOOPBACK: Listen = ("127.0.0.1:80", true);
@@ -27,13 +27,13 @@ async fn ask(listen: Listen, flags: &str, host: &str, origin: Option<&str>) -> R
     let pages = Router::new().route("/", get(|| async {}));
     let pages = options
         .web
-        .guard(pages, listen.0.parse().expect("an address"), listen.1);
+        .guard(pages, listen.0.parse().expect("address should be valid"), listen.1);
     let mut request = Request::get("/").header("host", host);
     if let Some(origin) = origin {
         request = request.header("origin", origin);
     }
     let Ok(answer) = pages
-        .oneshot(request.body(Body::empty()).expect("it is a request"))
+        .oneshot(request.body(Body::empty()).expect("request should be valid"))
         .await;
     answer
 }

@@ -1,4 +1,4 @@
-"""Puts in many jobs and deletes them. Each replica must then have given back its memory and its disk."""
+"""Adds many jobs and deletes them. Each replica must then release the memory and disk space."""
 
 import pathlib
 import subprocess
@@ -10,12 +10,12 @@ from many import ask_all, connect
 from three import Three
 
 CLIENTS = 1_000
-# What a replica without jobs may use, in MiB.
+# The memory and disk usage allowed for a replica without jobs, in MiB.
 LITTLE = 130
 
 
 def used(three):
-    """The memory and the disk of each replica, in MiB."""
+    """Returns the memory and disk usage of each replica, in MiB."""
     figures = []
     for replica, process in sorted(three.processes.items()):
         memory = pathlib.Path(f"/proc/{process}/status").read_text().split("VmRSS:")[1].split()[0]
@@ -30,16 +30,16 @@ def main(count, size):
     with Three("jobs", 11520) as three:
         clients = [connect(three.port + number % 3) for number in range(CLIENTS)]
         ask_all(clients, b"list-tube-used\r\n")
-        print(f"MiB of memory and of disk, at each replica: {used(three)}", flush=True)
+        print(f"memory and disk usage per replica, in MiB: {used(three)}", flush=True)
         jobs = [[job for _, job in ask_all(clients, put)] for _ in range(count // CLIENTS)]
         print(f"with {count:,} jobs of {size} bytes: {used(three)}", flush=True)
         for some in jobs:
             answers = ask_all(clients, [b"delete " + job + b"\r\n" for job in some])
             assert answers == [[b"DELETED"]] * CLIENTS
-        print(f"when all are deleted: {used(three)}", flush=True)
+        print(f"after deleting all jobs: {used(three)}", flush=True)
         begun = time.time()
         while max(map(max, used(three))) > LITTLE:
-            assert time.time() < begun + 120, f"still {used(three)}"
+            assert time.time() < begun + 120, f"usage is still {used(three)}"
             time.sleep(1)
         print(f"{time.time() - begun:.0f} seconds later: {used(three)}")
 

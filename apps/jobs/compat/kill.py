@@ -1,4 +1,4 @@
-"""Clients put and work off jobs while replicas are killed. Every job that was accepted must run."""
+"""Clients produce and consume jobs while replicas are killed. Every acknowledged job must run."""
 
 import collections
 import itertools
@@ -28,7 +28,7 @@ class Test:
         self.is_over = False
 
     def clients(self, first):
-        """Connects to the next replica each time."""
+        """Yields connections to the replicas in round-robin order."""
         for port in itertools.cycle(self.three.ports()[first:] + self.three.ports()[:first]):
             try:
                 yield greenstalk.Client(("127.0.0.1", port))
@@ -69,7 +69,7 @@ class Test:
                 self.runs[job.job_data.decode()] += 1
                 client.delete_job(job.job_id)
             except (OSError, pystalk.BeanstalkError):
-                # It connects again by itself.
+                # The client reconnects automatically.
                 time.sleep(0.01)
 
     def work_with_jackd(self, first):
@@ -84,7 +84,7 @@ class Test:
             self.node.wait()
 
     def stats(self):
-        """What any replica says, once one answers and there is a leader."""
+        """Returns the stats of the first replica that responds and has a leader."""
         for client in self.clients(0):
             try:
                 stats = client.stats()

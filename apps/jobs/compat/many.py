@@ -1,11 +1,11 @@
-"""Many connections that ask at the same time."""
+"""Helpers for sending requests on many connections concurrently."""
 
 import socket
 import time
 
 
 def connect(port):
-    """Waits until there is a replica."""
+    """Retries until the replica accepts the connection."""
     while True:
         try:
             client = socket.create_connection(("127.0.0.1", port))
@@ -15,7 +15,9 @@ def connect(port):
 
 
 def ask_all(clients, requests):
-    """Each client sends its request, or all send the same, before the first answer is read. Returns the words of each answer."""
+    """Sends one request per client before reading any response. `requests` is a list, or a
+    single request for all clients. Returns the words of each response.
+    """
     if isinstance(requests, bytes):
         requests = [requests] * len(clients)
     for (client, _), request in zip(clients, requests):

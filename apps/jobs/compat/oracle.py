@@ -1,4 +1,6 @@
-"""Gives the same random requests to beanstalkd and to a replica. All answers must be equal, but for times and the process."""
+"""Sends the same random requests to beanstalkd and to a replica. The responses must be equal,
+except for times and process details.
+"""
 
 import random
 import re
@@ -12,7 +14,9 @@ TUBES = ["a", "b", "default"]
 
 
 class Side:
-    """A server, three connections to it, and one that keeps all tubes: beanstalkd forgets the pause of one that nobody uses."""
+    """A server with three client connections. A fourth connection watches all tubes, because
+    beanstalkd drops an unused tube even if it is paused.
+    """
 
     def __init__(self, command, port):
         self.process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
@@ -23,7 +27,7 @@ class Side:
                 self.clients.append((client, client.makefile("rb")))
             except OSError:
                 time.sleep(0.1)
-        # The server knows of a connection once it has answered.
+        # A response guarantees that the server has registered the connection.
         for client in range(3):
             self.ask(client, b"list-tube-used\r\n")
         for tube in TUBES:
@@ -45,7 +49,7 @@ class Side:
 def request(chance):
     tube = chance.choice(TUBES)
     job = chance.randint(1, 60)
-    # Nothing ends by itself here: both would have to be equally quick.
+    # No timer may expire during the test, because the two servers run at different speeds.
     delay = chance.choice([0, 0, 0, 1000])
     priority = chance.choice([0, 1, 1023, 1024, 4294967295])
     body = "x" * chance.randint(0, 9)
@@ -63,7 +67,9 @@ def request(chance):
 
 
 def comparable(answer):
-    """Leaves out what depends on the time or the process, and sorts lists. Only beanstalkd counts jobs that it refuses as put."""
+    """Removes fields that depend on the time or the process, and sorts lists. `cmd-put` is
+    removed because only beanstalkd counts rejected jobs.
+    """
     lines = answer.decode().split("\n")
     different = r"(cmd-put|age|time-left|pause-time-left|pid|version|uptime|id|leader|rusage.*|binlog.*|draining|hostname|os|platform): "
     if lines[0].startswith("OK"):
@@ -88,7 +94,7 @@ def main(seeds):
             finally:
                 ours.stop()
                 theirs.stop()
-        print(f"seed {seed}: 2,000 answers are equal")
+        print(f"seed {seed}: all 2,000 responses are equal")
 
 
 main(range(int(sys.argv[1]), int(sys.argv[2])))

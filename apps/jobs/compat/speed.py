@@ -1,4 +1,6 @@
-"""Jobs a second that are put in, reserved and deleted: three replicas, and beanstalkd that flushes each write."""
+"""Compares the put/reserve/delete throughput of three replicas with that of beanstalkd when it
+syncs every write.
+"""
 
 import multiprocessing
 import socket
@@ -19,7 +21,7 @@ JOB = b"put 0 0 60 100\r\n" + b"x" * 100 + b"\r\n"
 
 
 def cycle(port, end, counts):
-    """Puts in a job, takes one, and deletes it, until the end."""
+    """Puts, reserves and deletes jobs until `end`."""
     client = socket.create_connection(("127.0.0.1", port))
     client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     answers, count = client.makefile("rb"), 0

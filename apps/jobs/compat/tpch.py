@@ -1,5 +1,7 @@
-"""Two queries of TPC-H, in 64 pieces for four workers. Workers are killed every two seconds, one is paused for too long, and
-the leader of the queue is killed five times. The result must be that of a single process."""
+"""Runs two TPC-H queries as 64 tasks on four workers. A worker is killed every two seconds, one
+is paused beyond its time to run, and the queue's leader is killed five times. The result must
+equal that of a single process.
+"""
 
 import decimal
 import itertools
@@ -20,11 +22,12 @@ from three import Three
 
 PARTS = 32
 WORKERS = 4
-# Seconds that a worker has for a piece. It holds each for a second, so that its death matters.
+# The time to run of a task, in seconds. Workers hold each task for a second, so that kills
+# interrupt tasks.
 TIME_TO_RUN = 4
 HOLD = 1
 
-# Sums and counts only: those of all pieces add up. Each begins with what it is grouped by.
+# Only sums and counts, so that partial results can be added. The first column is the grouping key.
 QUERIES = {
     1: """SELECT l_returnflag || l_linestatus, sum(l_quantity), sum(l_extendedprice),
             sum(l_extendedprice * (1 - l_discount)), sum(l_extendedprice * (1 - l_discount) * (1 + l_tax)), count(*)
@@ -40,7 +43,7 @@ def run(query, files):
 
 
 def connections(ports):
-    """Connects to the next replica each time."""
+    """Yields connections to the replicas in round-robin order."""
     for port in itertools.cycle(ports):
         try:
             yield greenstalk.Client(("127.0.0.1", port), use="results", watch="pieces")
@@ -66,7 +69,7 @@ def work(ports):
 
 
 class Worker:
-    """A worker's process, and what it said last."""
+    """A worker process and its last line of output."""
 
     def __init__(self, ports, number):
         ports = ports[number % 3 :] + ports[: number % 3]
@@ -84,7 +87,7 @@ class Worker:
 
 
 class Show:
-    """What a terminal shows while it runs."""
+    """The progress display."""
 
     def __init__(self, three, workers):
         self.three, self.workers = three, workers
@@ -98,14 +101,14 @@ class Show:
     def draw(self):
         done = len(self.results)
         total = PARTS * len(QUERIES)
-        lines = [f"pieces   {'█' * done}{'░' * (total - done)} {done} of {total}"]
+        lines = [f"tasks    {'█' * done}{'░' * (total - done)} {done} of {total}"]
         lines += [f"worker {number + 1} {worker.state}" for number, worker in enumerate(self.workers)]
         lines += [f"killed   {self.killed} workers, {self.three.kills} leaders"]
         print("\n".join(f"\033[K{line}" for line in lines), flush=True)
         return len(lines)
 
     def keep_drawing(self):
-        """Draws again and again in a terminal, and elsewhere only the end."""
+        """Redraws continuously on a terminal. Otherwise, prints only the final state."""
         while not self.is_complete():
             height = self.draw() if sys.stdout.isatty() else 0
             time.sleep(0.2)
@@ -115,11 +118,11 @@ class Show:
 
 
 def kill_workers(show, ports):
-    """Pauses the first for longer than it has, and then kills one after the other."""
+    """Pauses the first worker beyond its time to run, and kills the others in turn."""
     time.sleep(2)
     paused = show.workers[0]
     paused.send(signal.SIGSTOP)
-    paused.state = "is paused"
+    paused.state = "paused"
     for turn in itertools.count(1):
         time.sleep(2)
         if show.is_complete():
@@ -160,7 +163,7 @@ def collect(show, clients):
 
 
 def add_up(results):
-    """Adds the pieces of each query, as if one process had made them."""
+    """Adds up the partial results of each query."""
     sums = {}
     for piece, rows in results.items():
         query, _ = json.loads(piece)
@@ -200,7 +203,7 @@ def main():
 
         alone = {json.dumps([query, "all"]): run(query, f"{directory}/**/*.parquet") for query in QUERIES}
         assert add_up(show.results) == add_up(alone), "the sums differ"
-        print(f"the sums are those of one process; {show.repeated} results came twice and were counted once")
+        print(f"the sums match a single-process run; {show.repeated} duplicate results were ignored")
 
 
 if sys.argv[1:2] == ["work"]:

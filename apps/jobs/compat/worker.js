@@ -1,4 +1,5 @@
-// Works with the npm package jackd: prints each job and deletes it. Ends when its replica does. The argument is the port.
+// A worker that uses the npm package jackd to print and delete each job. It exits when its
+// connection closes. Usage: worker.js PORT
 const Jackd = require('../../compat/node_modules/jackd')
 
 async function main() {

@@ -1,4 +1,6 @@
-"""Ten thousand workers wait for jobs. One replica may open too few files for its share of them: the rest has to wait until others leave."""
+"""Connects 10,000 waiting workers. One replica's file descriptor limit is too low for its share,
+so some workers are accepted only after others disconnect.
+"""
 
 import resource
 import selectors
@@ -14,13 +16,13 @@ from three import Three
 
 WORKERS = 10_000
 PRODUCERS = 100
-# The files that replica 3 may open. Less than a tenth is for its log and the other replicas.
+# The file descriptor limit of replica 3. Its log and peer connections use less than a tenth.
 FILES = 1_000
-WARNING = "new clients have to wait"
+WARNING = "delaying new connections"
 
 
 def send_workers(ports):
-    """Each waits for one job."""
+    """Connects the workers, each of which waits for one job."""
     workers = selectors.DefaultSelector()
     for number in range(WORKERS):
         worker = socket.create_connection(("127.0.0.1", ports[number % 3]))
@@ -30,7 +32,7 @@ def send_workers(ports):
 
 
 def work_off(workers):
-    """Each deletes its job and leaves, until all have left."""
+    """Lets each worker delete its job and disconnect."""
     end = time.time() + 120
     while workers.get_map():
         assert time.time() < end, f"{len(workers.get_map())} workers got no job"
@@ -57,7 +59,7 @@ def main():
         while sum(waiting) < WORKERS * 2 // 3 + FILES // 2 or WARNING not in three.said():
             time.sleep(0.1)
             waiting = [client.stats()["current-waiting"] for client in clients]
-        print(f"{sum(waiting):,} of {WORKERS:,} workers wait for a job, the others for room", flush=True)
+        print(f"{sum(waiting):,} of {WORKERS:,} workers are waiting for a job, the rest are in the listen backlog", flush=True)
         assert waiting[2] < FILES
 
         begun = time.time()
@@ -65,7 +67,7 @@ def main():
             answers = ask_all(producers, b"put 0 0 60 4\r\nwork\r\n")
             assert all(word == b"INSERTED" for word, _ in answers)
         work_off(workers)
-        print(f"each has had one, {time.time() - begun:.1f} s after the first was put in")
+        print(f"all workers received a job within {time.time() - begun:.1f} s of the first put")
         assert three.said().count(WARNING) == 1, three.said()
 
 

@@ -1,4 +1,4 @@
-//! The clients that are connected to this replica, and the tubes that they use.
+//! The clients that are connected to this replica, and their tubes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,30 +8,30 @@ use crate::job::Client;
 
 const DEFAULT: &str = "default";
 
-/// The tubes of a connection, and whether its client puts or takes jobs.
+/// The tubes and roles of a connection.
 #[derive(Clone, Debug)]
 pub struct Tubes {
-    /// Where it puts jobs.
+    /// The tube that receives this client's jobs.
     pub used: String,
-    /// Where it takes jobs from.
+    /// The tubes from which this client reserves jobs.
     pub watched: Vec<String>,
-    /// It has put in a job.
+    /// Whether the client has put a job.
     pub is_producer: bool,
-    /// It has asked for a job.
+    /// Whether the client has tried to reserve a job.
     pub is_worker: bool,
 }
 
-/// All connections.
+/// The registry of this replica's connections.
 #[derive(Debug)]
 pub struct Clients {
-    /// The first client. Those of earlier lives of this replica had smaller numbers.
+    /// The ID of the first client. Clients from before a restart have lower connection numbers.
     pub first: Client,
     came: AtomicU64,
     connected: Mutex<BTreeMap<Client, Tubes>>,
 }
 
 impl Clients {
-    /// Begins with the number `first`.
+    /// Creates an empty registry that assigns IDs starting at `first`.
     pub fn new(first: Client) -> Self {
         Self {
             first,
@@ -40,14 +40,14 @@ impl Clients {
         }
     }
 
-    /// Returns all, to look at or to change.
+    /// Locks and returns the map of connected clients.
     pub fn all(&self) -> MutexGuard<'_, BTreeMap<Client, Tubes>> {
         self.connected
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a client.
+    /// Registers a new client and returns its ID.
     pub fn come(&self) -> Client {
         let connection = self.first.connection + self.came.fetch_add(1, Ordering::Relaxed);
         let client = Client {
@@ -64,12 +64,12 @@ impl Clients {
         client
     }
 
-    /// Returns how many have come.
+    /// Returns the number of connections since startup.
     pub fn total(&self) -> u64 {
         self.came.load(Ordering::Relaxed)
     }
 
-    /// Returns the names of all tubes that somebody uses or watches, and that of the first.
+    /// Returns the names of all used or watched tubes, including the default tube.
     pub fn tubes(&self) -> BTreeSet<String> {
         let connected = self.all();
         let names = connected

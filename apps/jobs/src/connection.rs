@@ -1,4 +1,4 @@
-//! One client's connection.
+//! Handles a client connection.
 
 use std::io;
 use std::sync::Arc;
@@ -20,18 +20,19 @@ use crate::request::{self, Request};
 use crate::service::{Failure, Service};
 use crate::stats;
 
-/// The size of the buffers for a client's requests and for its answers. Most clients only wait. Large jobs need no buffer.
+/// The size of the read and write buffers. They are small because most clients are idle, and large
+/// jobs bypass them.
 const BUFFER_BYTES: usize = 1 << 10;
 
-/// Time that a client's machine may take to receive an answer. Then it is taken for dead, and its jobs are for others. Linux would wait for a
-/// quarter of an hour.
+/// How long a response may remain unacknowledged before the connection is closed and the client's
+/// jobs are released. The Linux default is about 15 minutes.
 #[cfg(target_os = "linux")]
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// Each request can fail, for example while a disk is full.
+/// Throttled because every request may fail, for example while a disk is full.
 static FAILED: Seldom = Seldom::every(Duration::from_secs(60));
 
-/// The answer to a request.
+/// An encoded response.
 type Answer = Vec<u8>;
 
 struct Connection {
@@ -41,10 +42,10 @@ struct Connection {
     has_reserved: bool,
 }
 
-/// Answers a client until it goes. Then its reserved jobs are for others.
+/// Serves a client until it disconnects, then releases its reserved jobs.
 ///
 /// # Errors
-/// If the connection breaks.
+/// If the connection fails.
 pub async fn serve(service: Arc<Service>, stream: TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     #[cfg(target_os = "linux")]
@@ -62,7 +63,7 @@ pub async fn serve(service: Arc<Service>, stream: TcpStream) -> io::Result<()> {
         .await;
     connection.service.clients.all().remove(&client);
     if connection.has_reserved {
-        // If the group doesn't answer, the time to run is the last resort.
+        // If this fails, the jobs are released when their time to run expires.
         let _ = connection.service.propose(Command::Leave { client }).await;
     }
     ended
@@ -73,13 +74,13 @@ impl Connection {
         let job_bytes_max = self.service.job_bytes_max;
         while let Some(request) = request::read(&mut self.input, job_bytes_max).await? {
             if let Ok(Request::Reserve(_)) = request {
-                // This one may wait long. The answers before it don't.
+                // `reserve` may block for a long time, so send the earlier responses first.
                 output.flush().await?;
             }
             let answer = match request {
                 Ok(Request::Quit) => break,
                 Ok(request) => self.answer(request).await.unwrap_or_else(|failure| {
-                    FAILED.say(format_args!("a request has failed: {failure}"));
+                    FAILED.say(format_args!("request failed: {failure}"));
                     line(failure.answer())
                 }),
                 Err(malformed) => line(malformed.answer()),
@@ -88,12 +89,12 @@ impl Connection {
                 break;
             }
             output.write_all(&answer).await?;
-            // Whoever sends several requests at once gets the answers together.
+            // Batch the responses to pipelined requests.
             if self.input.buffer().is_empty() {
                 output.flush().await?;
             }
         }
-        // A request that was cut off may have come with the last one.
+        // Responses are still buffered if the input ended with a truncated request.
         output.flush().await
     }
 
@@ -213,13 +214,14 @@ impl Connection {
         })
     }
 
-    /// Looks at the tubes of this client, or changes them.
+    /// Calls `change` with this client's tubes.
     fn change<T>(&self, change: impl FnOnce(&mut Tubes) -> T) -> T {
         let mut clients = self.service.clients.all();
-        change(clients.get_mut(&self.client).expect("it is connected"))
+        change(clients.get_mut(&self.client).expect("client should be registered"))
     }
 
-    /// Changes one job. Answers with `done`, or that there is no such job for this client.
+    /// Proposes a command for one job. Responds with `done`, or with `NOT_FOUND` if the job is not
+    /// available to this client.
     async fn carry_out(&self, command: Command, done: &str) -> Result<Answer, Failure> {
         let found = self.service.propose(command).await?;
         Ok(found.map_or_else(not_found, |_| line(done)))
@@ -238,7 +240,7 @@ impl Connection {
         Ok(self.service.read(look).await?.unwrap_or_else(not_found))
     }
 
-    /// Waits for a job of the watched tubes, for so many seconds at most.
+    /// Waits for a job from the watched tubes, with an optional timeout in seconds.
     async fn reserve(&mut self, seconds: Option<u32>) -> Result<Answer, Failure> {
         let end = seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
         self.has_reserved = true;
@@ -255,14 +257,14 @@ impl Connection {
                 .service
                 .replica
                 .read_stale(move |machine| show(&machine.jobs, "RESERVED", id));
-            // If its time is over already, it may be gone.
+            // The job may already be gone if its time to run has expired.
             if let Some(answer) = job.await?.value {
                 return Ok(answer);
             }
         }
     }
 
-    /// Reserves a job, or says why not.
+    /// Reserves a job, or returns the protocol's response for why none was reserved.
     async fn next_job(
         &mut self,
         tubes: &Arc<[String]>,
@@ -270,7 +272,7 @@ impl Connection {
     ) -> Result<Result<u64, &'static str>, Failure> {
         let (client, service) = (self.client, Arc::clone(&self.service));
         let watched = [Arc::clone(tubes)];
-        // This sees every job that was accepted before, on any replica.
+        // This read is linearizable, so it sees every job that any replica has acknowledged.
         let look = move |jobs: &Jobs| (!jobs.matches(&watched).is_empty(), jobs.first_end(client));
         let (has_job, first_end) = service.read(look).await?;
         if has_job {
@@ -282,7 +284,7 @@ impl Connection {
                 return Ok(Ok(id));
             }
         }
-        // A worker that waits must hear that the time for its other job is nearly over.
+        // A waiting worker gets `DEADLINE_SOON` when one of its reserved jobs is about to time out.
         let soon = async {
             match first_end {
                 Some(time) => {
@@ -304,14 +306,14 @@ impl Connection {
             id = place.job() => return Ok(Ok(id)),
             () = soon => "DEADLINE_SOON",
             () = ends => "TIMED_OUT",
-            // Nobody reads this answer.
+            // The client has disconnected, so the response is irrelevant.
             () = gone(&mut self.input) => "TIMED_OUT",
         };
         Ok(place.give_up().await.ok_or(reason))
     }
 }
 
-/// Ends when the client has closed its connection.
+/// Completes when the client closes the connection.
 async fn gone(input: &mut (impl AsyncBufRead + Unpin)) {
     if input.fill_buf().await.is_ok_and(|more| !more.is_empty()) {
         std::future::pending().await
@@ -334,7 +336,7 @@ fn show(jobs: &Jobs, word: &str, id: u64) -> Option<Answer> {
     Some(answer)
 }
 
-/// Answers with a list in YAML.
+/// Encodes a YAML response.
 fn list(text: Option<String>) -> Answer {
     let Some(text) = text else {
         return not_found();

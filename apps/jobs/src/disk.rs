@@ -1,7 +1,7 @@
-//! Keeps the files of a replica small once a backlog is gone.
+//! Reclaims disk space after a backlog has drained.
 //!
-//! The library takes a snapshot when the log has grown by so many bytes, and keeps two. In a quiet queue, those of the backlog would stay
-//! for days.
+//! The library keeps two snapshots, and takes a new one only after the log has grown by a certain
+//! size. In an idle queue, snapshots that contain the backlog would therefore remain for days.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use tokio::time::sleep;
 use crate::machine::{Command, Machine};
 use crate::service::{Failure, Service};
 
-/// The size of the log's files. Some are always there for the next entries.
+/// The size of a WAL segment. Some segments are always preallocated.
 const SEGMENT_BYTES: u64 = 8 << 20;
-/// How much the log grows before the next snapshot: as much as the last one has, within these bounds.
+/// The log growth that triggers a snapshot is the size of the last snapshot, clamped to this range.
 const GROWTH_BYTES: RangeInclusive<usize> = 4 << 20..=64 << 20;
-/// Snapshots of this size may stay, whatever has become of their jobs.
+/// Snapshots up to this size are never replaced early.
 const KEPT_BYTES: usize = 16 << 20;
-/// Time between two looks at the jobs.
+/// The interval between checks of the backlog size.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// Sets the sizes of a replica's files.
+/// Configures the WAL segment size and the snapshot threshold.
 pub fn set(replica: Builder<Machine>, options: &ReplicaOptions) -> Builder<Machine> {
     let sizes = Options {
         segment_bytes: SEGMENT_BYTES,
@@ -39,7 +39,7 @@ pub fn set(replica: Builder<Machine>, options: &ReplicaOptions) -> Builder<Machi
         .options(|options| options.snapshot_bytes = GROWTH_BYTES)
 }
 
-/// Replaces the snapshots of each backlog that is gone, as long as the replica runs.
+/// Replaces the snapshots whenever a backlog has drained. Runs until the replica stops.
 pub async fn give_back(service: Arc<Service>, peak_bytes: Arc<AtomicUsize>) {
     while service.replica.status().stopped.is_none() {
         sleep(PAUSE).await;

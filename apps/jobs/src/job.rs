@@ -1,52 +1,52 @@
-//! One job.
+//! Jobs and their states.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Nanoseconds since 1970, by the time of the log's entries.
+/// Cluster time in nanoseconds since the Unix epoch.
 pub type Time = u64;
 
-/// The nanoseconds of a second.
+/// One second in nanoseconds.
 pub const SECOND: Time = 1_000_000_000;
 
-/// The connection of a client. No other one has the same numbers, also after its replica has started again.
+/// The ID of a client connection, which is unique across replicas and restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Client {
     /// The replica to which the client is connected.
     pub replica: u64,
-    /// The number of the connection.
+    /// The connection number.
     pub connection: u64,
 }
 
-/// The priority and the times of a job, as its client asks for them.
+/// The scheduling parameters of a job, as given by the client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// Jobs with smaller numbers come first.
+    /// The priority. Jobs with lower values are reserved first.
     #[serde(rename = "p")]
     pub priority: u32,
-    /// Seconds before the job is ready.
+    /// The delay before the job becomes ready, in seconds.
     #[serde(rename = "d", default, skip_serializing_if = "is_default")]
     pub delay: u32,
-    /// Seconds that a worker has for the job.
+    /// The time that a worker may hold the job, in seconds.
     #[serde(rename = "t")]
     pub time_to_run: u32,
 }
 
-/// Where a job is.
+/// The state of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Place {
-    /// A client can reserve it.
+    /// The job can be reserved.
     Ready,
-    /// It becomes ready at this time.
+    /// The job becomes ready at the given time.
     Delayed(Time),
-    /// A client works on it, until this time at most.
+    /// The job is reserved by a client until the given time.
     Reserved(Client, Time),
-    /// It stays until somebody kicks it. The number gives the order of burials.
+    /// The job is set aside until it is kicked. The sequence number orders buried jobs.
     Buried(u64),
 }
 
 impl Place {
-    /// Returns the time at which the job becomes ready by itself.
+    /// Returns the time at which the job automatically becomes ready.
     pub fn deadline(self) -> Option<Time> {
         match self {
             Self::Delayed(time) | Self::Reserved(_, time) => Some(time),
@@ -55,46 +55,46 @@ impl Place {
     }
 }
 
-/// How often something happened to a job. Each count stays at the largest number once it is there.
+/// The event counters of a job. All counters saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    /// It was reserved.
+    /// The number of times the job was reserved.
     pub reserves: u32,
-    /// The time of a worker was over.
+    /// The number of times its time to run expired.
     pub timeouts: u32,
-    /// A client gave it back.
+    /// The number of times it was released.
     pub releases: u32,
-    /// A client buried it.
+    /// The number of times it was buried.
     pub buries: u32,
-    /// It was kicked.
+    /// The number of times it was kicked.
     pub kicks: u32,
 }
 
 /// A job. Its fields have short serialized names, because a snapshot repeats them for every job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
-    /// The name of its tube.
+    /// The name of the job's tube.
     #[serde(rename = "t")]
     pub tube: String,
-    /// The priority and the times.
+    /// The scheduling parameters.
     #[serde(rename = "o")]
     pub order: Order,
-    /// The client's own data: the work to do.
+    /// The opaque payload.
     #[serde(rename = "b")]
     pub body: Bytes,
-    /// When it was put in.
+    /// The creation time.
     #[serde(rename = "c")]
     pub created: Time,
-    /// Where it is.
+    /// The current state.
     #[serde(rename = "p")]
     pub place: Place,
-    /// The counts of its reservations, timeouts and so on.
+    /// The event counters.
     #[serde(rename = "h", default, skip_serializing_if = "is_default")]
     pub history: History,
 }
 
 impl Job {
-    /// Returns when the time of a worker is over who begins now.
+    /// Returns the deadline of a reservation that starts at `now`.
     pub fn end_of_run(&self, now: Time) -> Time {
         now + Time::from(self.order.time_to_run.max(1)) * SECOND
     }

@@ -1,4 +1,5 @@
-//! The jobs of all tubes. The same commands at the same times give the same jobs: nothing here asks a clock.
+//! The replicated job store. It is deterministic: callers pass in the time, and nothing here reads
+//! a clock.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,28 +11,28 @@ use serde::{Deserialize, Serialize};
 use crate::job::{Client, History, Job, Order, Place, SECOND, Time};
 use crate::tube::Tube;
 
-/// After so many jobs, idle tubes are forgotten with their statistics.
+/// Idle tubes and their statistics are dropped every time this many jobs have been added.
 const FORGET_EVERY: u64 = 10_000;
 
-/// The bytes of a job in a snapshot, without its tube and its body.
+/// The size of a job in a snapshot, excluding its tube name and body.
 const JOB_BYTES: usize = 50;
 
-/// All jobs. To clone them costs the same, however many there are.
+/// The jobs of all tubes. Cloning takes constant time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Jobs {
-    /// In boxes: the map's nodes have room for twice as many.
+    /// Boxed because the map's nodes are typically half empty.
     jobs: OrdMap<u64, Box<Job>>,
     tubes: OrdMap<String, Tube>,
     reserved: OrdSet<(Client, u64)>,
-    /// What ends by itself.
+    /// Pending timers.
     deadlines: OrdSet<(Time, Ending)>,
     last_id: u64,
     burials: u64,
     /// The sum of [`job_bytes`] over all jobs.
     bytes: usize,
-    /// How often a worker's time was over.
+    /// The number of reservations that have timed out.
     pub timeouts: u64,
-    /// Rises when there may be a job for somebody who waits.
+    /// A counter that increases whenever a job may have become available to a waiting client.
     pub chances: u64,
 }
 
@@ -39,12 +40,12 @@ pub struct Jobs {
 enum Ending {
     /// The job becomes ready.
     Job(u64),
-    /// The pause of the tube is over.
+    /// The tube's pause ends.
     Pause(String),
 }
 
 impl Jobs {
-    /// Ends what ends by itself until `now`.
+    /// Fires all timers that are due at `now`.
     pub fn advance(&mut self, now: Time) {
         while let Some((time, ending)) = self.deadlines.get_min().cloned() {
             if time > now {
@@ -52,7 +53,7 @@ impl Jobs {
             }
             match &ending {
                 Ending::Job(id) => {
-                    let mut job = self.take(*id).expect("it has a deadline");
+                    let mut job = self.take(*id).expect("job with a deadline should exist");
                     if let Place::Reserved(..) = job.place {
                         job.history.timeouts = job.history.timeouts.saturating_add(1);
                         self.timeouts += 1;
@@ -68,12 +69,12 @@ impl Jobs {
         }
     }
 
-    /// Returns when [`advance`](Self::advance) has something to do.
+    /// Returns the next time at which [`advance`](Self::advance) has work to do.
     pub fn next_deadline(&self) -> Option<Time> {
         self.deadlines.get_min().map(|(time, _)| *time)
     }
 
-    /// Adds a job, and returns its number.
+    /// Adds a job and returns its ID.
     pub fn put(&mut self, now: Time, tube: String, order: Order, body: Bytes) -> u64 {
         self.last_id += 1;
         if self.last_id.is_multiple_of(FORGET_EVERY) {
@@ -103,7 +104,7 @@ impl Jobs {
         self.reserve_job(now, client, id)
     }
 
-    /// Reserves this job, unless somebody works on it.
+    /// Reserves the given job, unless it is already reserved.
     pub fn reserve_job(&mut self, now: Time, client: Client, id: u64) -> Option<u64> {
         let mut job = self.take_if(id, |place| !matches!(place, Place::Reserved(..)))?;
         job.history.reserves = job.history.reserves.saturating_add(1);
@@ -112,7 +113,7 @@ impl Jobs {
         Some(id)
     }
 
-    /// Deletes a job, unless somebody else works on it.
+    /// Deletes a job, unless another client has reserved it.
     pub fn delete(&mut self, client: Client, id: u64) -> Option<u64> {
         let is_free = |place| match place {
             Place::Reserved(by, _) => by == client,
@@ -123,7 +124,7 @@ impl Jobs {
         Some(id)
     }
 
-    /// Gives a job back.
+    /// Releases a reserved job with a new priority and delay.
     pub fn release(
         &mut self,
         now: Time,
@@ -139,7 +140,7 @@ impl Jobs {
         Some(id)
     }
 
-    /// Puts a job aside.
+    /// Buries a reserved job.
     pub fn bury(&mut self, client: Client, id: u64, priority: u32) -> Option<u64> {
         let mut job = self.take_reserved(client, id)?;
         job.history.buries = job.history.buries.saturating_add(1);
@@ -149,7 +150,7 @@ impl Jobs {
         Some(id)
     }
 
-    /// Gives a worker its whole time again.
+    /// Restarts the time to run of a reserved job.
     pub fn touch(&mut self, now: Time, client: Client, id: u64) -> Option<u64> {
         let job = self.take_reserved(client, id)?;
         let until = job.end_of_run(now);
@@ -157,7 +158,8 @@ impl Jobs {
         Some(id)
     }
 
-    /// Makes buried jobs ready, or delayed ones if none is buried. Returns how many.
+    /// Makes up to `bound` buried jobs ready, or delayed jobs if none are buried. Returns their
+    /// number.
     pub fn kick(&mut self, tube: &str, bound: u32) -> u64 {
         let Some(tube) = self.tubes.get(tube) else {
             return 0;
@@ -184,7 +186,7 @@ impl Jobs {
         Some(id)
     }
 
-    /// Hands out no job of a tube for so many seconds. None ends the pause before.
+    /// Pauses reservations from a tube. Zero seconds ends a current pause.
     pub fn pause(&mut self, now: Time, name: String, seconds: u32) {
         let tube = self.tubes.entry(name.clone()).or_default();
         tube.pauses += 1;
@@ -200,11 +202,11 @@ impl Jobs {
         }
     }
 
-    /// Gives back all jobs of these clients, who have gone.
+    /// Releases all jobs that are reserved by a range of disconnected clients.
     pub fn leave(&mut self, clients: impl std::ops::RangeBounds<(Client, u64)>) {
         let ids: Vec<u64> = self.reserved.range(clients).map(|(_, id)| *id).collect();
         for id in ids {
-            let job = self.take(id).expect("it is reserved");
+            let job = self.take(id).expect("reserved job should exist");
             self.insert(id, job, Place::Ready);
         }
     }
@@ -225,7 +227,7 @@ impl Jobs {
         }
     }
 
-    /// Takes a job out, with all that points to it.
+    /// Removes a job and its index entries.
     fn take(&mut self, id: u64) -> Option<Job> {
         let job = *self.jobs.remove(&id)?;
         self.bytes -= job_bytes(&job);
@@ -255,24 +257,24 @@ impl Jobs {
     }
 }
 
-/// What clients look at.
+/// Queries.
 impl Jobs {
     /// Returns a job.
     pub fn get(&self, id: u64) -> Option<&Job> {
         self.jobs.get(&id).map(Box::as_ref)
     }
 
-    /// Returns a tube, unless it has never had a job or was forgotten.
+    /// Returns a tube, unless it has never had a job or was dropped while idle.
     pub fn tube(&self, name: &str) -> Option<&Tube> {
         self.tubes.get(name)
     }
 
-    /// Returns the names and the tubes that have jobs or are paused.
+    /// Returns the tubes that have jobs or are paused, with their names.
     pub fn tubes(&self) -> impl Iterator<Item = (&String, &Tube)> {
         self.tubes.iter().filter(|(_, tube)| !tube.is_idle())
     }
 
-    /// Returns how many jobs were ever put in.
+    /// Returns the total number of jobs ever added.
     pub fn total(&self) -> u64 {
         self.last_id
     }
@@ -282,14 +284,15 @@ impl Jobs {
         self.bytes
     }
 
-    /// Returns when the first of a client's jobs runs out of time.
+    /// Returns the earliest deadline among the client's reserved jobs.
     pub fn first_end(&self, client: Client) -> Option<Time> {
         let held = self.reserved.range((client, 0)..=(client, u64::MAX));
         held.filter_map(|(_, id)| self.jobs[id].place.deadline())
             .min()
     }
 
-    /// Returns which of those who wait could have a job now. Each waits for any of some tubes.
+    /// Returns the indexes of the waiters that can get a job now. Each waiter is given as the list
+    /// of tubes that it watches.
     pub fn matches(&self, waiting: &[Arc<[String]>]) -> Vec<usize> {
         let ready = |tube: &str| {
             let tube = self.tubes.get(tube).filter(|tube| tube.pause.is_none());

@@ -1,4 +1,4 @@
-//! The clients of this replica that wait for a job. The first one to come gets the first job.
+//! The FIFO queue of this replica's clients that are waiting for a job.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use crate::job::Client;
 use crate::machine::Command;
 use crate::service::Service;
 
-/// The line of those who wait.
+/// A queue of waiting clients.
 #[derive(Debug, Default)]
 pub struct Line {
     waiters: Mutex<BTreeMap<u64, Waiter>>,
@@ -23,12 +23,12 @@ struct Waiter {
     client: Client,
     tubes: Arc<[String]>,
     answer: oneshot::Sender<Option<u64>>,
-    /// A reservation is proposed for it.
+    /// Whether a reservation for this client is in flight.
     is_served: bool,
     has_given_up: bool,
 }
 
-/// The place of a client in the line.
+/// A client's position in the queue.
 #[derive(Debug)]
 pub struct Place<'a> {
     line: &'a Line,
@@ -41,7 +41,7 @@ impl Line {
         self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts a client at the end of the line.
+    /// Appends a client to the queue.
     pub fn join(&self, client: Client, tubes: Arc<[String]>) -> Place<'_> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();
@@ -61,13 +61,13 @@ impl Line {
         }
     }
 
-    /// Returns how many wait for a job of this tube, or for any.
+    /// Returns the number of clients that are waiting on `tube`, or on any tube if it is `None`.
     pub fn count(&self, tube: Option<&str>) -> usize {
         let waits = |waiter: &&Waiter| tube.is_none_or(|tube| waiter.tubes.iter().any(|name| name == tube));
         self.waiters().values().filter(waits).count()
     }
 
-    /// Serves those who wait, as long as the replica runs.
+    /// Reserves jobs for waiting clients until the replica stops.
     pub async fn serve(service: Arc<Service>) {
         let mut news = service.news.clone();
         loop {
@@ -77,7 +77,8 @@ impl Line {
                 tokio::spawn(async move {
                     let tubes = tubes.to_vec();
                     let reserved = service.propose(Command::Reserve { client, tubes }).await;
-                    // Without an answer, the job's time to run is the last resort.
+                    // If the outcome is unknown, a reserved job is released when its time to run
+                    // expires.
                     service.line.end(number, reserved.ok().flatten());
                 });
             }
@@ -88,7 +89,7 @@ impl Line {
         }
     }
 
-    /// Returns those for whom there is a job now.
+    /// Returns the waiters for which a job is available, and marks them as served.
     async fn next_served(&self, service: &Service) -> Vec<(u64, Client, Arc<[String]>)> {
         let waiting: Vec<_> = {
             let waiters = self.waiters();
@@ -112,7 +113,7 @@ impl Line {
             .map_or_else(|_| Vec::new(), |matches| matches.value);
         let mut waiters = self.waiters();
         let served = matches.into_iter().map(|at| waiting[at].clone());
-        // Some may have given up meanwhile.
+        // Some waiters may have left during the read.
         let served = served.filter(|(number, ..)| {
             let waiter = waiters.get_mut(number);
             waiter.map(|waiter| waiter.is_served = true).is_some()
@@ -120,7 +121,7 @@ impl Line {
         served.collect()
     }
 
-    /// Ends an attempt to serve a client. Without a job, it waits on.
+    /// Completes a reservation attempt. If it yielded no job, the client keeps waiting.
     fn end(&self, number: u64, job: Option<u64>) {
         let mut waiters = self.waiters();
         let Some(waiter) = waiters.get_mut(&number) else {
@@ -128,8 +129,8 @@ impl Line {
         };
         waiter.is_served = false;
         if job.is_some() || waiter.has_given_up {
-            let waiter = waiters.remove(&number).expect("it was there");
-            // Its connection waits for this answer, and then gives back what it doesn't want.
+            let waiter = waiters.remove(&number).expect("waiter should exist");
+            // The connection waits for this result, and releases the job if it no longer needs it.
             let _ = waiter.answer.send(job);
         } else {
             self.changed.notify_one();
@@ -142,12 +143,12 @@ impl Place<'_> {
     pub async fn job(&mut self) -> u64 {
         match (&mut self.answer).await {
             Ok(Some(job)) => job,
-            // Only those who give up get another answer.
+            // `None` is only sent to a waiter that has given up.
             _ => std::future::pending().await,
         }
     }
 
-    /// Leaves the line. Returns a job if one was reserved meanwhile.
+    /// Leaves the queue. Returns a job if one was reserved in the meantime.
     pub async fn give_up(self) -> Option<u64> {
         {
             let mut waiters = self.line.waiters();

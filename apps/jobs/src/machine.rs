@@ -1,4 +1,4 @@
-//! The replicated jobs: commands change them, and everybody who waits hears of it.
+//! The state machine, which applies commands to the jobs and wakes waiting clients.
 
 use std::io;
 use std::ops::Bound;
@@ -17,54 +17,55 @@ use tokio::sync::watch;
 use crate::job::{Client, Order, Time};
 use crate::jobs::Jobs;
 
-/// A command of the log.
+/// A replicated command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Command {
-    /// Adds a job. The answer is its number.
+    /// Adds a job. The response is its ID.
     Put {
         tube: String,
         order: Order,
         body: Bytes,
     },
-    /// Reserves the next job of these tubes. The answer is its number.
+    /// Reserves the next job from these tubes. The response is its ID.
     Reserve { client: Client, tubes: Vec<String> },
-    /// Reserves this job.
+    /// Reserves a specific job.
     ReserveJob { client: Client, id: u64 },
-    /// Deletes this job.
+    /// Deletes a job.
     Delete { client: Client, id: u64 },
-    /// Gives a reserved job back.
+    /// Releases a reserved job.
     Release {
         client: Client,
         id: u64,
         priority: u32,
         delay: u32,
     },
-    /// Puts a reserved job aside.
+    /// Buries a reserved job.
     Bury {
         client: Client,
         id: u64,
         priority: u32,
     },
-    /// Gives a worker its whole time again.
+    /// Restarts the time to run of a reserved job.
     Touch { client: Client, id: u64 },
-    /// Makes jobs ready that were put aside. The answer is how many.
+    /// Makes buried or delayed jobs ready. The response is their number.
     Kick { tube: String, bound: u32 },
-    /// Makes a job ready that was put aside.
+    /// Makes a buried or delayed job ready.
     KickJob { id: u64 },
-    /// Hands out no jobs of a tube for so many seconds.
+    /// Pauses reservations from a tube.
     Pause { tube: String, seconds: u32 },
-    /// The connection is closed: its jobs are for others.
+    /// Releases the jobs of a client that has disconnected.
     Leave { client: Client },
-    /// The replica of this client has started. Nobody who was connected before is connected now.
+    /// Releases the jobs of all clients that were connected to `first`'s replica before it
+    /// restarted.
     Start { first: Client },
-    /// Changes nothing. After it, another snapshot can be taken.
+    /// A no-op, which allows another snapshot to be taken.
     Nothing,
 }
 
-/// What those who wait want to know.
+/// The notification for waiting clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct News {
-    /// It changes when there may be a job for somebody who waits.
+    /// Changes whenever a job may have become available.
     pub chances: u64,
 }
 
@@ -112,7 +113,7 @@ impl Machine {
 
 impl StateMachine for Machine {
     type Command = Command;
-    /// A number, or nothing if there is no such job for this client.
+    /// A job ID or a count, or `None` if the job is not available to the client.
     type Response = Option<u64>;
 
     /// Verification would hold two more copies of the backlog in memory, so a test checks the round
@@ -155,7 +156,7 @@ impl StateMachine for Machine {
 }
 
 impl Restorable for Machine {
-    /// The number rises with the format, so that older data directories are rejected.
+    /// The suffix increases with each format change, so that older data directories are rejected.
     const GROUP: &str = "jobs-2";
 
     fn create(_: &Path) -> io::Result<Self> {

@@ -1,4 +1,4 @@
-//! A work queue for clients of beanstalkd, on several machines.
+//! A replicated work queue that is compatible with beanstalkd.
 
 mod clients;
 mod connection;
@@ -29,35 +29,35 @@ use mimalloc::MiMalloc;
 use crate::machine::Machine;
 use crate::service::Service;
 
-/// It gives the memory of a backlog back. The system's allocator keeps it.
+/// Unlike the system allocator, mimalloc returns the memory of a drained backlog to the OS.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// The port of beanstalkd.
+/// beanstalkd's default port.
 const PORT: u16 = 11300;
 
-/// A work queue that speaks beanstalkd's protocol and survives the loss of machines.
+/// A fault-tolerant work queue that is compatible with beanstalkd.
 #[derive(Parser)]
 #[command(version)]
 enum Options {
-    /// Starts three replicas on this machine
+    /// Run a three-replica cluster on this host
     Demo(ThreeOptions),
-    /// Starts one replica
+    /// Run one replica
     Serve {
         #[command(flatten)]
         replica: ReplicaOptions,
-        /// The largest job, in bytes
-        #[arg(long, default_value_t = 65_535)]
+        /// Maximum job size in bytes
+        #[arg(long, default_value_t = 65_535, help_heading = "Client API")]
         max_job_size: usize,
     },
-    /// Lets a new replica take the place of a lost one
+    /// Replace a lost replica with a new one
     Replace(ReplaceOptions),
-    /// Skips an entry at which the replicas stop at each start, and keeps all others
+    /// Skip a poison entry that stops the replicas at every start
     Skip(SkipOptions),
-    /// Looks into an archive
+    /// Inspect an archive
     #[command(subcommand)]
     Archive(ArchiveCommand),
-    /// Makes the data directory of one replica of a new group, which begins at a moment of an archive
+    /// Restore one replica of a new cluster from an archive, at a point in time
     Restore(RestoreOptions),
 }
 
@@ -84,7 +84,7 @@ async fn serve(options: &ReplicaOptions, max_job_size: usize) -> Result<(), Box<
         let (stream, _) = port.accept().await;
         let service = Arc::clone(&service);
         tokio::spawn(async move {
-            // Clients that vanish are no failure of ours.
+            // A broken client connection is not a server error.
             let _ = connection::serve(service, stream).await;
         });
     }

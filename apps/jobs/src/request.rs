@@ -1,4 +1,4 @@
-//! The requests of beanstalkd's protocol.
+//! Parses requests of the beanstalkd protocol.
 
 use std::io;
 
@@ -7,11 +7,11 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
 use crate::job::Order;
 
-/// The longest line of a request, in bytes, with its end.
+/// The maximum length of a request line in bytes, including the line ending.
 const LINE_BYTES_MAX: u64 = 224;
 const TUBE_BYTES_MAX: usize = 200;
-/// The beginnings of lines of HTTP, and of a handshake of TLS. Any web page can make a browser send these to our port, followed by
-/// commands of the page's choice. Each request of HTTP has the header `Host`, whatever its method is.
+/// Prefixes of HTTP lines and of a TLS handshake. Any website can make a browser send these to our
+/// port, followed by arbitrary commands. `Host:` catches HTTP requests with other methods.
 const FOREIGN: [&[u8]; 7] = [
     b"GET ",
     b"HEAD ",
@@ -27,13 +27,13 @@ const FOREIGN: [&[u8]; 7] = [
 pub enum Request {
     Put(Order, Bytes),
     Use(String),
-    /// With the seconds to wait, or for ever.
+    /// The timeout in seconds, or `None` to wait indefinitely.
     Reserve(Option<u32>),
     ReserveJob(u64),
     Delete(u64),
-    /// With the new priority and the delay in seconds.
+    /// The job ID, the new priority and the delay in seconds.
     Release(u64, u32, u32),
-    /// With the new priority.
+    /// The job ID and the new priority.
     Bury(u64, u32),
     Touch(u64),
     Watch(String),
@@ -42,7 +42,7 @@ pub enum Request {
     PeekReady,
     PeekDelayed,
     PeekBuried,
-    /// With the most jobs to kick.
+    /// The maximum number of jobs to kick.
     Kick(u32),
     KickJob(u64),
     StatsJob(u64),
@@ -51,26 +51,26 @@ pub enum Request {
     ListTubes,
     ListTubeUsed,
     ListTubesWatched,
-    /// With the seconds of the pause.
+    /// The tube and the length of the pause in seconds.
     PauseTube(String, u32),
     Quit,
 }
 
-/// A request that is not carried out.
+/// The reason why a request is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Malformed {
-    /// The arguments are wrong, or the line is too long.
+    /// The arguments are invalid, or the line is too long.
     BadFormat,
-    /// There is no such command.
+    /// The command is unknown.
     UnknownCommand,
-    /// The job is larger than allowed.
+    /// The job exceeds the size limit.
     JobTooBig,
-    /// The job doesn't end where the request says.
+    /// The job's body is not followed by CRLF.
     ExpectedCrlf,
 }
 
 impl Malformed {
-    /// Returns the answer of the protocol.
+    /// Returns the protocol's error response.
     pub fn answer(self) -> &'static str {
         match self {
             Self::BadFormat => "BAD_FORMAT",
@@ -84,7 +84,7 @@ impl Malformed {
 /// Reads the next request, or returns `None` if the client has closed the connection.
 ///
 /// # Errors
-/// If the connection breaks, or the client speaks HTTP or TLS.
+/// If the connection fails, or the client sends HTTP or TLS.
 pub async fn read(
     input: &mut (impl AsyncBufRead + Unpin),
     job_bytes_max: usize,
@@ -95,7 +95,7 @@ pub async fn read(
         .read_until(b'\n', &mut line)
         .await?;
     if is_foreign(&line) {
-        return Err(io::Error::other("the client speaks HTTP or TLS"));
+        return Err(io::Error::other("client sent HTTP or TLS"));
     }
     if line.pop() != Some(b'\n') {
         return match line.len() + 1 == LINE_BYTES_MAX as usize {
@@ -123,7 +123,7 @@ fn is_foreign(line: &[u8]) -> bool {
     FOREIGN.iter().any(|begin| line.starts_with(begin))
 }
 
-/// Skips what is left of a line. Returns `false` if the connection was closed before its end.
+/// Skips the rest of a line. Returns `false` if the connection closes first.
 async fn skip_line(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<bool> {
     loop {
         let buffer = input.fill_buf().await?;
@@ -159,7 +159,7 @@ async fn read_body(
 fn parse(words: &[&str]) -> Result<Request, Malformed> {
     let (command, arguments) = words
         .split_first()
-        .expect("a split gives one part at least");
+        .expect("split should yield at least one part");
     let request = match (*command, arguments) {
         ("use", [name]) => tube(name).map(Request::Use),
         ("reserve", []) => Some(Request::Reserve(None)),
@@ -195,7 +195,6 @@ fn parse(words: &[&str]) -> Result<Request, Malformed> {
     request.ok_or(Malformed::BadFormat)
 }
 
-/// All commands.
 const COMMANDS: [&str; 25] = [
     "put",
     "use",
@@ -240,7 +239,7 @@ fn release(id: &str, priority: &str, delay: &str) -> Option<Request> {
     ))
 }
 
-/// Parses a number, without a sign.
+/// Parses a number that consists only of digits.
 fn number<T: std::str::FromStr>(word: &str) -> Option<T> {
     let is_number = word.bytes().all(|byte| byte.is_ascii_digit());
     word.parse().ok().filter(|_| is_number)
@@ -256,7 +255,7 @@ fn tube(name: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// Returns the requests that a connection carries out before it ends.
+    /// Returns the valid requests that are read before the connection closes.
     async fn requests(mut input: &[u8]) -> Vec<Request> {
         let mut requests = Vec::new();
         while let Ok(Some(request)) = read(&mut input, 1_000).await {

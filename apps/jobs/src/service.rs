@@ -1,4 +1,4 @@
-//! One replica of the queue, and what its connections share.
+//! A replica of the queue and the state that its connections share.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -20,32 +20,32 @@ use crate::jobs::Jobs;
 use crate::line::Line;
 use crate::machine::{Command, Local, Machine, News};
 
-/// What all connections share.
+/// The state that all connections share.
 pub struct Service {
     /// The replica.
     pub replica: Replica<Machine>,
-    /// Its archive.
+    /// The replica's archive.
     pub archiving: Archiving<Machine>,
     /// Decides whether there is space for new jobs.
     pub disk: DiskSpace,
-    /// Tells when there may be jobs.
+    /// Signals that jobs may be available.
     pub news: watch::Receiver<News>,
-    /// Who waits for a job.
+    /// The clients that are waiting for a job.
     pub line: Line,
-    /// Who is connected.
+    /// The connected clients.
     pub clients: Clients,
-    /// The requests so far, by their command.
+    /// The request counts by command.
     pub requests: Mutex<BTreeMap<&'static str, u64>>,
-    /// The largest job, in bytes.
+    /// The maximum job size in bytes.
     pub job_bytes_max: usize,
-    /// When this process began.
+    /// The start time of this process.
     pub begun: Instant,
 }
 
-/// The group couldn't be asked.
+/// The reason why a valid request failed.
 #[derive(Clone, Debug, Error)]
 pub enum Failure {
-    /// A change has no known outcome.
+    /// A proposal failed, or its outcome is unknown.
     #[error(transparent)]
     Change(#[from] ProposeError),
     /// There is no space for a new job.
@@ -57,7 +57,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Returns the answer of the protocol.
+    /// Returns the protocol's error response.
     pub fn answer(&self) -> &'static str {
         match self {
             Self::DiskFull(_) | Self::Change(ProposeError::DiskFull) => "OUT_OF_MEMORY",
@@ -67,10 +67,10 @@ impl Failure {
 }
 
 impl Service {
-    /// Starts the replica, and what runs beside the connections.
+    /// Starts the replica and its background tasks.
     ///
     /// # Errors
-    /// If the replica can't start.
+    /// If the replica cannot start.
     pub fn start(
         options: &ReplicaOptions,
         job_bytes_max: usize,
@@ -110,23 +110,23 @@ impl Service {
         Ok(service)
     }
 
-    /// The time by which jobs are due.
+    /// Returns the cluster time, which determines when jobs are due.
     pub fn time(&self) -> Time {
         unix_nanos(self.replica.status().time)
     }
 
-    /// Changes the jobs.
+    /// Proposes a command and returns its response.
     ///
     /// # Errors
-    /// If the outcome is not known.
+    /// If the proposal fails or its outcome is unknown.
     pub async fn propose(&self, command: Command) -> Result<Option<u64>, Failure> {
         Ok(apps_group::propose(&self.replica, command, patiently()).await?)
     }
 
-    /// Looks at the newest jobs.
+    /// Performs a linearizable read of the jobs.
     ///
     /// # Errors
-    /// If the group doesn't answer.
+    /// If the cluster is unavailable.
     pub async fn read<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Jobs) -> T + Send + 'static,

@@ -1,4 +1,4 @@
-//! The jobs in the simulator: replicas crash, messages are lost, and all replicas must have the same jobs.
+//! Simulation test: all replicas must have the same jobs despite crashes and message loss.
 
 use little_raft::raw::RawStateMachine;
 use little_raft_sim::{Chance, simulate};

@@ -1,4 +1,4 @@
-//! What the protocol tells of jobs, tubes and the server, as YAML.
+//! The YAML responses to the `stats` and `list` commands.
 
 use std::fmt::Display;
 use std::sync::PoisonError;
@@ -8,7 +8,7 @@ use crate::request::Request;
 use crate::service::{Failure, Service};
 use crate::tube::Tube;
 
-/// The counters of requests, in the order of beanstalkd.
+/// The request counters, in beanstalkd's order.
 const COUNTERS: [&str; 22] = [
     "cmd-put",
     "cmd-peek",
@@ -65,7 +65,7 @@ pub fn counter(request: &Request) -> &'static str {
     }
 }
 
-/// A list of names and values.
+/// A YAML document under construction.
 struct Page(String);
 
 impl Page {
@@ -78,7 +78,7 @@ impl Page {
     }
 }
 
-/// Lists names.
+/// Formats names as a YAML list.
 pub fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let mut page = Page::new();
     names
@@ -87,10 +87,10 @@ pub fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     page.0
 }
 
-/// Returns the names of all tubes that have jobs, and of those that clients of this replica use.
+/// Lists the tubes that have jobs or are used by this replica's clients.
 ///
 /// # Errors
-/// If the group doesn't answer.
+/// If the cluster is unavailable.
 pub async fn tubes(service: &Service) -> Result<String, Failure> {
     let mut tubes = service.clients.tubes();
     tubes.extend(
@@ -105,10 +105,10 @@ pub async fn tubes(service: &Service) -> Result<String, Failure> {
     Ok(names(&tubes))
 }
 
-/// Returns whether [`tubes`] names this one.
+/// Returns whether [`tubes`] lists this tube.
 ///
 /// # Errors
-/// If the group doesn't answer.
+/// If the cluster is unavailable.
 pub async fn tube_exists(service: &Service, name: &str) -> Result<bool, Failure> {
     if service.clients.tubes().contains(name) {
         return Ok(true);
@@ -119,10 +119,10 @@ pub async fn tube_exists(service: &Service, name: &str) -> Result<bool, Failure>
         .await
 }
 
-/// Describes a job.
+/// Returns the statistics of a job.
 ///
 /// # Errors
-/// If the group doesn't answer.
+/// If the cluster is unavailable.
 pub async fn job(service: &Service, id: u64) -> Result<Option<String>, Failure> {
     let Some(job) = service.read(move |jobs| jobs.get(id).cloned()).await? else {
         return Ok(None);
@@ -168,10 +168,10 @@ fn add_jobs(page: &mut Page, tubes: &[&Tube]) {
     page.add("current-jobs-buried", sum(|tube| tube.buried.len()));
 }
 
-/// Describes a tube.
+/// Returns the statistics of a tube.
 ///
 /// # Errors
-/// If the group doesn't answer.
+/// If the cluster is unavailable.
 pub async fn tube(service: &Service, name: String) -> Result<Option<String>, Failure> {
     if !tube_exists(service, &name).await? {
         return Ok(None);
@@ -210,10 +210,10 @@ pub async fn tube(service: &Service, name: String) -> Result<Option<String>, Fai
     Ok(Some(page.0))
 }
 
-/// Describes the group, and this replica.
+/// Returns the statistics of the cluster and of this replica.
 ///
 /// # Errors
-/// If the group doesn't answer.
+/// If the cluster is unavailable.
 pub async fn all(service: &Service) -> Result<String, Failure> {
     let names = service.clients.tubes();
     let page = move |jobs: &crate::jobs::Jobs| {

@@ -1,4 +1,4 @@
-//! The jobs, without a group.
+//! Unit tests of the job store.
 
 use std::sync::atomic::Ordering;
 
@@ -47,7 +47,7 @@ fn a_worker_that_takes_too_long_loses_its_job() {
     let mut jobs = Jobs::default();
     let id = put(&mut jobs, 0, 0);
     assert_eq!(reserve(&mut jobs, 0, ANN), Some(id));
-    jobs.touch(5 * SECOND, ANN, id).expect("it is hers");
+    jobs.touch(5 * SECOND, ANN, id).expect("job should be reserved by Ann");
     assert_eq!(reserve(&mut jobs, 14 * SECOND, BOB), None);
     assert_eq!(reserve(&mut jobs, 15 * SECOND, BOB), Some(id));
     assert_eq!(jobs.delete(ANN, id), None);
@@ -106,7 +106,7 @@ fn idle_tubes_are_forgotten() {
             time_to_run: 1,
         };
         let id = jobs.put(0, format!("answer-{number}"), order, "".into());
-        jobs.delete(ANN, id).expect("it is there");
+        jobs.delete(ANN, id).expect("job should exist");
     }
     assert_eq!(jobs.tubes().count(), 0);
     assert!(jobs.tube("answer-0").is_none());
@@ -125,7 +125,7 @@ fn the_size_of_a_snapshot_is_known_roughly() {
     let (bytes, estimate) = (snapshot(&machine).len(), machine.jobs.bytes());
     assert!(
         estimate.abs_diff(bytes) < bytes / 4,
-        "{estimate} for {bytes}"
+        "estimated {estimate} bytes, actual {bytes}"
     );
     for id in ids {
         machine.jobs.delete(ANN, id).unwrap();

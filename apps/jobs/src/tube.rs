@@ -1,36 +1,36 @@
-//! A tube: a queue with a name.
+//! Tubes, which are beanstalkd's named queues.
 
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 
 use crate::job::{Job, Place, Time};
 
-/// Jobs below this priority are urgent.
+/// Jobs with a priority value below this are urgent.
 const URGENT: u32 = 1024;
 
-/// The jobs of a tube by their places, and what was counted.
+/// The jobs of a tube, indexed by state, and its counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tube {
-    /// By priority, then by age.
+    /// The ready jobs, ordered by priority and then by age.
     pub ready: OrdSet<(u32, u64)>,
-    /// By the time at which they become ready.
+    /// The delayed jobs, ordered by the time at which they become ready.
     pub delayed: OrdSet<(Time, u64)>,
-    /// By the order of burials.
+    /// The buried jobs, in the order in which they were buried.
     pub buried: OrdSet<(u64, u64)>,
-    /// How many jobs are reserved.
+    /// The number of reserved jobs.
     pub reserved: u64,
-    /// The end of the pause, and how many seconds it lasts.
+    /// The end of the current pause, and its length in seconds.
     pub pause: Option<(Time, u32)>,
-    /// How many jobs were put in.
+    /// The total number of jobs added.
     pub total_jobs: u64,
-    /// How many jobs were deleted.
+    /// The total number of jobs deleted.
     pub deletes: u64,
-    /// How often it was paused.
+    /// The number of times the tube was paused.
     pub pauses: u64,
 }
 
 impl Tube {
-    /// Adds a job to those of its place.
+    /// Adds a job to the index for its state.
     pub fn insert(&mut self, id: u64, job: &Job) {
         match job.place {
             Place::Ready => drop(self.ready.insert((job.order.priority, id))),
@@ -40,7 +40,7 @@ impl Tube {
         }
     }
 
-    /// Removes a job from those of its place.
+    /// Removes a job from the index for its state.
     pub fn remove(&mut self, id: u64, job: &Job) {
         match job.place {
             Place::Ready => drop(self.ready.remove(&(job.order.priority, id))),
@@ -56,12 +56,12 @@ impl Tube {
         next.filter(|_| self.pause.is_none())
     }
 
-    /// Returns how many jobs are ready and urgent.
+    /// Returns the number of urgent ready jobs.
     pub fn urgent(&self) -> usize {
         self.ready.range(..(URGENT, 0)).count()
     }
 
-    /// Returns whether it has no jobs and is not paused.
+    /// Returns whether the tube has no jobs and is not paused.
     pub fn is_idle(&self) -> bool {
         let has_jobs =
             !self.ready.is_empty() || !self.delayed.is_empty() || !self.buried.is_empty();

@@ -1,4 +1,4 @@
-//! A queue goes back to a moment of its archive. What all apps share of that is tested here, too.
+//! Tests point-in-time recovery of the queue, including the parts that all apps share.
 
 #[path = "../../group/tests/common/archived.rs"]
 mod archived;
@@ -38,8 +38,8 @@ fn restore_requires_a_choice_after_a_restart_with_an_empty_disk() {
         Ok(output) => Err(output),
         Err(error) => Ok(error),
     });
-    assert_eq!(error.matches("\nhistory ").count(), 2, "{error}");
-    let old = &error.split("\nhistory ").nth(1).unwrap()[..16];
+    assert_eq!(error.matches("\ntimeline ").count(), 2, "{error}");
+    let old = &error.split("\ntimeline ").nth(1).unwrap()[..16];
     let chosen = group.run(&[&restore[..], &["--from-history", old]].concat());
     assert!(chosen.unwrap().contains(old));
 }
@@ -70,14 +70,14 @@ fn a_deleted_job_comes_back_on_three_replicas() {
 
 #[test]
 fn a_replica_archives_its_last_writes_at_sigterm() {
-    // A slow disk may need more than the two seconds that the archiver gets. Then all is tried again.
+    // Retry, because a slow disk may exceed the archiver's two-second shutdown timeout.
     eventually(|| {
         let mut group = Archived::new(JOBS, 1);
         group.max_lag = "1h";
         let mut jobs = group.serve(&[]).remove(0);
         ask(&jobs, "put 0 0 60 4\r\nlast");
         jobs.terminate();
-        fs::remove_dir_all(group.path("1")).expect("it has had data");
+        fs::remove_dir_all(group.path("1")).expect("data directory should exist");
         group.restore_one(1, &[])?;
         let found = ask(&group.serve(&[])[0], "peek 1");
         found.contains("last").then_some(()).ok_or(found)
@@ -99,7 +99,7 @@ fn every_write_acknowledged_during_shutdown_is_archived() {
             }
         }
     });
-    let first = acknowledged.recv().expect("the first write");
+    let first = acknowledged.recv().expect("first write should be acknowledged");
     jobs.terminate();
     client.join().expect("join");
     let last = acknowledged.iter().last().unwrap_or(first);
@@ -114,17 +114,17 @@ fn every_write_acknowledged_during_shutdown_is_archived() {
 fn a_restore_that_fails_leaves_nothing_that_starts() {
     let group = Archived::new(JOBS, 1);
     drop(group.start(&[]));
-    let complaint = |flags: &[&str]| group.restore_one(1, flags).expect_err("it fails");
+    let complaint = |flags: &[&str]| group.restore_one(1, flags).expect_err("restore should fail");
     assert!(complaint(&[]).contains("is not empty"));
     assert!(complaint(&["--dry-run"]).contains("is not empty"));
 
-    fs::remove_dir_all(group.path("1")).expect("it has had data");
-    assert!(complaint(&["--at=2001-01-01 00:00"]).contains("before its first one"));
+    fs::remove_dir_all(group.path("1")).expect("data directory should exist");
+    assert!(complaint(&["--at=2001-01-01 00:00"]).contains("before the oldest restorable time"));
     assert_eq!(fs::read_dir(group.path("1")).map_or(0, Iterator::count), 0);
 
-    // A crash leaves this folder.
-    fs::create_dir_all(group.path("1/restoring")).expect("it is made");
-    assert!(complaint(&[]).contains("has not ended"));
+    // A crash during a restore leaves this directory behind.
+    fs::create_dir_all(group.path("1/restoring")).expect("directory should be created");
+    assert!(complaint(&[]).contains("is incomplete"));
     let served = group.run_for(1, &["serve", "--with-parent", "--listen=127.0.0.1:0"]);
-    assert!(served.is_err_and(|error| error.contains("has not ended")));
+    assert!(served.is_err_and(|error| error.contains("is incomplete")));
 }

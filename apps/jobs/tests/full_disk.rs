@@ -1,4 +1,4 @@
-//! The queue on full disks.
+//! Tests the queue on full disks.
 
 #[path = "../../group/tests/common/full_disk.rs"]
 mod full_disk;
@@ -20,7 +20,7 @@ fn put(jobs: &Program, _: u64, bytes: usize) -> Response<u64> {
 fn peek(jobs: &Program, ids: &Keys) -> Response<Keys> {
     let requests = String::from_iter(ids.iter().map(|id| format!("peek {id}\r\n")));
     let response = jobs.exchange(&(requests + "quit\r\n"));
-    ensure(!response.contains("INTERNAL_ERROR"), "a read has failed")?;
+    ensure(!response.contains("INTERNAL_ERROR"), "read failed")?;
     let id = |line: &str| line.strip_prefix("FOUND ")?.split(' ').next()?.parse().ok();
     Ok(response.lines().filter_map(id).collect())
 }

@@ -1,5 +1,7 @@
-"""A replica with a login: a client that sends protobuf, OpenTelemetry's exporters, requests as collectors send them, and Grafana's
-questions. Then, a million lines with a distinct trace id each must not fill the memory."""
+"""Tests a replica with authentication against a protobuf client, the OpenTelemetry exporters,
+and requests like those of collectors and Grafana. Then checks that memory stays bounded with
+a million distinct trace IDs.
+"""
 
 import glob
 import gzip
@@ -36,13 +38,13 @@ def ask(path, body=None, **headers):
 
 
 def push(values, labels={"source": "fluent-bit"}):
-    """As Fluent Bit does it with `compress gzip`."""
+    """Pushes lines like Fluent Bit with `compress gzip`."""
     body = json.dumps({"streams": [{"stream": labels, "values": values}]}).encode()
     return ask("loki/api/v1/push", gzip.compress(body, 1), Content_Type="application/json", Content_Encoding="gzip")
 
 
 def query(path, **parameters):
-    """As Grafana does it."""
+    """Sends a query like Grafana."""
     flags = {"X_Loki_Response_Encoding_Flags": "categorize-labels"}
     status, answer = ask(f"loki/api/v1/{path}?{urllib.parse.urlencode(parameters)}", **flags)
     assert status == 200, (parameters, answer)
@@ -50,7 +52,7 @@ def query(path, **parameters):
 
 
 def memory(process):
-    """The most memory that a process has had, in MiB."""
+    """Returns the peak memory usage of a process, in MiB."""
     status = pathlib.Path(f"/proc/{process.pid}/status").read_text()
     [peak] = [line for line in status.splitlines() if line.startswith("VmHWM")]
     return int(peak.split()[1]) // 1024
@@ -79,7 +81,7 @@ def test_clients():
 def test_opentelemetry(format, compression):
     command = ["node", HERE / "opentelemetry.js", str(PORT), "secret", format, compression, str(OPENTELEMETRY)]
     said = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
-    # The exporter has understood our answers: it complains about the one line that is too old, and about nothing else.
+    # The exporter can parse our responses: its only warning is about the line that is too old.
     [complaint] = said.splitlines()
     assert '"rejectedLogRecords":1,' in complaint and "too old" in complaint, said
     service = f"{format}-{compression}"
@@ -111,9 +113,9 @@ def test_memory(replica, directory):
     peak = memory(replica)
     files = f"{directory}/data/state/*.parquet"
     size = sum(os.path.getsize(file) for file in glob.glob(files)) >> 20
-    # Other programs can read the files, too.
+    # The files must also be readable by other tools.
     [(stored,)] = duckdb.sql(f"SELECT count(*) FROM '{files}' WHERE labels LIKE '%fluent-bit%' AND metadata LIKE '%trace_id%'").fetchall()
-    print(f"{LINES} lines with a trace id each: {peak} MiB of memory at most; {stored} of them are in files with {size} MiB")
+    print(f"{LINES} lines with distinct trace IDs: peak memory {peak} MiB; {stored} lines in {size} MiB of files")
     assert stored > LINES // 2
     assert peak < MEMORY_MIB_MAX
 

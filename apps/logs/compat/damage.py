@@ -1,4 +1,4 @@
-"""Flips a bit on the disk of one replica. It must heal, and no line may be lost."""
+"""Flips a bit on the disk of one replica. The replica must repair itself without losing a line."""
 
 import json
 import pathlib
@@ -14,7 +14,7 @@ LINES = 2_000
 
 
 def ask(port, path, body=None):
-    """Asks until the replica answers."""
+    """Retries a request until the replica responds."""
     while True:
         try:
             headers = {"Content-Type": "application/json"}
@@ -31,7 +31,7 @@ def lines(port):
 
 
 def flip_bit(directory, text):
-    """Flips a bit of this text in the log of a replica."""
+    """Flips one bit of `text` in a replica's WAL."""
     for file in pathlib.Path(directory).rglob("*.log"):
         data = bytearray(file.read_bytes())
         at = data.find(text)
@@ -39,7 +39,7 @@ def flip_bit(directory, text):
             data[at] ^= 1
             file.write_bytes(data)
             return
-    sys.exit(f"{text} is in no file of {directory}")
+    sys.exit(f"{text} was not found in {directory}")
 
 
 def main():
@@ -53,18 +53,18 @@ def main():
 
         damaged = leader % 3 + 1
         subprocess.run(["kill", "-9", str(three.processes[damaged])], check=True)
-        # It starts again after three seconds.
+        # The demo restarts the replica after three seconds.
         time.sleep(0.5)
         flip_bit(f"{three.dir.name}/{damaged}", b"line 1000")
         assert all(lines(port) == expected for port in three.ports())
         log = pathlib.Path(three.dir.name, str(damaged))
-        assert b"is damaged at byte" in (log / "members").read_bytes(), "its mark names no repair"
+        assert b"is corrupt at byte" in (log / "members").read_bytes(), "the repair was not recorded"
 
         subprocess.run(["kill", "-9", str(three.processes[damaged])], check=True)
         time.sleep(0.5)
         (log / "state/state").write_text("not what was written")
         assert all(lines(port) == expected for port in three.ports())
-        assert b"state is damaged" in (log / "members").read_bytes(), "its mark names no second repair"
+        assert b"state is corrupt" in (log / "members").read_bytes(), "the second repair was not recorded"
 
         print(f"{LINES} lines, lost: 0")
 

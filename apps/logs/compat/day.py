@@ -1,4 +1,6 @@
-"""Fills a replica with the lines of a day, and reads them by label as Grafana does. The argument is how many GB: 10 by default."""
+"""Loads a day of logs into a replica and queries them by label like Grafana. The argument is the
+volume in GB (default: 10).
+"""
 
 import concurrent.futures
 import glob
@@ -20,11 +22,11 @@ PORT = 11580
 GB = float(sys.argv[1]) if len(sys.argv) > 1 else 10
 HOUR = 3_600 * 10**9
 DAY = 24 * HOUR
-# The lines of a request.
+# The number of lines per request.
 STEP = 20_000
 SECONDS_MAX = 1
 ROUNDS = 5
-# Of 1,000 lines, some 600 are of the first app, and one is of the last.
+# The first app produces about 60% of the lines, and the last one 0.1%.
 APPS = ["shop", "web", "mail", "worker", "backup"]
 ALL = "sum by (app) (count_over_time({} [5m]))"
 QUERIES = [
@@ -34,7 +36,8 @@ QUERIES = [
     *(f'sum by (level, detected_level) (count_over_time({{app="{app}"}} | drop __error__ [5m]))' for app in APPS),
     ALL,
 ]
-# Lines of a short time as Loki wants them, by stream. The primes make numbers that look like chance.
+# Generates one batch of lines in Loki's format, grouped by stream. The primes make the values
+# pseudorandom.
 STREAMS = """
 WITH numbers AS (
   SELECT range AS n, n * 7919 % 1000003 AS a, n * 104729 % 999983 AS b, n * 611953 % 49999 AS c FROM range($first, $end)
@@ -62,7 +65,7 @@ def ask(method, path, body=None):
 
 
 def body(begin, step, first):
-    """A request with the lines of a short time, and the bytes of their text."""
+    """Returns the request body for one batch, and the total size of its lines."""
     parameters = {"first": first, "end": first + STEP, "begin": begin, "step": step}
     streams = duckdb.cursor().execute(STREAMS, parameters).fetchall()
     written = (
@@ -101,9 +104,9 @@ def start(directory):
 
 
 def query(query):
-    """The lines or numbers of all times, and the seconds that it took."""
+    """Runs a query over the whole day. Returns the result and the latency in seconds."""
     now = time.time_ns()
-    # It took some time to fill the replica.
+    # The extra hour covers the time that loading took.
     parameters = {"query": query, "start": now - DAY - HOUR, "end": now, "limit": 1000, "direction": "backward", "step": "300"}
     begin = time.monotonic()
     answer = ask("GET", f"/loki/api/v1/query_range?{urllib.parse.urlencode(parameters)}")
@@ -112,7 +115,7 @@ def query(query):
 
 
 def forget(directory):
-    """Lets the machine forget what it has read of these files."""
+    """Evicts the files in `directory` from the page cache."""
     for path in glob.glob(f"{directory}/**", recursive=True):
         if os.path.isfile(path):
             with open(path) as file:
@@ -121,24 +124,28 @@ def forget(directory):
 
 
 def processor(replica):
-    """The seconds that a process has had a processor. Other programs on the machine make no difference to that."""
+    """Returns the CPU time of a process in seconds, which does not depend on other load on the
+    host.
+    """
     with open(f"/proc/{replica.pid}/stat") as file:
         user, system = file.read().rsplit(")", 1)[1].split()[11:13]
     return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
 def measure(directory, text):
-    """Asks a replica that has just started, and again. Returns the seconds of the first answer, or the median of the others."""
+    """Runs a query on a freshly started replica, then repeats it. Returns the cold latency or
+    the median warm latency, whichever is higher.
+    """
     forget(directory)
     replica = start(directory)
-    # It answers as soon as it has the last lines from its log.
+    # This request returns once the replica has applied its log.
     ask("GET", "/loki/api/v1/labels")
     first = query(text)[1]
     before = processor(replica)
     others = [query(text)[1] for _ in range(ROUNDS)]
     used = (processor(replica) - before) / ROUNDS
     again = statistics.median(others)
-    print(f"{text}: {first:.2f} s from the disk, then {again:.2f} s ({min(others):.2f}-{max(others):.2f}), {used:.2f} s of a processor")
+    print(f"{text}: cold {first:.2f} s, warm {again:.2f} s ({min(others):.2f}-{max(others):.2f}), CPU time {used:.2f} s")
     replica.kill()
     replica.wait()
     return max(first, again)
@@ -154,7 +161,7 @@ def main():
         stored = sum(map(os.path.getsize, files))
         print(f"{lines} lines with {size / 1e9:.1f} GB in {seconds:.0f} s; {len(files)} files with {stored / 1e9:.1f} GB")
         counted = sum(int(number) for series in query(ALL)[0] for _, number in series["values"])
-        assert counted == lines, f"{counted} of {lines} lines are there"
+        assert counted == lines, f"found {counted} of {lines} lines"
         replica.kill()
         replica.wait()
         slow = [text for text in QUERIES if measure(directory, text) > SECONDS_MAX]

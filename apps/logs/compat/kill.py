@@ -1,4 +1,6 @@
-"""Three sources log 100,000 lines while replicas and rsyslog are killed. Each source's lines must be there once, in order."""
+"""Three sources log 100,000 lines while replicas are killed and rsyslog is restarted. Each
+source's lines must be stored exactly once and in order.
+"""
 
 import json
 import logging
@@ -25,7 +27,7 @@ LINES = {"rsyslog": 50_000, "pino": 45_000, "python": 5_000}
 
 
 def get(port, path, **parameters):
-    """Asks a replica until it answers."""
+    """Retries a GET request until the replica responds."""
     while True:
         try:
             url = f"http://127.0.0.1:{port}/{path}?{urllib.parse.urlencode(parameters)}"
@@ -40,7 +42,7 @@ def leader(three):
 
 
 class Rsyslog:
-    """rsyslogd with a socket of its own."""
+    """An rsyslogd process with a private socket."""
 
     def __init__(self, directory, port):
         config = (HERE / "rsyslog.conf").read_text()
@@ -62,8 +64,9 @@ class Rsyslog:
 
 
 def log_with_logger(rsyslog, port, undisturbed, count):
-    """Gives rsyslog the lines in five parts, and restarts it between two of them. Its replica must be up: rsyslog forgets what it
-    has sent without an answer."""
+    """Sends the lines to rsyslog in five batches, and restarts it after the third. Its replica
+    must be up during the restart, because rsyslog loses lines that are still unacknowledged.
+    """
     part = count // 5
     for first in range(0, count, part):
         lines = "".join(f"line {number}\n" for number in range(first, first + part))
@@ -78,7 +81,7 @@ def log_with_logger(rsyslog, port, undisturbed, count):
 
 
 class Session(requests.Session):
-    """python-logging-loki sends each line once. This session sends it again until it is answered."""
+    """A session that retries requests, which python-logging-loki does not do."""
 
     def __init__(self):
         super().__init__()
@@ -98,7 +101,7 @@ def log_with_python(port, count):
 
 
 def read(port, query):
-    """All lines that a query selects, in the order of the group."""
+    """Returns all lines that match a query, in commit order."""
     answer = get(port, "loki/api/v1/query_range", query=query, limit=1_000_000, direction="forward")
     streams = json.loads(answer)["data"]["result"]
     assert len(streams) <= 1, [stream["stream"] for stream in streams]
@@ -139,13 +142,13 @@ def main():
             if lines != expected:
                 different += 1
                 at = next((at for at, pair in enumerate(zip(lines, expected)) if pair[0] != pair[1]), len(lines))
-                print(f"{source}: {len(lines)} lines, different from number {at} on: {lines[at : at + 5]}")
+                print(f"{source}: {len(lines)} lines, first difference at index {at}: {lines[at : at + 5]}")
             for port in three.ports()[1:]:
-                assert read(port, query) == lines, f"port {port} has another order"
+                assert read(port, query) == lines, f"port {port} returns a different order"
         rsyslog.process.terminate()
         rsyslog.process.wait()
         total = sum(LINES.values())
-        print(f"{total} lines, {three.kills} kills and a restart of rsyslog, lost: {lost}, twice: {repeated}")
+        print(f"{total} lines, {three.kills} kills and a restart of rsyslog, lost: {lost}, duplicated: {repeated}")
         assert lost == repeated == different == 0
 
 

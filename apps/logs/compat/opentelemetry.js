@@ -1,5 +1,7 @@
-// Logs numbered lines with OpenTelemetry's SDK. The arguments are the port, the token, the format, the compression and how many.
-// It prints what the SDK complains about. The last line is too old to be taken.
+// Logs numbered lines with the OpenTelemetry SDK and prints the SDK's warnings. The last line is
+// too old and gets rejected.
+//
+// Usage: opentelemetry.js PORT TOKEN FORMAT COMPRESSION COUNT
 const sdk = (name) => require(`../../compat/node_modules/@opentelemetry/${name}`)
 const { diag, trace, DiagLogLevel, ROOT_CONTEXT } = sdk('api')
 const { resourceFromAttributes } = sdk('resources')

@@ -1,8 +1,8 @@
-// Logs numbered lines with pino and pino-loki. The arguments are the port and how many.
+// Logs numbered lines with pino and pino-loki. Usage: pino.js PORT COUNT
 const { pino } = require('../../compat/node_modules/pino')
 const { pinoLoki } = require('../../compat/node_modules/pino-loki')
 
-// pino-loki sends each batch once. This sends it again until it is answered, and keeps batches in their order.
+// pino-loki does not retry. This wrapper retries each batch and keeps the batches in order.
 const once = globalThis.fetch
 let before = Promise.resolve()
 globalThis.fetch = (url, { signal, ...options }) => {
@@ -24,7 +24,7 @@ async function main() {
   const log = pino(stream)
   for (let number = 0; number < count; number++) {
     log.info(`line ${number}`)
-    // Some 3,000 lines a second.
+    // About 3,000 lines per second.
     if (number % 30 === 0) await new Promise((resolve) => setTimeout(resolve, 10))
   }
   stream.end()

@@ -1,4 +1,6 @@
-"""Lines a second by RELP: three replicas, and rsyslog that writes and flushes a file before it answers."""
+"""Compares the RELP throughput of three replicas with that of rsyslog when it syncs its file
+before acknowledging.
+"""
 
 import pathlib
 import socket
@@ -14,7 +16,7 @@ from three import Three
 
 ROUNDS = 5
 SECONDS = 3
-# rsyslog's own clients have as many lines under way.
+# The same window size as rsyslog's own RELP client.
 WINDOW = 128
 CONFIG = """
 module(load="imrelp")
@@ -26,7 +28,7 @@ ruleset(name="write" queue.type="Direct") {
 
 
 def send(port, end, counts):
-    """Sends lines until the end, as many at a time as the window allows."""
+    """Sends lines until `end`, keeping the window full."""
     client = socket.create_connection(("127.0.0.1", port))
     answers = client.makefile("rb")
     hello = b"relp_version=0\nrelp_software=test\ncommands=syslog"

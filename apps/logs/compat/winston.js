@@ -1,4 +1,6 @@
-// Logs numbered lines with winston and winston-loki, which sends protobuf. The arguments are the port, the login and how many.
+// Logs numbered lines with winston and winston-loki, which sends protobuf.
+//
+// Usage: winston.js PORT USER:PASSWORD COUNT
 const { createLogger, format } = require('../../compat/node_modules/winston')
 const LokiTransport = require('../../compat/node_modules/winston-loki')
 

@@ -1,4 +1,4 @@
-//! Answers to HTTP requests that fail.
+//! HTTP error responses.
 
 use std::fmt::Display;
 
@@ -7,27 +7,27 @@ use axum::response::{IntoResponse, Response};
 
 use crate::logs::SelectError;
 
-/// A request that is not carried out, and why.
+/// An error response with a status and a message.
 #[derive(Debug)]
 pub struct Refused(StatusCode, String);
 
 impl Refused {
-    /// The client gets this status.
+    /// Creates an error response with the given status.
     pub fn new(status: StatusCode, reason: impl Display) -> Self {
         Self(status, reason.to_string())
     }
 
-    /// The client must ask for something else.
+    /// Creates a 400 response for an invalid request.
     pub fn bad(reason: impl Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, reason)
     }
 
-    /// The client must send less at once.
+    /// Creates a 413 response for a request that is too large.
     pub fn too_large(reason: impl Display) -> Self {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
     }
 
-    /// The client can send the same again.
+    /// Creates a 503 response, after which the client can retry.
     pub fn unavailable(reason: impl Display) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
     }

@@ -1,4 +1,4 @@
-//! The requests of readers.
+//! Parses the parameters of query requests.
 
 use std::ops::Range;
 use std::str::FromStr;
@@ -16,15 +16,16 @@ use crate::logql::{Query, Question, duration};
 use crate::service::Service;
 
 const SECOND: Time = 1_000_000_000;
-/// The most lines of an answer.
+/// The maximum number of lines in a response.
 const LIMIT_MAX: usize = 1_000_000;
-/// The largest form, in bytes. An address can't be longer either.
+/// The maximum size of a form in bytes. URLs have the same limit.
 const FORM_BYTES_MAX: usize = 64 << 10;
-/// The most regular expressions in a request. Each may take 10 MiB when it is compiled.
+/// The maximum number of regular expressions in a request. Each may take up to 10 MiB once
+/// compiled.
 const REGEXES_MAX: usize = 32;
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// The parameters of a request, by name. They are in its address, or in a form that is its body.
+/// The parameters of a request, from its query string and its form body.
 #[derive(Clone, Debug, Default)]
 pub struct Asked(Vec<(String, String)>);
 
@@ -39,13 +40,13 @@ impl FromRequest<Arc<Service>> for Asked {
         let (mut head, body) = request.into_parts();
         let body = body::read(&mut head.headers, body, FORM_BYTES_MAX, &mut permit).await?;
         if !is_form && !body.is_empty() {
-            // Without its parameters, the request would ask for all lines.
+            // Ignoring the body would drop the parameters, and the request would select all lines.
             return Err(Refused::bad(format!("the body must be a form ({FORM})")));
         }
         let mut asked = Self::parse(&body);
         asked.0.extend(address.0);
         if asked.regexes() > REGEXES_MAX {
-            let reason = format!("a request may have {REGEXES_MAX} regular expressions at most");
+            let reason = format!("too many regular expressions (limit: {REGEXES_MAX})");
             return Err(Refused::bad(reason));
         }
         Ok(asked)
@@ -53,41 +54,42 @@ impl FromRequest<Arc<Service>> for Asked {
 }
 
 impl Asked {
-    /// Parses a form, or the part of an address after the question mark.
+    /// Parses a form or a query string.
     pub fn parse(form: &[u8]) -> Self {
         Self(form_urlencoded::parse(form).into_owned().collect())
     }
 
-    /// Counts the operators of regular expressions in all queries. Those between quotes count, too.
+    /// Counts the regex operators in all parameters, including those inside quoted strings.
     fn regexes(&self) -> usize {
         let count = |text: &str| ["=~", "!~", "|~"].map(|operator| text.matches(operator).count());
         self.0.iter().flat_map(|(_, value)| count(value)).sum()
     }
 
-    /// Returns a parameter that is not empty.
+    /// Returns the first non-empty value of a parameter.
     fn get(&self, name: &str) -> Option<&str> {
         let mut all = self.0.iter();
         let found = all.find(|(key, value)| key == name && !value.is_empty());
         found.map(|(_, value)| value.as_str())
     }
 
-    /// Returns the query as it was written.
+    /// Returns the unparsed query.
     pub fn text(&self) -> Result<&str, Refused> {
         let query = self.get("query");
         query.ok_or_else(|| Refused::bad("the parameter \"query\" is missing"))
     }
 
-    /// Returns the query.
+    /// Parses the query as a log query.
     pub fn query(&self) -> Result<Query, Refused> {
         Query::parse(self.text()?).map_err(Refused::bad)
     }
 
-    /// Returns the query, if it may also ask for numbers.
+    /// Parses the query as a log query or a metric query.
     pub fn question(&self) -> Result<Question, Refused> {
         Question::parse(self.text()?).map_err(Refused::bad)
     }
 
-    /// Returns whether a stream is asked for: one that any of the queries selects, or each if there is no query.
+    /// Returns a predicate for the streams that match any of the queries, or for all streams if
+    /// there is no query.
     pub fn streams(&self) -> Result<impl Fn(&Labels) -> bool + use<>, Refused> {
         let is_query = |name: &str| ["query", "match[]", "match"].contains(&name);
         let queries = self.0.iter();
@@ -99,7 +101,7 @@ impl Asked {
         })
     }
 
-    /// Returns the times asked for, or the last hour.
+    /// Returns the requested time range, which defaults to the last hour.
     pub fn times(&self, now: Time) -> Result<Range<Time>, Refused> {
         let end = self.get("end").map_or(Ok(now + SECOND), time)?;
         let hour_before = end.saturating_sub(3_600 * SECOND);
@@ -107,45 +109,45 @@ impl Asked {
         Ok(start..end)
     }
 
-    /// Returns the one moment that is asked for, or now.
+    /// Returns the time of an instant query, which defaults to `now`.
     pub fn time(&self, now: Time) -> Result<Time, Refused> {
         self.get("time").map_or(Ok(now), time)
     }
 
-    /// Returns the moments for which numbers are wanted. There are some 250 if nothing says how many.
+    /// Returns the evaluation times of a range query. The default step yields about 250 points.
     pub fn moments(&self, now: Time) -> Result<Moments, Refused> {
         let Range { start, end } = self.times(now)?;
         let default = (end.saturating_sub(start) / 250).max(SECOND);
         let step = self.get("step").map(|step| {
             let step = seconds(step).or_else(|| duration(step));
-            step.ok_or_else(|| Refused::bad("the step must be a time, such as 60 or 1m"))
+            step.ok_or_else(|| Refused::bad("invalid step; expected a duration such as 60 or 1m"))
         });
         let step = step.unwrap_or(Ok(default))?;
         Moments::each(step, start, end).map_err(Refused::bad)
     }
 
-    /// Returns how many lines are wanted.
+    /// Returns the maximum number of lines to return.
     pub fn limit(&self) -> Result<usize, Refused> {
         let limit = self.get("limit").map_or(Ok(100), usize::from_str);
-        let limit = limit.map_err(|error| Refused::bad(format!("the limit is wrong: {error}")))?;
+        let limit = limit.map_err(|error| Refused::bad(format!("invalid limit: {error}")))?;
         Ok(limit.min(LIMIT_MAX))
     }
 
-    /// Returns whether the newest lines are wanted first.
+    /// Returns whether the newest lines come first.
     pub fn is_backward(&self) -> Result<bool, Refused> {
         match self.get("direction").map(str::to_lowercase).as_deref() {
             None | Some("backward") => Ok(true),
             Some("forward") => Ok(false),
             Some(other) => Err(Refused::bad(format!(
-                "{other:?} is no direction: write forward or backward"
+                "invalid direction {other:?}; expected forward or backward"
             ))),
         }
     }
 }
 
-/// Parses nanoseconds or seconds since 1970, or a date.
+/// Parses a Unix time in seconds or nanoseconds, or an RFC 3339 date.
 fn time(text: &str) -> Result<Time, Refused> {
-    // Seconds have at most ten digits for the next 260 years.
+    // A Unix time in seconds has at most ten digits for the next 260 years.
     let nanoseconds = text.parse().ok().filter(|_| text.len() > 10);
     let date = || {
         let date = DateTime::parse_from_rfc3339(text).ok()?;
@@ -154,7 +156,8 @@ fn time(text: &str) -> Result<Time, Refused> {
     let time = nanoseconds.or_else(|| seconds(text)).or_else(date);
     let time = time.ok_or_else(|| {
         Refused::bad(format!(
-            "{text:?} is no time: write seconds or nanoseconds since 1970, or 2026-12-21T04:00:00Z"
+            "invalid time {text:?}; expected a Unix time in seconds or nanoseconds, or a date \
+             such as 2026-12-21T04:00:00Z"
         ))
     })?;
     Ok(time.min(TIME_MAX))
@@ -189,7 +192,7 @@ mod tests {
             assert_eq!(times, expected..expected + SECOND, "{start}");
         }
         assert_eq!(
-            times("end=1797825600").expect("it is right").start,
+            times("end=1797825600").expect("time should be valid").start,
             expected - 3_600 * SECOND
         );
         assert!(times("start=soon").is_err());
@@ -207,7 +210,7 @@ mod tests {
         let selected = |form: &str| {
             let streams = Asked::parse(form.as_bytes())
                 .streams()
-                .expect("it is right");
+                .expect("queries should be valid");
             ["mail", "web", "db"].map(|app| streams(&labels(app)))
         };
         assert_eq!(selected("query="), [true; 3]);

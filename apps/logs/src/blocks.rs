@@ -1,4 +1,5 @@
-//! Files that are read in parts. Each block has a checksum, so that a part can be trusted without the rest.
+//! Chunk files with per-block checksums, so that a partial read can be verified without reading the
+//! whole file.
 
 use std::fmt;
 use std::io::{self, BufReader, Read};
@@ -12,22 +13,22 @@ use little_raft_wal::{Disk, DiskFile};
 use parquet::errors::Result;
 use parquet::file::reader::{ChunkReader, Length};
 
-/// The bytes that have a checksum together. To read one, all are read.
+/// The size of a checksummed block, which is also the minimum read size.
 const BLOCK_BYTES: usize = 32 << 10;
 
-/// The checksums of the blocks of a file.
+/// The checksums of a file's blocks.
 pub type Checksums = Arc<[u32]>;
 
-/// Computes the checksums of a file.
+/// Computes the block checksums of a file.
 pub fn checksums(bytes: &[u8]) -> Checksums {
     bytes.chunks(BLOCK_BYTES).map(crc32c::crc32c).collect()
 }
 
-/// The error of a file that has changed or gone.
+/// Returns the error for a corrupt or missing file.
 pub fn damaged(path: &Path) -> io::Error {
     let path = path.display();
     let text =
-        format!("{path} is damaged or missing; if a restart doesn't heal it, replace this replica");
+        format!("{path} is corrupt or missing; if a restart does not repair it, replace this replica");
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
@@ -35,7 +36,8 @@ pub fn damaged(path: &Path) -> io::Error {
 /// the chunk's path may refer to a file of a repaired state.
 pub type IsClosed = Arc<RwLock<bool>>;
 
-/// The file of a chunk. Once it isn't needed any more, the last reader removes it.
+/// The file of a chunk. Once the chunk is obsolete, the file is removed when its last reader drops
+/// it.
 pub struct ChunkFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -55,14 +57,14 @@ impl Drop for ChunkFile {
         let is_closed = self.is_closed.read();
         let is_closed = is_closed.unwrap_or_else(PoisonError::into_inner);
         if *self.is_removed.get_mut() && !*is_closed {
-            // If this fails, the next start removes it.
+            // If this fails, the file is removed at the next startup.
             let _ = self.disk.remove(&self.path);
         }
     }
 }
 
 impl ChunkFile {
-    /// Describes a file. It needn't be there yet.
+    /// Creates a handle for a file, which does not have to exist yet.
     pub fn new(
         disk: Arc<dyn Disk>,
         path: PathBuf,
@@ -78,17 +80,17 @@ impl ChunkFile {
         }
     }
 
-    /// Returns the place of the file.
+    /// Returns the file's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Returns the checksums of its blocks.
+    /// Returns the file's block checksums.
     pub fn checksums(&self) -> &Checksums {
         &self.checksums
     }
 
-    /// Removes the file, as soon as nobody reads it.
+    /// Marks the file for removal once it has no more readers.
     pub fn remove(&self) {
         self.is_removed.store(true, Ordering::Release);
     }
@@ -96,7 +98,7 @@ impl ChunkFile {
     /// Opens the file.
     ///
     /// # Errors
-    /// If it can't be opened, or has another length. The text names the file.
+    /// If it cannot be opened or has an unexpected length. The message includes the path.
     pub fn open(self: &Arc<Self>) -> io::Result<OpenFile> {
         let opened = self.disk.open(&self.path);
         let opened = opened.and_then(|file| Ok((file.length()?, file)));
@@ -113,11 +115,11 @@ impl ChunkFile {
 
     fn unreadable(&self, error: &io::Error) -> io::Error {
         let path = self.path.display();
-        io::Error::new(error.kind(), format!("can't read {path}: {error}"))
+        io::Error::new(error.kind(), format!("cannot read {path}: {error}"))
     }
 }
 
-/// An open file of a chunk.
+/// An open chunk file.
 #[derive(Clone)]
 pub struct OpenFile {
     of: Arc<ChunkFile>,
@@ -126,15 +128,16 @@ pub struct OpenFile {
 }
 
 impl OpenFile {
-    /// Returns all of it.
+    /// Reads the whole file.
     ///
     /// # Errors
-    /// If it can't be read, or is damaged. The text names the file.
+    /// If it cannot be read or is corrupt. The message includes the path.
     pub fn all(&self) -> io::Result<Bytes> {
         self.part(0..self.length)
     }
 
-    /// Returns a part. To ask for more than there is means that the file is damaged.
+    /// Reads and verifies a byte range. A range beyond the end of the file is treated as
+    /// corruption.
     fn part(&self, part: Range<u64>) -> io::Result<Bytes> {
         let damaged = || damaged(&self.of.path);
         if part.start > part.end || part.end > self.length {
@@ -177,7 +180,7 @@ impl ChunkReader for OpenFile {
     }
 }
 
-/// A file from some place on.
+/// A sequential reader that starts at an offset in a file.
 pub struct Rest {
     file: OpenFile,
     start: u64,

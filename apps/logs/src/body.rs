@@ -1,4 +1,4 @@
-//! The bodies of requests, within limits of size, memory and time.
+//! Reads request bodies with limits on size, memory and time.
 
 use std::io::Read;
 
@@ -13,13 +13,14 @@ use crate::answer::Refused;
 use crate::memory::MemoryPermit;
 use crate::port::SILENCE_MAX;
 
-/// The largest request with lines, in bytes after it is decompressed.
+/// The maximum size of a push request in bytes, after decompression.
 pub const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// Reads a whole body. Decompresses gzip and deflate, and then removes the header that names them.
+/// Reads a whole body. If it uses gzip or deflate, decompresses it and removes the
+/// `Content-Encoding` header.
 ///
 /// # Errors
-/// If it is too large, finds no memory, doesn't arrive in time, or can't be decompressed.
+/// If the body is too large, exceeds the memory budget, times out, or cannot be decompressed.
 pub async fn read(
     headers: &mut HeaderMap,
     body: Body,
@@ -29,13 +30,14 @@ pub async fn read(
     let body = receive(body, bytes_max, permit).await?;
     let mut rest = &body[..];
     let plain = match header_value(headers, CONTENT_ENCODING)? {
-        // A body of gzip may have several members. The layer of `tower-http` drops all but the first.
+        // A gzip body may have several members, and the `tower-http` layer would drop all but the
+        // first.
         "gzip" => inflate(MultiGzDecoder::new(&mut rest), bytes_max, permit)?,
         "deflate" => inflate(ZlibDecoder::new(&mut rest), bytes_max, permit)?,
         _ => return Ok(body),
     };
     if !rest.is_empty() {
-        return Err(Refused::bad("the body goes on after its compressed data"));
+        return Err(Refused::bad("unexpected data after the compressed body"));
     }
     headers.remove(CONTENT_ENCODING);
     Ok(plain)
@@ -81,14 +83,14 @@ async fn receive(
         }
         Ok(bytes)
     };
-    let late = |_| Refused::new(StatusCode::REQUEST_TIMEOUT, "the request came too slowly");
+    let late = |_| Refused::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body");
     timeout(SILENCE_MAX, read).await.map_err(late)?
 }
 
-/// Decompresses a body that is compressed with snappy.
+/// Decompresses a Snappy body.
 ///
 /// # Errors
-/// If it is too large, finds no memory, or is something else.
+/// If the body is too large, exceeds the memory budget, or is not valid Snappy.
 pub fn decompress(body: &[u8], permit: &mut MemoryPermit) -> Result<Vec<u8>, Refused> {
     let bytes = snap::raw::decompress_len(body).map_err(Refused::bad)?;
     if bytes > BODY_BYTES_MAX {
@@ -99,15 +101,15 @@ pub fn decompress(body: &[u8], permit: &mut MemoryPermit) -> Result<Vec<u8>, Ref
     decoder.decompress_vec(body).map_err(Refused::bad)
 }
 
-/// Returns the value of a header, or nothing if it is missing.
+/// Returns the value of a header, or an empty string if it is missing.
 ///
 /// # Errors
-/// If it is no text.
+/// If the value is not visible ASCII.
 pub fn header_value(headers: &HeaderMap, name: HeaderName) -> Result<&str, Refused> {
     let value = headers.get(name).map(HeaderValue::to_str);
     value.unwrap_or(Ok("")).map_err(Refused::bad)
 }
 
 fn too_large(bytes_max: usize) -> Refused {
-    Refused::too_large(format!("the request may have {bytes_max} bytes at most"))
+    Refused::too_large(format!("request body too large (limit: {bytes_max} bytes)"))
 }

@@ -1,4 +1,4 @@
-//! Lines that came together, and leave together.
+//! Chunks, the unit in which lines are stored and expired.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,30 +12,30 @@ use crate::blocks::ChunkFile;
 use crate::line::{Labels, Line, Time};
 use crate::parquet::{self, Place, Row, Times};
 
-/// Many lines of several streams. They don't change any more.
+/// An immutable set of lines from several streams.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Chunk {
-    /// The times of the first and the last one.
+    /// The earliest and the latest timestamp.
     pub times: (Time, Time),
-    /// How many there are.
+    /// The number of lines.
     pub lines: u64,
-    /// The memory that they need.
+    /// The in-memory size of the lines.
     pub bytes: u64,
-    /// The numbers of their streams, and how many lines each has. The lines are in this order.
+    /// The ID and line count of each stream, in the order in which the lines are stored.
     pub streams: Arc<[(u32, u32)]>,
-    /// The names in the lines' metadata, unless they are many.
+    /// The metadata names that occur in the lines, or `None` if there are too many.
     pub metadata: Option<Arc<[String]>>,
-    /// The lines. A file beside this has them when it is stored.
+    /// The lines, which are stored in a separate file.
     #[serde(skip)]
     pub content: Content,
 }
 
-/// The place of a chunk's lines.
+/// The location of a chunk's lines.
 #[derive(Clone, Debug)]
 pub enum Content {
     /// In memory, sorted by stream and then by time, until the next commit.
     Memory(Arc<[Row]>),
-    /// In a file.
+    /// In a Parquet file.
     File(Arc<ChunkFile>),
 }
 
@@ -46,18 +46,18 @@ impl Default for Content {
 }
 
 impl Chunk {
-    /// Returns whether it is in memory only.
+    /// Returns whether the chunk has not been written to a file yet.
     pub fn is_new(&self) -> bool {
         matches!(self.content, Content::Memory(_))
     }
 
-    /// Returns whether no line has any of these names in its metadata.
+    /// Returns whether it is certain that no line has a metadata name that matches `named`.
     pub fn has_no_metadata(&self, named: impl Fn(&str) -> bool) -> bool {
         let names = self.metadata.as_ref();
         names.is_some_and(|names| !names.iter().any(|name| named(name)))
     }
 
-    /// Returns the places of the lines of each wanted stream.
+    /// Returns the row range of each wanted stream.
     fn places(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<Place> {
         let mut end = 0;
         let place = |(stream, lines): &(u32, u32)| {
@@ -68,10 +68,10 @@ impl Chunk {
         self.streams.iter().filter_map(place).collect()
     }
 
-    /// Returns the lines of a time in the wanted streams.
+    /// Returns the lines of the wanted streams in a time range.
     ///
     /// # Errors
-    /// If the file can't be read, or is damaged.
+    /// If the file cannot be read or is corrupt.
     pub fn read(
         &self,
         times: &Range<Time>,
@@ -94,7 +94,8 @@ impl Chunk {
         }
     }
 
-    /// Returns the first time for each line of the wanted streams. No file is read for that.
+    /// Returns the chunk's earliest timestamp once for each line of the wanted streams, without
+    /// reading the file.
     pub fn first_times(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<Times> {
         let places = self.places(wanted).into_iter();
         let first = |place: Range<usize>| vec![self.times.0; place.len()];
@@ -103,10 +104,10 @@ impl Chunk {
             .collect()
     }
 
-    /// Returns the times of the lines of each wanted stream, if they are in a time. They rise.
+    /// Returns the timestamps of each wanted stream in a time range, in ascending order.
     ///
     /// # Errors
-    /// The same as those of [`read`](Self::read).
+    /// See [`read`](Self::read).
     pub fn read_times(
         &self,
         times: &Range<Time>,
@@ -130,10 +131,10 @@ impl Chunk {
         }
     }
 
-    /// Returns the lines as a file has them.
+    /// Returns the chunk in Parquet format.
     ///
     /// # Errors
-    /// The same as those of [`read`](Self::read).
+    /// See [`read`](Self::read).
     pub fn to_bytes(&self) -> io::Result<Bytes> {
         match &self.content {
             Content::Memory(rows) => {

@@ -1,4 +1,4 @@
-//! Numbers that are computed from lines.
+//! Evaluates metric queries.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -8,14 +8,15 @@ use thiserror::Error;
 use crate::line::{Labels, Line, Time};
 use crate::logql::{Aggregation, Function, Grouping, Metric, Operator};
 
-/// The most moments of a series, as in Loki.
+/// The maximum number of points per series, as in Loki.
 const MOMENTS_MAX: u64 = 11_000;
-/// The most numbers of all series together. More wouldn't fit into memory, nor into a graph.
+/// The maximum number of points in all series, which bounds memory and exceeds what a graph can
+/// show.
 const NUMBERS_MAX: usize = 500_000;
-/// The memory of the labels of all series together.
+/// The memory limit for the labels of all series.
 const LABEL_BYTES_MAX: usize = 256 << 20;
 
-/// The moments for which numbers are computed.
+/// The evenly spaced times at which a query is evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moments {
     first: Time,
@@ -24,29 +25,31 @@ pub struct Moments {
     count: usize,
 }
 
-/// Too much is asked for.
+/// The reason why a metric query cannot be evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum TooMuch {
-    /// There is no time between two moments, or no first moment.
-    #[error("there are no moments: the step must be greater than 0, and the end after the start")]
+    /// The step is zero, or the range ends before it starts.
+    #[error("invalid range: the step must be positive, and the end must not precede the start")]
     NoMoments,
-    /// There are too many moments.
-    #[error("a series has at most {MOMENTS_MAX} numbers: ask for a longer step")]
+    /// There are too many points per series.
+    #[error("too many points per series (limit: {MOMENTS_MAX}); increase the step")]
     Moments,
     /// There are too many series.
     #[error(
-        "there are more than {NUMBERS_MAX} numbers in all series: ask for a longer step, or for fewer series with `sum by (...)`"
+        "too many points in all series (limit: {NUMBERS_MAX}); increase the step, or aggregate \
+         with `sum by (...)`"
     )]
     Numbers,
     /// The labels of the series are too large.
     #[error(
-        "the labels of all series have more than {LABEL_BYTES_MAX} bytes: ask for fewer series with `sum by (...)`"
+        "series labels are too large (limit: {LABEL_BYTES_MAX} bytes); aggregate with `sum by \
+         (...)`"
     )]
     Labels,
 }
 
 impl Moments {
-    /// Returns one moment.
+    /// Returns the single evaluation time of an instant query.
     pub fn one(time: Time) -> Self {
         Self {
             first: time,
@@ -55,10 +58,10 @@ impl Moments {
         }
     }
 
-    /// Returns the moments of a range.
+    /// Returns the evaluation times of a range query.
     ///
     /// # Errors
-    /// If there are none, or too many.
+    /// If there are none or too many.
     pub fn each(step: Time, first: Time, last: Time) -> Result<Self, TooMuch> {
         let range = last.checked_sub(first).ok_or(TooMuch::NoMoments)?;
         let after_first = range.checked_div(step).ok_or(TooMuch::NoMoments)?;
@@ -69,51 +72,50 @@ impl Moments {
         Ok(Self { first, step, count })
     }
 
-    /// Returns each moment.
     fn iter(self) -> impl Iterator<Item = Time> {
         (0..self.count as u64).map(move |at| self.first + at * self.step)
     }
 
-    /// Returns the times whose lines count, if those of a range before each moment do.
+    /// Returns the time range of the lines to read if each point covers the preceding `range`.
     pub fn lines(self, range: Time) -> Range<Time> {
         let last = self.first + (self.count as u64 - 1) * self.step;
-        // The beginning of a range doesn't belong to it, and its end does.
+        // A point's window excludes its start and includes its end.
         (self.first + 1).saturating_sub(range)..last + 1
     }
 
-    /// Returns the first moment that isn't before a time. There may be none: then it is the one after the last.
+    /// Returns the index of the first point at or after `time`, or `count` if there is none.
     fn from(self, time: Time) -> usize {
         let at = time.saturating_sub(self.first).div_ceil(self.step) as usize;
         at.min(self.count)
     }
 }
 
-/// The numbers of a series with their times. Moments for which no line counts have none.
+/// The points of a series. Times whose window contains no lines are omitted.
 pub type Series = Vec<(Time, f64)>;
 
-/// A number or nothing for each moment.
+/// An optional value for each evaluation time.
 type Numbers = Vec<Option<f64>>;
 
-/// How many lines and bytes are more than at the moment before. There is one moment after the last one.
+/// The change in the line and byte counts at each evaluation time, with one extra slot at the end.
 type Changes = Vec<(i64, i64)>;
 
-/// Counts the lines of a query.
+/// Accumulates the lines of a metric query.
 pub struct Counts<'a> {
     moments: Moments,
     range: Time,
     function: Function,
     grouping: Grouping,
-    /// The steps that are left to do with the series.
+    /// The aggregations that remain to be applied to the series.
     aggregations: &'a [Aggregation],
     series: HashMap<Labels, Changes>,
     label_bytes: usize,
 }
 
 impl<'a> Counts<'a> {
-    /// Begins to count.
+    /// Creates an empty accumulator.
     pub fn new(metric: &'a Metric, moments: Moments) -> Self {
         let (mut aggregations, mut grouping) = (&metric.aggregations[..], Grouping::by_all());
-        // A sum needs no series of its parts. There can be one for each line.
+        // Compute an innermost sum directly, because its input could have one series per line.
         if let [outer @ .., last] = aggregations
             && last.operator == Operator::Sum
         {
@@ -130,12 +132,13 @@ impl<'a> Counts<'a> {
         }
     }
 
-    /// Returns whether lines must be read to count them, if their metadata has this name. Else, their streams and times are enough.
+    /// Returns whether the grouping depends on this metadata name. If so, lines that have it must
+    /// be read; otherwise their streams and timestamps suffice.
     pub fn needs(&self, metadata: &str) -> bool {
         self.grouping.has(metadata)
     }
 
-    /// Returns whether lines of two times, and of those between them, count for the same moments.
+    /// Returns whether all lines between two timestamps contribute to the same points.
     pub fn are_alike(&self, one: Time, other: Time) -> bool {
         let moment = |time: Time| self.moments.from(time);
         let end = |time: Time| moment(time.saturating_add(self.range));
@@ -150,7 +153,7 @@ impl<'a> Counts<'a> {
         self.add_all(line, &[line.record.time])
     }
 
-    /// Counts lines that differ from this one by their times only. These must rise.
+    /// Counts copies of `line` with the given timestamps, which must be in ascending order.
     ///
     /// # Errors
     /// If there are too many series.
@@ -168,7 +171,7 @@ impl<'a> Counts<'a> {
             vec![(0, 0); moments.count + 1]
         });
         let bytes = line.record.text.len() as i64;
-        // Each line begins to count at one moment, and ends at another.
+        // Each line enters the window at one point and leaves it at a later one.
         for (sign, after) in [(1, 0), (-1, range)] {
             let moment = |time: Time| moments.from(time.saturating_add(after));
             let mut rest = times;
@@ -244,7 +247,7 @@ fn aggregate(
 }
 
 impl Operator {
-    /// Makes one number of several, if there are any.
+    /// Aggregates values, or returns `None` if there are none.
     fn of(self, numbers: impl Iterator<Item = f64> + Clone) -> Option<f64> {
         let count = numbers.clone().count() as f64;
         let sum = || numbers.clone().sum::<f64>();
@@ -270,7 +273,7 @@ mod tests {
         labels.collect()
     }
 
-    /// Computes series from the lines of two apps.
+    /// Evaluates a query over sample lines of two apps.
     fn series(query: &str, moments: Moments) -> Result<Vec<(String, Series)>, TooMuch> {
         let lines = [
             (10, "mail", "info", "1"),
@@ -308,7 +311,7 @@ mod tests {
     #[test]
     fn each_line_counts_for_the_moments_after_it() {
         let second = 1_000_000_000;
-        let moments = Moments::each(10 * second, 10 * second, 45 * second).expect("there are four");
+        let moments = Moments::each(10 * second, 10 * second, 45 * second).expect("range should be valid");
         assert_eq!(moments.lines(10 * second), 1..40 * second + 1);
         for (query, expected) in [
             (
@@ -356,13 +359,13 @@ mod tests {
     fn lines_count_the_same_together_and_alone() {
         let second = 1_000_000_000;
         let moments = Moments::each(10 * second, 100 * second, 200 * second).expect("some");
-        let metric = Metric::parse("count_over_time({}[25s])").expect("it is right");
+        let metric = Metric::parse("count_over_time({}[25s])").expect("query should be valid");
         let line = Line::without_text(labels(&[("app", "mail")]).into());
         let times: Vec<_> = (0..100).map(|number| number * 3 * second).collect();
         let count = |parts: &[&[Time]]| {
             let mut counts = Counts::new(&metric, moments);
             let counted = parts.iter().try_for_each(|part| counts.add_all(&line, part));
-            counted.expect("they are few");
+            counted.expect("series should be within the limits");
             counts.finish()
         };
         let alone: Vec<_> = times.chunks(1).collect();
@@ -376,7 +379,7 @@ mod tests {
 
     #[test]
     fn the_labels_of_series_have_a_bounded_size() {
-        let metric = Metric::parse("rate({}[1m])").expect("it is right");
+        let metric = Metric::parse("rate({}[1m])").expect("query should be valid");
         let mut counts = Counts::new(&metric, Moments::one(0));
         let padding = "x".repeat(LABEL_BYTES_MAX / 100);
         let line = |id: usize| Line::without_text(labels(&[(&id.to_string(), &padding)]).into());
@@ -401,11 +404,11 @@ mod tests {
                 record: record(number).into(),
             })
         };
-        let moments = Moments::each(1, 0, 10_999).expect("they are allowed");
+        let moments = Moments::each(1, 0, 10_999).expect("range should be valid");
         for (query, is_allowed) in [
             ("count_over_time({}[1m])", false),
             ("max(count_over_time({}[1m]))", false),
-            // No series is made for each line.
+            // The sum does not create a series per line.
             ("sum(count_over_time({}[1m]))", true),
         ] {
             let metric = Metric::parse(query).expect(query);

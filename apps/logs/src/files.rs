@@ -1,5 +1,6 @@
-//! The files of a replica: one for each chunk of lines, and one that names them and has the rest. That one is replaced as a whole, so
-//! a crash leaves the old state or the new one.
+//! The state machine's files: one per chunk, and a state file that lists the chunks and holds
+//! everything else. The state file is replaced atomically, so a crash leaves either the old or the
+//! new state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,36 +14,38 @@ use crate::blocks::{Checksums, ChunkFile, IsClosed, checksums, damaged};
 use crate::chunk::Content;
 use crate::logs::Logs;
 
-/// The name of the format, and of the group. Its number rises with the format of commands, snapshots and the saved state: the data of an
-/// older version is refused, and not misread.
+/// The format identifier, which is also the cluster name. Its suffix increases whenever the format
+/// of commands, snapshots or the state file changes, so that older data is rejected instead of
+/// misread.
 pub const FORMAT: &str = "logs-5";
 
 const STATE: &str = "state";
 const NEW_STATE: &str = "state.new";
 const LOCK: &str = "lock";
 
-/// A directory with the lines of a replica.
+/// The directory that stores a replica's lines.
 pub struct Files {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// It is part of each name and rises when another replica's state replaces ours, so that no file of the old state is overwritten.
+    /// A part of each chunk's file name. It increases when a snapshot is restored, so that no file
+    /// of the old state is overwritten.
     generation: u64,
     chunks: BTreeMap<u64, Arc<ChunkFile>>,
-    /// How many were written since the state was saved.
+    /// The number of chunks written since the last save.
     unsaved: usize,
     is_closed: IsClosed,
-    /// Another process would remove files that are not saved yet.
+    /// Keeps out other processes, which would remove unsaved chunk files.
     _lock: Box<dyn DiskLock>,
 }
 
-/// The content of the file that names the others.
+/// The contents of the state file.
 #[derive(Serialize, Deserialize)]
 pub struct State {
-    /// The index and the term of the last command in it.
+    /// The index and term of the last applied command.
     pub position: (u64, u64),
-    /// The state of the library.
+    /// The library's own state.
     pub library: Vec<u8>,
-    /// All but the chunks' content.
+    /// The log store, without the contents of the chunks.
     pub logs: Logs,
     generation: u64,
     /// The checksums of each chunk's file.
@@ -58,17 +61,17 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
 }
 
 impl Files {
-    /// Opens a directory, and returns what was saved last.
+    /// Opens a directory and returns the last saved state.
     ///
     /// # Errors
-    /// If it can't be read, is damaged, or another process has it open.
+    /// If the directory cannot be read, is corrupt, or is locked by another process.
     pub fn open(disk: Arc<dyn Disk>, dir: PathBuf) -> io::Result<(Self, Option<State>)> {
         disk.create_dir(&dir)?;
-        // A killed process may have renamed the file and not flushed its name.
+        // A killed process may have renamed the state file without syncing the directory.
         disk.sync_dir(&dir)?;
         let lock = disk.lock(&dir.join(LOCK)).map_err(|error| {
             let reason = format!(
-                "can't lock {}, perhaps another process runs: {error}",
+                "cannot lock {}: {error}; another process may be using it",
                 dir.display()
             );
             io::Error::new(error.kind(), reason)
@@ -91,10 +94,10 @@ impl Files {
         Ok((files, state))
     }
 
-    /// Opens a directory on this machine.
+    /// Opens a directory on the real file system.
     ///
     /// # Errors
-    /// The same as those of [`open`](Self::open).
+    /// See [`open`](Self::open).
     pub fn open_real(dir: PathBuf) -> io::Result<(Self, Option<State>)> {
         Self::open(Arc::new(RealDisk), dir)
     }
@@ -108,7 +111,8 @@ impl Files {
         let bytes = bytes.strip_prefix(FORMAT.as_bytes()).ok_or_else(|| {
             let dir = self.dir.display();
             io::Error::other(format!(
-                "another version of logs has written {dir}: start that version, or begin with an empty directory"
+                "{dir} was written by another version of logs; run that version, or use an empty \
+                 data directory"
             ))
         })?;
         let mut state: State = postcard::from_bytes(bytes).map_err(io::Error::other)?;
@@ -124,7 +128,7 @@ impl Files {
         Ok(state)
     }
 
-    /// Removes files that a crash has left.
+    /// Removes files left behind by a crash, and checks that all chunk files exist.
     fn clean(&self) -> io::Result<()> {
         let names = self.disk.list(&self.dir)?;
         let mut left: BTreeSet<_> = names.iter().map(|name| self.dir.join(name)).collect();
@@ -146,10 +150,10 @@ impl Files {
         Arc::new(ChunkFile::new(disk, path, checksums, is_closed))
     }
 
-    /// Writes the content of a chunk. It lasts from the next [`save`](Self::save) on.
+    /// Writes a chunk file. It becomes durable with the next [`save`](Self::save).
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a file operation fails.
     pub fn write(&mut self, number: u64, bytes: &[u8]) -> io::Result<Content> {
         let file = self.file(number, checksums(bytes));
         self.create(file.path(), bytes)?;
@@ -166,21 +170,22 @@ impl Files {
     fn create(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let file = self.disk.create(path)?;
         let written = file.write_at(bytes, 0).and_then(|()| file.sync_data());
-        // A partial file only takes space. If it cannot be removed, the next start removes it.
+        // A partial file only wastes space. If removing it fails, it is removed at the next
+        // startup.
         written.inspect_err(|_| drop(self.disk.remove(path)))
     }
 
-    /// Gets ready for the state of another replica. Returns the files of the old one, which are needed until the next
-    /// [`save`](Self::save).
+    /// Starts a new generation before a snapshot is restored. Returns the files of the old state,
+    /// which must be kept until the next [`save`](Self::save).
     pub fn begin_anew(&mut self) -> Vec<Arc<ChunkFile>> {
         self.generation += 1;
         std::mem::take(&mut self.chunks).into_values().collect()
     }
 
-    /// Replaces the state that a start finds. All chunks must have been written.
+    /// Atomically replaces the state file. All chunks must have been written.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a file operation fails.
     pub fn save(&mut self, position: (u64, u64), library: &[u8], logs: &Logs) -> io::Result<()> {
         let is_needed = |number: &u64| logs.has_chunk(*number);
         let chunks = self.chunks.iter().filter(|(number, _)| is_needed(number));
@@ -197,7 +202,8 @@ impl Files {
         let checksum = crc32c::crc32c(&state).to_le_bytes();
         let new = self.dir.join(NEW_STATE);
         self.create(&new, &[&checksum[..], &state].concat())?;
-        // The names of new chunks must last before the one that needs them.
+        // The directory entries of new chunks must be durable before the state file that refers to
+        // them.
         self.disk.sync_dir(&self.dir)?;
         self.disk.rename(&new, &self.dir.join(STATE))?;
         self.disk.sync_dir(&self.dir)?;

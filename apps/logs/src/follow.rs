@@ -1,4 +1,4 @@
-//! New lines in a terminal, in colour.
+//! The `tail` subcommand, which prints new lines in color.
 
 use std::error::Error;
 use std::io::{IsTerminal, stdout};
@@ -16,7 +16,7 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use crate::line::{Labels, Time};
 use crate::tenant;
 
-/// Time between two attempts to connect.
+/// The backoff between connection attempts.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
@@ -30,10 +30,11 @@ struct Stream {
     values: Vec<(String, String)>,
 }
 
-/// Prints the last lines that a query selects, and each new one. Goes on at another replica if one ends.
+/// Prints the latest lines that match a query, then follows new lines. Fails over to the next
+/// replica if the connection is lost.
 ///
 /// # Errors
-/// If no replica can be asked at first.
+/// If the first connection attempt fails.
 pub async fn follow(
     addresses: &[String],
     query: &str,
@@ -79,7 +80,7 @@ pub async fn follow(
                 start = start.max(time + 1);
             }
         }
-        // All lines after the time of the last one are printed, however many came meanwhile.
+        // After reconnecting, print every line that arrived in the meantime.
         limit = usize::MAX;
     }
     Ok(())

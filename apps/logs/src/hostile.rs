@@ -1,4 +1,4 @@
-//! Clients that send too much, too little, or something else. The others go on.
+//! Tests that oversized, incomplete or invalid requests do not affect other clients.
 
 use std::future::pending;
 use std::io::Write;
@@ -21,7 +21,7 @@ use crate::port::Server;
 use crate::tenant::Tenants;
 use crate::users::Users;
 
-/// Only a paused clock waits for so long.
+/// Only used with a paused clock.
 const HOUR: Duration = Duration::from_secs(3_600);
 const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -30,7 +30,7 @@ const TAIL: &str = "GET /loki/api/v1/tail?query=%7B%7D HTTP/1.1\r\nHost: localho
     Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
     Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
 
-/// Opens a connection in memory, and sends something.
+/// Opens an in-memory connection and sends `sent`.
 async fn connect(client: &Client, sent: &str) -> DuplexStream {
     let server = Server {
         service: Arc::clone(&client.service),
@@ -39,26 +39,26 @@ async fn connect(client: &Client, sent: &str) -> DuplexStream {
     };
     let (mut ours, theirs) = duplex(4_096);
     tokio::spawn(server.answer(theirs, ([127, 0, 0, 1], 1).into(), pending()));
-    // The server may hang up before the end.
+    // The server may close the connection early.
     let _ = ours.write_all(sent.as_bytes()).await;
     ours
 }
 
-/// Returns all that comes until the server hangs up.
+/// Reads until the server closes the connection.
 async fn rest(mut connection: DuplexStream) -> String {
     let mut bytes = Vec::new();
     connection.read_to_end(&mut bytes).await.unwrap();
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Sends one message by RELP, and returns whether it is acknowledged.
+/// Sends one RELP message and returns whether it was acknowledged.
 async fn relp(client: &Client, text: &str) -> bool {
     let sent = format!("1 syslog {} {text}\n2 close 0\n", text.len());
     let answer = rest(connect(client, &sent).await).await;
     answer.contains("200 OK")
 }
 
-/// Begins to follow new lines.
+/// Opens a tail connection.
 async fn follow(client: &Client) -> DuplexStream {
     let (mut connection, mut head) = (connect(client, TAIL).await, Vec::new());
     while !head.ends_with(b"\r\n\r\n") {
@@ -68,7 +68,7 @@ async fn follow(client: &Client) -> DuplexStream {
     connection
 }
 
-/// Returns lines of this stream, in several chunks.
+/// Returns a store with lines of one stream in several chunks.
 fn logs(labels: &Labels, lines: Time) -> Logs {
     let keep = Keep {
         age: Time::MAX,
@@ -118,7 +118,7 @@ async fn silent_clients_are_disconnected() {
         let ended = timeout(HOUR, rest(connect(&client, sent).await)).await;
         assert!(ended.is_ok(), "{sent:?}");
     }
-    // rsyslog keeps its connection while it has nothing to send.
+    // rsyslog keeps its connection open while it is idle.
     let idle = connect(&client, "1 open 0\n").await;
     assert!(timeout(HOUR, rest(idle)).await.is_err());
 }
@@ -127,7 +127,7 @@ async fn silent_clients_are_disconnected() {
 async fn unfinished_messages_share_a_bounded_memory() {
     let client = Client::new();
     let (now, large) = (client.service.time(), "x".repeat(200_000));
-    // The memory that is left suffices for one large message, as a body and as a command.
+    // The remaining budget fits one large message, as both a body and a command.
     let mut others = client.service.memory.permit();
     others.grow(BUDGET_BYTES - 400_000).unwrap();
     let half = "x".repeat(500_000);
@@ -231,7 +231,7 @@ async fn a_reader_learns_that_its_client_has_left() {
         Ok(())
     };
     tokio::select! {
-        read = client.service.read(Tenants::default(), look) => panic!("it ends too early: {read:?}"),
+        read = client.service.read(Tenants::default(), look) => panic!("read finished too early: {read:?}"),
         has_left = begun => assert_eq!(has_left, Ok(false)),
     }
     leave.send(()).unwrap();
@@ -267,7 +267,7 @@ async fn tail_is_disconnected_instead_of_skipping_lines() {
 async fn a_follower_may_send_no_large_message() {
     let client = Client::new();
     let mut connection = follow(&client).await;
-    // This is the head of a binary frame of 65,535 bytes.
+    // The header of a 65,535-byte binary frame.
     let head = [0x82, 0xfe, 0xff, 0xff, 0, 0, 0, 0];
     connection.write_all(&head).await.unwrap();
     pause();

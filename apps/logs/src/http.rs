@@ -1,4 +1,4 @@
-//! The HTTP API as clients use it, with one replica in memory.
+//! Tests of the HTTP API against one in-memory replica.
 
 use std::sync::{Arc, mpsc};
 
@@ -21,7 +21,7 @@ use crate::users::Users;
 
 const HOUR: u64 = 3_600 * 1_000_000_000;
 
-/// A replica, and the way to ask it.
+/// A test client with its own replica.
 pub struct Client {
     pub service: Arc<Service>,
     pub router: Router,
@@ -58,9 +58,9 @@ impl Client {
 
     pub async fn ask(&self, request: Request<Body>) -> (StatusCode, String) {
         let answer = self.router.clone().oneshot(request).await;
-        let (head, body) = answer.expect("it always answers").into_parts();
-        let body = to_bytes(body, usize::MAX).await.expect("it is in memory");
-        let body = String::from_utf8(body.into()).expect("it is text");
+        let (head, body) = answer.expect("router should be infallible").into_parts();
+        let body = to_bytes(body, usize::MAX).await.expect("body should be readable");
+        let body = String::from_utf8(body.into()).expect("body should be UTF-8");
         (head.status, body)
     }
 
@@ -75,7 +75,7 @@ impl Client {
             request = request.header(*name, *value);
         }
         let request = request.body(Body::from(body.to_vec()));
-        self.ask(request.expect("it is right")).await
+        self.ask(request.expect("request should be valid")).await
     }
 
     pub async fn push(&self, body: &Value) -> (StatusCode, String) {
@@ -86,12 +86,12 @@ impl Client {
 
     pub async fn get(&self, path: &str) -> Value {
         let request = Request::get(format!("/loki/api/v1/{path}")).body(Body::empty());
-        let (status, body) = self.ask(request.expect("it is right")).await;
+        let (status, body) = self.ask(request.expect("request should be valid")).await;
         assert_eq!(status, StatusCode::OK, "{path}: {body}");
         serde_json::from_str(&body).expect(&body)
     }
 
-    /// Returns the texts of all lines.
+    /// Returns the text of every line.
     pub async fn texts(&self) -> Vec<String> {
         let answer = self
             .get("query_range?query={}&direction=forward&start=0")
@@ -101,13 +101,13 @@ impl Client {
 }
 
 fn texts(answer: &Value) -> Vec<String> {
-    let streams = answer["data"]["result"].as_array().expect("a list");
+    let streams = answer["data"]["result"].as_array().expect("result should be an array");
     let values = streams.iter().flat_map(|stream| stream["values"].as_array());
     let texts = values.flatten().filter_map(|value| value[1].as_str());
     texts.map(str::to_owned).collect()
 }
 
-/// The body of a push with one line of `{app="..."}`.
+/// Returns a push body with one line in the stream `{app="..."}`.
 pub fn line(app: &str, time: u64, text: &str) -> Value {
     json!({ "streams": [{ "stream": { "app": app }, "values": [[time.to_string(), text]] }] })
 }
@@ -122,7 +122,7 @@ async fn collectors_name_the_compression_or_not() {
             .to_string()
             .into_bytes()
     };
-    // A stream of the labels {a="b"} with one line "x" at the second that the byte says.
+    // A protobuf push with the line "x" in the stream {a="b"}, at the given Unix time.
     let push = |second: u64| {
         let mut seconds = Vec::new();
         prost::encoding::encode_varint(second, &mut seconds);
@@ -168,7 +168,7 @@ async fn the_good_lines_of_a_push_are_stored() {
         [time(5), "newer"]
     ]);
     let body = json!({ "streams": [{ "stream": { "app": "mail" }, "values": values }] });
-    // A client that sends it again stores nothing twice.
+    // A retry stores no duplicates.
     for _ in 0..2 {
         let (status, reason) = client.push(&body).await;
         assert_eq!(status, 400);
@@ -176,7 +176,7 @@ async fn the_good_lines_of_a_push_are_stored() {
         assert!(reason.contains("total ignored: 1 out of 3"), "{reason}");
         assert_eq!(client.texts().await, ["newer", "new"]);
     }
-    // It is enough to send the good ones again.
+    // Retrying only the valid lines succeeds.
     let values = json!([[time(0), "new"], [time(5), "newer"]]);
     let body = json!({ "streams": [{ "stream": { "app": "mail" }, "values": values }] });
     assert_eq!(client.push(&body).await.0, 204);
@@ -264,7 +264,7 @@ async fn grafana_gets_its_histogram() {
         answer["data"],
         json!({ "resultType": "vector", "result": result })
     );
-    // It tests the connection at this moment.
+    // Grafana's connection test.
     let answer = client
         .get("query?query=vector(1)%2Bvector(1)&time=4000000000")
         .await;
@@ -274,7 +274,7 @@ async fn grafana_gets_its_histogram() {
 
 #[tokio::test]
 async fn unauthenticated_clients_change_nothing() {
-    let users = Users::parse("ann:secret").expect("it is right");
+    let users = Users::parse("ann:secret").expect("user file should be valid");
     let client = Client::with(Some(users));
     let body = line("mail", client.service.time(), "x").to_string();
     let login = |login| {
@@ -295,8 +295,8 @@ async fn unauthenticated_clients_change_nothing() {
         assert_eq!(lines, u64::from(status == 204));
     }
     for (path, status, text) in [
-        ("ready", 200, "replica 1 leads"),
-        ("metrics", 401, "log in"),
+        ("ready", 200, "replica 1 is the leader"),
+        ("metrics", 401, "authentication required"),
     ] {
         let request = Request::get(format!("/{path}")).body(Body::empty());
         let answer = client.ask(request.unwrap()).await;
@@ -335,7 +335,7 @@ async fn a_query_is_in_the_address_or_in_a_form() {
     assert!(answer.contains(r#"[{"app":"web"}]"#), "{answer}");
     let (_, answer) = client.post("label/app/values", &form, query).await;
     assert!(answer.contains(r#"["web"]"#), "{answer}");
-    // Without a query that is understood, all lines would come.
+    // A missing or ignored query would select all lines.
     for (headers, body) in [(&form[..], &b""[..]), (&[], query), (&form, b"limit=5")] {
         let answer = client.post("query_range", headers, body).await;
         assert_eq!(answer.0, 400, "{}", answer.1);

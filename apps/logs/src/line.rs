@@ -1,4 +1,4 @@
-//! Lines, and the labels that tell where they come from.
+//! Log lines and their labels.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,22 +6,24 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-/// Nanoseconds since 1970.
+/// Nanoseconds since the Unix epoch.
 pub type Time = u64;
 
-/// The last moment that anybody can ask for. It is in 2262, and sums of two such times fit into a number.
+/// The latest time that can be queried, in the year 2262. The sum of two such times does not
+/// overflow.
 pub const TIME_MAX: Time = i64::MAX as Time;
 
-/// The most memory that the labels of one stream may take. A file has them beside each line.
+/// The memory limit for the labels of one stream. Chunk files store the labels with each line.
 pub const LABELS_BYTES_MAX: usize = 16 << 10;
 /// The reserved label that holds a stream's tenant. Streams of the default tenant do not have it.
 pub const TENANT_LABEL: &str = "__tenant_id__";
-/// Memory that each label takes besides its name and its value.
+/// The memory overhead of a label, in addition to its name and value.
 const LABEL_BYTES: usize = 80;
-/// Memory that a line takes besides its text and its metadata.
+/// The memory overhead of a line, in addition to its text and metadata.
 const LINE_BYTES: usize = 128;
 
-/// Names and their values, each name once. A line may have some of its own, so this is small.
+/// A set of name-value pairs with unique names. The representation is compact because each line may
+/// have its own set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(from = "BTreeMap<String, String>")]
 pub struct Labels(
@@ -35,7 +37,7 @@ impl From<BTreeMap<String, String>> for Labels {
     }
 }
 
-/// Of two equal names, the last one counts.
+/// If a name occurs twice, the last value wins.
 impl FromIterator<(String, String)> for Labels {
     fn from_iter<I: IntoIterator<Item = (String, String)>>(labels: I) -> Self {
         BTreeMap::from_iter(labels).into()
@@ -48,7 +50,7 @@ impl Serialize for Labels {
     }
 }
 
-/// As Loki writes them: `{app="mail", host="one"}`.
+/// Uses Loki's format: `{app="mail", host="one"}`.
 impl fmt::Display for Labels {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let labels = self.iter().map(|(name, value)| format!("{name}={value:?}"));
@@ -57,31 +59,32 @@ impl fmt::Display for Labels {
 }
 
 impl Labels {
-    /// Returns the value of a name.
+    /// Returns the value of a label.
     pub fn get(&self, name: &str) -> Option<&str> {
         let at = self.0.binary_search_by(|(key, _)| key.as_str().cmp(name));
         at.ok().map(|at| self.0[at].1.as_str())
     }
 
-    /// Returns all of them, by name.
+    /// Iterates over the labels, sorted by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> + Clone {
         self.0.iter().map(|(name, value)| (&name[..], &value[..]))
     }
 
-    /// Returns those with these names.
+    /// Returns the labels whose names match `wants`.
     pub fn filter(&self, wants: impl Fn(&str) -> bool) -> Self {
         let labels = self.0.iter().filter(|(name, _)| wants(name));
         Self(labels.cloned().collect())
     }
 
-    /// Returns these together with others that have other names.
+    /// Merges two label sets, which must have no name in common.
     pub fn with(mut self, others: Self) -> Self {
         self.0.extend(others.0);
         self.0.sort_unstable();
         self
     }
 
-    /// Returns the metadata of a line of this stream, under names that a query can have, and that the stream doesn't have.
+    /// Builds the metadata for a line of this stream. Names are sanitized for use in queries, and
+    /// get the suffix `_extracted` if they collide with a stream label.
     pub fn metadata(&self, metadata: impl IntoIterator<Item = (String, String)>) -> Self {
         let rename = |(name, value): (String, String)| {
             let name = label_name(&name);
@@ -93,74 +96,75 @@ impl Labels {
         metadata.into_iter().map(rename).collect()
     }
 
-    /// Returns whether there are none.
+    /// Returns whether there are no labels.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Returns their memory.
+    /// Returns the in-memory size in bytes.
     pub fn bytes(&self) -> usize {
         let bytes = |(name, value): (&str, &str)| name.len() + value.len() + LABEL_BYTES;
         self.iter().map(bytes).sum()
     }
 }
 
-/// Replaces the characters of a name that a query can't have.
+/// Replaces the characters that are not valid in a label name with underscores.
 pub fn label_name(name: &str) -> String {
     name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "_")
 }
 
-/// A line as its source wrote it.
+/// A line as received from its source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// When it was written.
+    /// The timestamp.
     pub time: Time,
     /// The text.
     pub text: String,
-    /// More about this line, such as the number of a request. Loki calls it *structured metadata*. It makes no stream, and has
-    /// no name that the stream has.
+    /// Loki's *structured metadata*, such as a request ID. It does not create a stream, and its
+    /// names are distinct from the stream's labels.
     pub metadata: Labels,
 }
 
 impl Record {
-    /// Returns its memory.
+    /// Returns the in-memory size in bytes.
     pub fn bytes(&self) -> usize {
         LINE_BYTES + self.text.len() + self.metadata.bytes()
     }
 }
 
-/// The lines of each stream, in the order of the request.
+/// The lines of each stream, in request order.
 pub type Streams = Vec<(Labels, Vec<Record>)>;
 
-/// Lines that a client sends together.
+/// The lines of one request or syslog message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
-    /// Names the content, if a batch with the same content is the same one sent again.
+    /// The idempotency key. A later batch with the same key is treated as a retry.
     pub name: Option<[u8; 16]>,
-    /// Whether a line is left out if an earlier batch had it, with the same time, labels, text and metadata.
+    /// Whether to drop lines that an earlier batch contained, with the same timestamp, labels, text
+    /// and metadata.
     pub drops_repeated: bool,
     /// The lines of each stream, in order.
     pub streams: Streams,
 }
 
-/// A line as readers get it.
+/// A stored line, as returned to queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// The place of the line in the one order that all readers see.
+    /// The line's position in the total order that all readers see.
     pub number: u64,
-    /// Where it comes from.
+    /// The labels of its stream.
     pub labels: Arc<Labels>,
-    /// The text that its source wrote.
+    /// The timestamp, text and metadata.
     pub record: Arc<Record>,
 }
 
 impl Line {
-    /// Returns its size in an answer, which may repeat the labels for each line.
+    /// Returns the line's size in a response, which may repeat the labels for each line.
     pub fn bytes(&self) -> usize {
         self.labels.bytes() + self.record.bytes()
     }
 
-    /// Returns a line of which only the stream is known.
+    /// Returns a placeholder line that has only stream labels.
     pub fn without_text(labels: Arc<Labels>) -> Self {
         Self {
             number: 0,

@@ -1,4 +1,4 @@
-//! The part of Loki's query language that selects lines: `{app="mail", host=~"a.*"} |= "error" | trace_id="7"`.
+//! LogQL log queries, such as `{app="mail", host=~"a.*"} |= "error" | trace_id="7"`.
 
 mod metric;
 mod rest;
@@ -12,17 +12,17 @@ pub use rest::duration;
 
 use crate::line::{Labels, Line};
 
-/// The most aggregations around each other. Each goes through all numbers.
+/// The maximum nesting depth of aggregations, each of which iterates over all points.
 const AGGREGATIONS_MAX: usize = 16;
 
-/// A query.
+/// A log query: a stream selector and a pipeline of filters.
 #[derive(Clone, Debug)]
 pub struct Query {
     matchers: Vec<(String, Matcher)>,
     stages: Vec<Stage>,
 }
 
-/// A demand on a text. A label that is missing is an empty text.
+/// A condition on a string. A missing label is treated as an empty string.
 #[derive(Clone, Debug)]
 struct Matcher {
     is_negated: bool,
@@ -35,21 +35,21 @@ enum Pattern {
     Regex(Regex),
 }
 
-/// A condition for the lines of a stream.
+/// A pipeline stage that filters lines.
 #[derive(Clone, Debug)]
 enum Stage {
-    /// The line has this somewhere.
+    /// A line filter, which matches anywhere in the text.
     Text(Matcher),
-    /// The labels of the stream and of the line match all of one of these lists.
+    /// A label filter in disjunctive normal form, over the stream labels and the line's metadata.
     Labels(Vec<Vec<(String, Matcher)>>),
 }
 
-/// The question of a query.
+/// A LogQL query of either kind.
 #[derive(Clone, Debug)]
 pub enum Question {
-    /// Lines.
+    /// A log query.
     Lines(Query),
-    /// Numbers that are computed from lines.
+    /// A metric query.
     Numbers(Metric),
 }
 
@@ -57,7 +57,7 @@ impl Question {
     /// Parses a query.
     ///
     /// # Errors
-    /// If it is no query, or one that is not built here.
+    /// If the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         match text.trim_start().starts_with('{') {
             true => Query::parse(text).map(Self::Lines),
@@ -66,25 +66,25 @@ impl Question {
     }
 }
 
-/// A query that can't be understood.
+/// An error from parsing a query.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum QueryError {
-    /// Something else was expected.
+    /// A syntax error.
     #[error("parse error at {rest:?}: expected {expected}")]
     Expected {
-        /// What would be right.
+        /// A description of the expected token.
         expected: &'static str,
-        /// The query from there on.
+        /// The remaining input.
         rest: String,
     },
-    /// A regular expression is wrong.
+    /// A regular expression is invalid.
     #[error("parse error: {0}")]
     Regex(String),
     /// Too many aggregations are nested.
-    #[error("a query may have {AGGREGATIONS_MAX} aggregations at most")]
+    #[error("too many nested aggregations (limit: {AGGREGATIONS_MAX})")]
     TooDeep,
-    /// Loki knows this, and we don't.
-    #[error("{0:?} is not built here; the README of logs lists what is")]
+    /// The query uses a LogQL feature that is not implemented.
+    #[error("{0:?} is not supported; see the README of logs for the supported LogQL subset")]
     NotBuilt(String),
 }
 
@@ -92,7 +92,7 @@ impl Query {
     /// Parses a query.
     ///
     /// # Errors
-    /// If it is no query, or one that is not built here.
+    /// If the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         let mut rest = Rest::new(text);
         let query = Self::take(&mut rest)?;
@@ -118,12 +118,12 @@ impl Query {
         Ok(Self { matchers, stages })
     }
 
-    /// Returns the labels of a stream that is written like a query: `{app="mail"}`.
+    /// Parses stream labels in selector syntax, such as `{app="mail"}`.
     ///
     /// # Errors
-    /// If it is written otherwise.
+    /// If `text` is not a list of `name="value"` pairs in braces.
     pub fn labels(text: &str) -> Result<Labels, QueryError> {
-        // This is no call of `parse`, which would compile regular expressions.
+        // This does not use `parse`, which would compile regular expressions.
         let (mut rest, mut labels) = (Rest::new(text), Vec::new());
         rest.expect("{")?;
         while !rest.skip("}") {
@@ -138,19 +138,19 @@ impl Query {
         Ok(labels.into_iter().collect())
     }
 
-    /// Returns whether it selects a stream.
+    /// Returns whether the stream selector matches `labels`.
     pub fn selects(&self, labels: &Labels) -> bool {
         let mut matchers = self.matchers.iter();
         matchers.all(|(name, matcher)| matcher.is_equal(labels.get(name).unwrap_or_default()))
     }
 
-    /// Returns whether it selects lines by their text.
+    /// Returns whether the query has a line filter.
     pub fn needs_texts(&self) -> bool {
         let mut stages = self.stages.iter();
         stages.any(|stage| matches!(stage, Stage::Text(_)))
     }
 
-    /// Returns whether it selects lines by a label of this name, which may be in their metadata.
+    /// Returns whether a label filter uses this name, which may be in a line's metadata.
     pub fn needs(&self, label: &str) -> bool {
         self.stages.iter().any(|stage| match stage {
             Stage::Text(_) => false,
@@ -158,7 +158,7 @@ impl Query {
         })
     }
 
-    /// Returns whether it selects a line of a selected stream.
+    /// Returns whether a line of a selected stream passes all filters.
     pub fn has(&self, line: &Line) -> bool {
         self.stages.iter().all(|stage| match stage {
             Stage::Text(matcher) => matcher.is_in(&line.record.text),
@@ -174,7 +174,8 @@ impl Query {
 }
 
 impl Stage {
-    /// Takes the next stage, if there is one. One that changes nothing is empty.
+    /// Parses the next stage. Returns `None` at the end of the pipeline, and `Some(None)` for a
+    /// stage that has no effect.
     fn take(rest: &mut Rest<'_>) -> Result<Option<Option<Self>>, QueryError> {
         let operator = rest.operator([
             ("|=", false, false),
@@ -214,12 +215,13 @@ impl Stage {
             } else if !rest.skip_word("and") && !rest.skip(",") {
                 return Ok(Some(Some(Self::Labels(either))));
             }
-            let all = either.last_mut().expect("it has one at least");
+            let all = either.last_mut().expect("list should not be empty");
             all.push(Matcher::of_label(rest)?);
         }
     }
 
-    /// Grafana drops the labels that tell of errors. No line has them here.
+    /// Parses a `drop` stage. Grafana uses it for the `__error__` labels, which lines never have
+    /// here.
     fn drop(rest: &mut Rest<'_>) -> Result<(), QueryError> {
         loop {
             let before = *rest;
@@ -234,7 +236,7 @@ impl Stage {
 }
 
 impl Matcher {
-    /// Takes the name of a label, and what its value must be.
+    /// Parses a label name and its matcher.
     fn of_label(rest: &mut Rest<'_>) -> Result<(String, Self), QueryError> {
         let name = rest.name()?;
         let operator = rest.operator([
@@ -316,7 +318,7 @@ mod tests {
             ("{app=\"mail\"} |~ `retry \\d+$`", true),
             ("{app=\"mail\"} !~ `retry \\d+`", false),
             ("{}", true),
-            // The metadata of a line is no label of its stream.
+            // The stream selector does not match metadata.
             (r#"{trace_id="7"}"#, false),
             (r#"{app="mail"} | trace_id="7""#, true),
             (r#"{app="mail"} | trace_id!="7""#, false),
@@ -348,24 +350,24 @@ mod tests {
         for (query, reason) in [
             ("", "expected { or a function"),
             ("{app}", "expected =, !=, =~ or !~"),
-            ("{app=mail}", "a text between quotes"),
+            ("{app=mail}", "a quoted string"),
             (r#"{app="mail""#, "a comma or }"),
             (r#"{app=~"("}"#, "regex parse error"),
-            (r#"{app="mail"} | json"#, r#""| json" is not built here"#),
+            (r#"{app="mail"} | json"#, r#""| json" is not supported"#),
             (
                 r#"{app="mail"} | status >= 400"#,
                 r#""| status >= 400" is not"#,
             ),
-            (r#"{app="mail"} | drop app"#, r#""app" is not built here"#),
-            (r#"{app="mail"} | app="a" or"#, "the name of a label"),
-            (r#"rate({app="mail"})"#, "a range, as in [5m]"),
-            (r#"rate({app="mail"}[soon])"#, "a range, as in [5m]"),
-            (r#"rate({app="mail"}[0s])"#, "a range, as in [5m]"),
+            (r#"{app="mail"} | drop app"#, r#""app" is not supported"#),
+            (r#"{app="mail"} | app="a" or"#, "a label name"),
+            (r#"rate({app="mail"})"#, "a range such as [5m]"),
+            (r#"rate({app="mail"}[soon])"#, "a range such as [5m]"),
+            (r#"rate({app="mail"}[0s])"#, "a range such as [5m]"),
             (r#"sum by (app (rate({app="mail"}[5m])))"#, "a comma or )"),
             (r#"sum(rate({app="mail"}[5m]) / 2)"#, "expected )"),
             (
                 r#"sum(rate({app="mail"}[5m])) / 2"#,
-                r#""/ 2" is not built here"#,
+                r#""/ 2" is not supported"#,
             ),
             (
                 r#"topk(5, rate({app="mail"}[5m]))"#,
@@ -374,7 +376,7 @@ mod tests {
             (&"sum(".repeat(100_000), "a function"),
             (
                 &format!("{}rate({{}}[5m]){}", "sum(".repeat(17), ")".repeat(17)),
-                "16 aggregations at most",
+                "aggregations (limit: 16)",
             ),
         ] {
             let error = Question::parse(query).expect_err(query).to_string();

@@ -1,4 +1,5 @@
-//! All lines. The same batches in the same order give the same lines: nothing here asks a clock.
+//! The replicated log store. It is deterministic: callers pass in the time, and nothing here reads
+//! a clock.
 
 mod budget;
 mod read;
@@ -21,49 +22,51 @@ use crate::chunk::{Chunk, Content};
 use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Line, Record, Time};
 use crate::parquet::Row;
 
-/// A batch that is sent again within this time counts once.
+/// The window in which a retried batch is deduplicated.
 const REPEATED_WITHIN: Time = 3_600 * 1_000_000_000;
-/// The most batches that are remembered for that.
+/// The maximum number of idempotency keys to keep.
 const NAMES_MAX: usize = 1_000_000;
-/// The memory of the new lines. With more, they become a chunk. While it is written, new ones wait.
+/// The size at which the new lines become a chunk. Applying is blocked while a chunk is written.
 const CHUNK_BYTES: u64 = 16 << 20;
-/// There are so many chunks at least, when the oldest one goes.
+/// Chunks are small enough that the retention limits cover at least this many.
 const CHUNKS_MIN: u64 = 16;
-/// The most names in the metadata of a chunk's lines that are remembered.
+/// The maximum number of metadata names that a chunk records.
 const METADATA_NAMES_MAX: usize = 100;
-/// The memory of the labels of the new lines. With more, these become a chunk, so that the labels can go with it.
+/// The label size at which the new lines become a chunk, so that evicting the chunk can free the
+/// labels.
 const NEW_STREAM_BYTES_MAX: u64 = TENANT_BYTES_MAX / 4;
 
-/// How long lines are kept. Every batch carries this, so that all replicas remove the same lines.
+/// The retention policy. Every command carries it, so that all replicas remove the same lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keep {
-    /// The age of the oldest lines, in nanoseconds.
+    /// The maximum age of a line, in nanoseconds.
     pub age: Time,
-    /// The bytes of all lines together, before they are compressed.
+    /// The maximum uncompressed size of all lines.
     pub bytes: u64,
 }
 
-/// All lines. To clone them costs the same, however many there are.
+/// All stored lines. Cloning takes constant time.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Logs {
-    /// The number of the stream and the line, by time and then in the order of the log.
+    /// The lines that are not in a chunk yet, with their stream IDs, keyed by timestamp and line
+    /// number.
     new: OrdMap<(Time, u64), (u32, Arc<Record>)>,
     new_bytes: u64,
     /// The streams of the new lines.
     new_streams: OrdSet<u32>,
     new_stream_bytes: u64,
-    /// When the first of the new lines came.
+    /// The arrival time of the first new line.
     new_since: Time,
-    /// The older lines, as they came.
+    /// The older lines, in arrival order.
     chunks: OrdMap<u64, Chunk>,
     streams: OrdMap<u32, Stream>,
     numbers: OrdMap<Arc<Labels>, u32>,
     budget: LabelBudget,
-    /// The batches of the last hour, by name and by the time at which they came.
+    /// The idempotency keys of the last hour. `came` orders them by arrival time.
     names: OrdSet<[u8; 16]>,
     came: OrdSet<(Time, [u8; 16])>,
     seen: Seen,
-    /// Of all lines.
+    /// Totals over all stored lines.
     lines: u64,
     bytes: u64,
     last_line: u64,
@@ -71,11 +74,12 @@ pub struct Logs {
     last_chunk: u64,
 }
 
-/// A source of lines.
+/// A distinct label set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Stream {
     labels: Arc<Labels>,
-    /// The chunks with its lines, and perhaps the new lines.
+    /// A reference count: one for each chunk with lines of this stream, plus one if it has new
+    /// lines.
     uses: u64,
 }
 
@@ -106,7 +110,8 @@ impl Logs {
         Err(StreamLimit)
     }
 
-    /// Adds the lines of a batch, and removes old ones. Returns the new ones: none if the batch was there before.
+    /// Adds a batch and applies retention. Returns the added lines, which are empty for a duplicate
+    /// batch.
     pub fn push(&mut self, now: Time, mut batch: Batch, keep: Keep) -> Vec<Line> {
         self.forget_names(now);
         if let Some(name) = batch.name {
@@ -123,7 +128,8 @@ impl Logs {
         }
         let mut added = Vec::new();
         for (labels, lines) in batch.streams {
-            // No replica proposes larger labels. If one did, no replica could write their file.
+            // Validation rejects larger labels. If any got here, no replica could write the chunk
+            // file.
             if lines.is_empty() || labels.bytes() > LABELS_BYTES_MAX {
                 continue;
             }
@@ -150,7 +156,7 @@ impl Logs {
         added
     }
 
-    /// Forgets the names of batches that nobody sends again.
+    /// Expires old idempotency keys.
     fn forget_names(&mut self, now: Time) {
         while let Some((time, name)) = self.came.get_min().copied() {
             if time + REPEATED_WITHIN > now && self.came.len() < NAMES_MAX {
@@ -161,7 +167,7 @@ impl Logs {
         }
     }
 
-    /// Returns the number of a stream that gets new lines.
+    /// Returns the ID of a stream that receives new lines, creating the stream if necessary.
     fn stream(&mut self, labels: Labels) -> (u32, Arc<Labels>) {
         let (number, labels) = match self.numbers.get_key_value(&labels) {
             Some((labels, number)) => (*number, Arc::clone(labels)),
@@ -185,7 +191,7 @@ impl Logs {
         (number, labels)
     }
 
-    /// Returns the next number that no stream has. Numbers begin anew after the largest one.
+    /// Returns the next unused stream ID. IDs wrap around.
     fn free_stream_number(&self) -> u32 {
         let mut number = self.last_stream.wrapping_add(1);
         while self.streams.contains_key(&number) {
@@ -194,7 +200,7 @@ impl Logs {
         number
     }
 
-    /// Makes a chunk of the new lines if they are many, or if the first of them is old.
+    /// Turns the new lines into a chunk if they are large or old enough.
     fn end_chunk(&mut self, now: Time, keep: Keep) {
         let is_full = self.new_bytes >= CHUNK_BYTES.min(keep.bytes / CHUNKS_MIN)
             || self.new_stream_bytes >= NEW_STREAM_BYTES_MAX;
@@ -214,7 +220,7 @@ impl Logs {
             (stream, line)
         };
         let mut rows: Vec<_> = mem::take(&mut self.new).into_iter().map(row).collect();
-        // Those of a stream stay in their order.
+        // The sort is stable, so each stream's lines stay in order.
         rows.sort_by_key(|(stream, _)| *stream);
         let streams = rows.chunk_by(|(one, _), (other, _)| one == other);
         let streams = streams.map(|rows| (rows[0].0, rows.len() as u32));
@@ -232,12 +238,12 @@ impl Logs {
         self.chunks.insert(self.last_chunk, chunk);
     }
 
-    /// Returns the oldest chunk and its number, if retention removes it.
+    /// Returns the oldest chunk and its number if retention requires its removal.
     pub fn expired(&self, now: Time, keep: Keep) -> Option<&(u64, Chunk)> {
         self.chunks.get_min().filter(|(_, chunk)| {
             let is_old = chunk.times.1.saturating_add(keep.age) < now;
             let are_too_many = self.bytes > keep.bytes || self.budget.must_evict();
-            // The newest one stays, however small the limit is.
+            // The size limit never removes the newest chunk.
             is_old || are_too_many && self.chunks.len() > 1
         })
     }
@@ -251,7 +257,7 @@ impl Logs {
             for (number, _) in chunk.streams.iter() {
                 self.streams[number].uses -= 1;
                 if self.streams[number].uses == 0 {
-                    let stream = self.streams.remove(number).expect("it is there");
+                    let stream = self.streams.remove(number).expect("stream should exist");
                     self.numbers.remove(&stream.labels);
                     self.budget.remove(&stream.labels);
                 }
@@ -259,7 +265,7 @@ impl Logs {
         }
     }
 
-    /// Returns a digest. It differs if replicas have not done the same.
+    /// Returns a digest that reveals whether replicas have diverged.
     pub fn digest(&self) -> u64 {
         let numbers = [
             self.lines,
@@ -277,7 +283,7 @@ impl Logs {
     }
 }
 
-/// Returns the names in the metadata of lines, unless they are many.
+/// Returns the metadata names in `rows`, or `None` if there are too many.
 fn names(rows: &[Row]) -> Option<Arc<[String]>> {
     let names = rows
         .iter()
@@ -287,29 +293,29 @@ fn names(rows: &[Row]) -> Option<Arc<[String]>> {
     is_few.then(|| names.into_iter().map(str::to_owned).collect())
 }
 
-/// The view of those who store the chunks.
+/// Methods for the storage layer.
 impl Logs {
-    /// Returns all chunks, in the order of their numbers.
+    /// Returns all chunks, ordered by number.
     pub fn chunks(&self) -> impl Iterator<Item = &Chunk> {
         self.chunks.values()
     }
 
-    /// Returns whether there is a chunk of this number.
+    /// Returns whether a chunk with this number exists.
     pub fn has_chunk(&self, number: u64) -> bool {
         self.chunks.contains_key(&number)
     }
 
-    /// Returns whether a chunk is in memory only.
+    /// Returns whether any chunk has not been written to a file yet.
     pub fn has_new_chunk(&self) -> bool {
         self.chunks
             .get_max()
             .is_some_and(|(_, chunk)| chunk.is_new())
     }
 
-    /// Sets where the lines of each chunk are.
+    /// Replaces the location of each chunk's lines.
     ///
     /// # Errors
-    /// Those of `content`.
+    /// If `content` fails.
     pub fn set_contents(
         &mut self,
         mut content: impl FnMut(u64, &Chunk) -> io::Result<Content>,
@@ -332,7 +338,7 @@ mod tests {
         bytes: u64::MAX,
     };
 
-    /// Adds a line to the stream of an app. Returns whether it was taken.
+    /// Adds a line to an app's stream. Returns whether it was accepted.
     fn push(logs: &mut Logs, app: String) -> bool {
         let labels = Labels::from_iter([("app".to_owned(), app)]);
         push_labels(logs, labels)

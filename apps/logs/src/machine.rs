@@ -1,4 +1,4 @@
-//! The replicated lines. Those who follow hear of each new one.
+//! The state machine, which stores lines and publishes them to tail clients.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -18,26 +18,27 @@ use crate::files::{Files, State};
 use crate::line::{Batch, Line};
 use crate::logs::{Keep, Logs};
 
-/// The news that those who follow may be late.
+/// The number of commands by which a tail client may lag.
 const NEWS: usize = 1024;
-/// After so many entries the state is saved. Until then, the log has what a crash would take.
+/// The number of entries between saves. After a crash, unsaved entries are replayed from the log.
 pub const SAVE_EVERY: u64 = 50_000;
-/// After so many new chunks it is saved, too. It has the names of up to a million batches, which are more than a chunk.
+/// The number of new chunks that also triggers a save. It is above one because the state file holds
+/// up to a million idempotency keys and can be larger than a chunk.
 const SAVE_EVERY_CHUNKS: usize = 4;
 
-/// A command of the log: batches of one client, to be added in order.
+/// A replicated command: batches from one client, to be added in order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Push {
     /// The batches.
     pub batches: Vec<Batch>,
-    /// How long lines are kept from now on.
+    /// The retention policy to apply.
     pub keep: Keep,
 }
 
 impl Push {
-    /// Returns the bytes for the log.
+    /// Serializes the command.
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("every batch can be written")
+        postcard::to_stdvec(self).expect("command should serialize")
     }
 }
 
@@ -51,16 +52,17 @@ pub struct Pushed {
     pub rejected_batch: Option<usize>,
 }
 
-/// The state machine. New lines are in its memory, and in the log until a chunk of them is in a file.
+/// The state machine. New lines are held in memory, and the Raft log keeps them durable until they
+/// are saved.
 pub struct Machine {
-    /// The lines.
+    /// The stored lines.
     pub logs: Logs,
     local: Local,
     files: Files,
     /// Whether a command has removed lines without adding any. Only a save frees their space.
     has_shrunk: bool,
     saved: (Position, LibraryState),
-    /// The files of the state before the one that was restored, if that is not saved yet.
+    /// The files of the previous state, while a restored snapshot has not been saved yet.
     replaced: Option<Vec<Arc<ChunkFile>>>,
 }
 
@@ -84,7 +86,7 @@ impl Default for Local {
 }
 
 impl Machine {
-    /// Goes on where the files end.
+    /// Creates a state machine from its files and their saved state.
     pub fn new((files, state): (Files, Option<State>)) -> Self {
         let saved = state.as_ref().map(|state| {
             let (index, term) = state.position;
@@ -138,7 +140,7 @@ impl RawStateMachine for Machine {
         let added: Arc<[Line]> = added.into();
         self.has_shrunk |= added.is_empty() && self.logs.size() < size;
         if !added.is_empty() {
-            // Perhaps nobody follows.
+            // This fails only if there are no subscribers.
             let _ = self.local.news.send(Arc::clone(&added));
         }
         Ok(Pushed {
@@ -201,7 +203,7 @@ impl DurableStateMachine for Machine {
     }
 }
 
-/// The lines as they were at one moment.
+/// A point-in-time view of the stored lines.
 #[derive(Debug)]
 pub struct View(Logs);
 

@@ -1,4 +1,4 @@
-//! Collects lines on several machines, for clients of Loki, OpenTelemetry and rsyslog.
+//! A replicated log store for Loki, OpenTelemetry and rsyslog clients.
 
 mod answer;
 mod asked;
@@ -63,66 +63,68 @@ use crate::port::Server;
 use crate::service::Service;
 use crate::users::Users;
 
-/// It gives the memory of a large request back. The system's allocator keeps it for each thread that has had one.
+/// mimalloc returns the memory of a large request to the OS, whereas the system allocator retains
+/// it per thread.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// The port of Loki.
+/// Loki's default port.
 const PORT: u16 = 3100;
 const HOUR: u64 = 3_600 * 1_000_000_000;
 
-/// Collects the lines of many machines, complete and in one order, for clients of Loki, OpenTelemetry and rsyslog.
+/// A replicated log store with a total order of lines, for Loki, OpenTelemetry and rsyslog clients.
 #[derive(Parser)]
 #[command(version)]
 enum Options {
-    /// Starts three replicas on this machine
+    /// Run a three-replica cluster on this host
     Demo(ThreeOptions),
-    /// Starts one replica
+    /// Run one replica
     Serve {
         #[command(flatten)]
         replica: ReplicaOptions,
         #[command(flatten)]
         web: WebOptions,
-        /// Remove lines after so many hours
-        #[arg(long, default_value_t = 168)]
+        /// Retention period in hours
+        #[arg(long, default_value_t = 168, help_heading = "Retention")]
         keep_hours: u64,
-        /// Remove the oldest lines when all have more than this, in MiB before they are compressed
-        #[arg(long, default_value_t = 10_240)]
+        /// Maximum uncompressed size of all lines in MiB. The oldest lines are removed first
+        #[arg(long, default_value_t = 10_240, help_heading = "Retention")]
         keep_mib: u64,
-        /// Answer only users of this file, which has NAME:PASSWORD on each line. Syslog has no login, and may only come from this machine
-        #[arg(long)]
+        /// Require authentication, with one NAME:PASSWORD per line in this file. Syslog has no
+        /// authentication, so it is then accepted only from loopback addresses
+        #[arg(long, help_heading = "Client API")]
         user_file: Option<PathBuf>,
     },
-    /// Prints the last lines, and each new one
+    /// Print the latest lines and follow new ones
     Tail {
-        /// The lines to print, such as '{app="mail"} |= "error"'
+        /// LogQL query, such as '{app="mail"} |= "error"'
         #[arg(default_value = "{}")]
         query: String,
-        /// The replicas to ask, one after the other
+        /// Client addresses of the replicas, tried in order
         #[arg(
             long,
             value_delimiter = ',',
             default_value = "127.0.0.1:3100,127.0.0.1:3101,127.0.0.1:3102"
         )]
         addresses: Vec<String>,
-        /// How many old lines to print first
+        /// Number of existing lines to print first
         #[arg(long, default_value_t = 10)]
         limit: usize,
-        /// The tenant whose lines to print, sent as X-Scope-OrgID
+        /// Tenant ID, sent as X-Scope-OrgID
         #[arg(long)]
         tenant: Option<HeaderValue>,
-        /// Log in as the first user of this file, which has NAME:PASSWORD on each line
+        /// Authenticate as the first NAME:PASSWORD in this file
         #[arg(long)]
         user_file: Option<PathBuf>,
     },
-    /// Lets a new replica take the place of a lost one
+    /// Replace a lost replica with a new one
     Replace(ReplaceOptions),
-    /// Skips an entry at which the replicas stop at each start, and keeps all others
+    /// Skip a poison entry that stops the replicas at every start
     Skip(SkipOptions),
-    /// Looks into an archive
+    /// Inspect an archive
     #[command(subcommand)]
     Archive(ArchiveCommand),
-    /// Makes the data directory of one replica of a new group, which begins at a moment of an archive
+    /// Restore one replica of a new cluster from an archive, at a point in time
     Restore(RestoreOptions),
 }
 
@@ -205,7 +207,7 @@ fn router(service: Arc<Service>, users: Option<Users>) -> Router {
     if let Some(users) = users {
         router = router.layer(from_fn_with_state(Arc::new(users), users::check));
     }
-    // Programs that watch the replica need no login.
+    // Readiness probes need no authentication.
     let router = router.route("/ready", get(status::ready));
     router.with_state(service)
 }

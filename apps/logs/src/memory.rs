@@ -1,33 +1,34 @@
-//! The memory for messages that have begun to arrive, and are not answered yet.
+//! The memory budget for in-flight messages.
 
 use std::sync::Arc;
 
 use thiserror::Error;
 use tokio::sync::Semaphore;
 
-/// The bytes of all such messages together.
+/// The total size of all in-flight messages.
 pub const BUDGET_BYTES: usize = 256 << 20;
-/// The bytes of each message that don't count. Small messages get through while large ones use up the budget.
+/// The size of each message that is exempt, so that small messages succeed while large ones exhaust
+/// the budget.
 const FREE_BYTES: usize = 64 << 10;
 
-/// The memory that all connections share.
+/// The memory budget that all connections share.
 #[derive(Debug)]
 pub struct MemoryBudget(Arc<Semaphore>);
 
-/// The part of the budget that one message has. It is free again when this is dropped.
+/// One message's share of the budget, which is released on drop.
 #[derive(Debug)]
 pub struct MemoryPermit {
     free: Arc<Semaphore>,
     bytes: usize,
 }
 
-/// The budget has no memory left for a message.
+/// The memory budget is exhausted.
 #[derive(Debug, Error)]
-#[error("too many large messages are under way: send this one again later")]
+#[error("too many large requests in flight; retry later")]
 pub struct Full;
 
 impl MemoryBudget {
-    /// Returns an unused budget.
+    /// Creates an unused budget.
     pub fn new() -> Self {
         Self(Arc::new(Semaphore::new(BUDGET_BYTES)))
     }
@@ -40,10 +41,11 @@ impl MemoryBudget {
 }
 
 impl MemoryPermit {
-    /// Takes more of the budget. It doesn't wait: messages that each hold a part could wait for each other for ever.
+    /// Acquires `more` bytes. It fails instead of waiting, because messages that each hold part of
+    /// the budget could deadlock.
     ///
     /// # Errors
-    /// If the budget is used up.
+    /// If the budget is exhausted.
     pub fn grow(&mut self, more: usize) -> Result<(), Full> {
         let needed = counted(self.bytes + more) - counted(self.bytes);
         let needed = needed.try_into().map_err(|_| Full)?;

@@ -1,4 +1,4 @@
-//! OpenTelemetry's way to send lines: OTLP over HTTP, as JSON or protobuf.
+//! The OpenTelemetry ingestion endpoint: OTLP over HTTP, as JSON or protobuf.
 
 mod lines;
 mod messages;
@@ -24,7 +24,8 @@ use crate::tenant::Tenant;
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/x-protobuf";
 
-/// Adds the lines of a request. If some can't be taken, the answer says so, and the exporter logs it.
+/// Stores the lines of an export request. Rejected lines are reported as a partial success, which
+/// the exporter logs.
 pub async fn export(
     State(service): State<Arc<Service>>,
     tenant: Tenant,
@@ -43,7 +44,7 @@ pub async fn export(
     Ok(format.encode(ExportResponse { partial_success }))
 }
 
-/// The format of a request, and of its answer.
+/// The encoding of a request and its response.
 #[derive(Clone, Copy, Debug)]
 enum Format {
     Json,
@@ -53,17 +54,17 @@ enum Format {
 impl Format {
     fn of(headers: &HeaderMap) -> Result<Self, Refused> {
         let unknown = |reason| Err(Refused::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
-        // The header is gone if the body was decompressed.
+        // `body::read` removes the header if it has decompressed the body.
         let encoding = header_value(headers, header::CONTENT_ENCODING)?;
         if !["", "identity"].contains(&encoding) {
             return unknown(format!(
-                "{encoding:?} is unknown: compress with gzip or deflate"
+                "unsupported content encoding {encoding:?}; use gzip or deflate"
             ));
         }
         match header_value(headers, header::CONTENT_TYPE)? {
             json if json.starts_with(JSON) => Ok(Self::Json),
             protobuf if protobuf.starts_with(PROTOBUF) => Ok(Self::Protobuf),
-            other => unknown(format!("{other:?} is unknown: send {JSON} or {PROTOBUF}")),
+            other => unknown(format!("unsupported content type {other:?}; use {JSON} or {PROTOBUF}")),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Lines as files in the format Parquet. Other programs can read them, too, such as DuckDB.
+//! Stores lines as Parquet files, which other tools such as DuckDB can also read.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,8 +17,8 @@ use parquet::schema::types::ColumnPath;
 
 use crate::line::{Labels, Line, Record, Time};
 
-/// The columns, in the order in which they are written. Only other programs read the stream and its labels: we know them by the place of
-/// a line.
+/// The columns, in the order in which they are written. `stream` and `labels` are only for other
+/// tools, because a line's row number already identifies its stream.
 const SCHEMA: &str = "message lines {
     required int32 stream;
     required int64 time (TIMESTAMP(NANOS, true));
@@ -31,22 +31,22 @@ const TIME: usize = 1;
 const NUMBER: usize = 2;
 const METADATA: usize = 4;
 const TEXT: usize = 5;
-/// Lines whose texts are compressed together. To read one of these texts, all are read.
+/// The number of rows per page. Reading one row decompresses its whole page.
 const PAGE_LINES: usize = 1_024;
 
-/// A line with the number of its stream.
+/// A line with its stream ID.
 pub type Row = (u32, Line);
 
-/// Lines of one stream, by their numbers in the file. Their times rise.
+/// The row range of one stream, in which timestamps ascend, and the stream's labels.
 pub type Place = (Range<usize>, Arc<Labels>);
 
-/// The times of lines of one stream. They rise.
+/// A stream's labels and the ascending timestamps of its lines.
 pub type Times = (Arc<Labels>, Vec<Time>);
 
-/// Writes lines. They must be sorted by stream, and then by time.
+/// Encodes rows, which must be sorted by stream and then by time.
 ///
 /// # Errors
-/// If the library finds a fault.
+/// If the Parquet writer fails.
 pub fn write(rows: &[Row]) -> Result<Vec<u8>> {
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
@@ -59,9 +59,10 @@ pub fn write(rows: &[Row]) -> Result<Vec<u8>> {
             .set_column_dictionary_enabled(column.clone(), false)
             .set_column_encoding(column, Encoding::DELTA_BINARY_PACKED);
     }
-    // Without their dictionary, the labels would be copied for each line. They can be a hundred times as large as the lines.
+    // Without a dictionary, each row would repeat the labels, which can be a hundred times larger
+    // than the line.
     properties = properties.set_column_dictionary_page_size_limit("labels".into(), usize::MAX);
-    // To count lines, all times are read. They hardly get smaller.
+    // Metric queries read all timestamps, and compression barely shrinks them.
     let time = ColumnPath::from("time");
     properties = properties
         .set_column_data_page_row_count_limit(time.clone(), rows.len().max(1))
@@ -85,7 +86,7 @@ pub fn write(rows: &[Row]) -> Result<Vec<u8>> {
 }
 
 fn json(labels: &Labels) -> ByteArray {
-    let json = serde_json::to_vec(labels).expect("labels are texts");
+    let json = serde_json::to_vec(labels).expect("labels should serialize");
     json.into()
 }
 
@@ -95,22 +96,22 @@ fn column<T: DataType>(
     value: impl FnMut(&Row) -> T::T,
 ) -> Result<()> {
     let column = group.next_column()?;
-    let mut column = column.expect("the schema has as many columns as we write");
+    let mut column = column.expect("schema should have this column");
     let values: Vec<_> = rows.iter().map(value).collect();
     column.typed::<T>().write_batch(&values, None, None)?;
     column.close()
 }
 
-/// Returns the lines of a time at some places, in the order of the file.
+/// Returns the lines in the given row ranges and time range, in file order.
 ///
 /// # Errors
-/// If this is no file of ours.
+/// If the file is not a valid chunk file.
 pub fn read(
     file: impl ChunkReader + 'static,
     times: &Range<Time>,
     places: &[Place],
 ) -> Result<Vec<Line>> {
-    // The index tells which pages have these lines.
+    // The page index lets the reader skip other pages.
     let options = ReadOptionsBuilder::new().with_page_index().build();
     let file = SerializedFileReader::new_with_options(file, options)?;
     let group = &*file.get_row_group(0)?;
@@ -139,10 +140,10 @@ pub fn read(
     labels.enumerate().map(line).collect()
 }
 
-/// Returns the times of the lines at each place, if they are in a time.
+/// Returns the timestamps in each row range that fall within a time range.
 ///
 /// # Errors
-/// If this is no file of ours.
+/// If the file is not a valid chunk file.
 pub fn read_times(
     file: impl ChunkReader + 'static,
     times: &Range<Time>,
@@ -157,7 +158,7 @@ pub fn read_times(
         .collect())
 }
 
-/// Returns the parts of places that are in a time, and the times of the lines there.
+/// Narrows row ranges to a time range, and also returns the timestamps of the remaining rows.
 fn in_time(
     group: &dyn RowGroupReader,
     times: &Range<Time>,
@@ -179,7 +180,7 @@ fn in_time(
     Ok((found, moments))
 }
 
-/// Returns the values of a column at some places.
+/// Returns the values of a column in the given row ranges.
 fn values<T: DataType>(
     group: &dyn RowGroupReader,
     column: usize,
@@ -223,8 +224,8 @@ mod tests {
             vec![(stream, line); lines]
         };
         let rows: Vec<_> = (0..streams).flat_map(stream).collect();
-        let file = Bytes::from(write(&rows).expect("there is memory"));
-        let file = SerializedFileReader::new(file).expect("it is ours");
+        let file = Bytes::from(write(&rows).expect("write should succeed"));
+        let file = SerializedFileReader::new(file).expect("file should be valid");
         let written = file.metadata().row_group(0).total_byte_size() as usize;
         assert!(written < 2 * streams as usize * bytes, "{written} bytes");
     }
@@ -243,7 +244,7 @@ mod tests {
         };
         let count = 3 * PAGE_LINES;
         let rows: Vec<_> = (0..count).map(|number| (7, line(number))).collect();
-        let file = Bytes::from(write(&rows).expect("there is memory"));
+        let file = Bytes::from(write(&rows).expect("write should succeed"));
         let all = 0..Time::MAX;
         for (times, places, expected) in [
             (all.clone(), vec![(0, count)], (0..count).collect()),
@@ -261,9 +262,9 @@ mod tests {
                 .map(|(first, end)| (first..end, Arc::default()))
                 .collect();
             let expected: Vec<_> = expected.into_iter().map(line).collect();
-            let found = read(file.clone(), &times, &places).expect("it is ours");
+            let found = read(file.clone(), &times, &places).expect("file should be valid");
             assert_eq!(found, expected, "{times:?}, {places:?}");
-            let found = read_times(file.clone(), &times, &places).expect("it is ours");
+            let found = read_times(file.clone(), &times, &places).expect("file should be valid");
             let found = found.into_iter().flat_map(|(_, times)| times);
             let expected = expected.iter().map(|line| line.record.time);
             assert!(found.eq(expected), "{times:?}, {places:?}");

@@ -1,5 +1,5 @@
-//! One port for two protocols. The first byte tells them apart: RELP begins with a number, HTTP with a word. So a web page can't reach
-//! RELP through a browser.
+//! Serves RELP and HTTP on one port. The first byte selects the protocol: RELP starts with a digit
+//! and HTTP with a letter, so a website cannot reach RELP through a browser.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,36 +18,37 @@ use tokio::time::timeout;
 use crate::relp;
 use crate::service::Service;
 
-/// Time within which a message must arrive, and after which an idle connection of HTTP is closed. Clients in Go close theirs after 90
-/// seconds, so none of their requests meets a closing connection.
+/// The timeout for receiving a message, and for idle HTTP connections. Go clients close idle
+/// connections after 90 seconds, so their requests never race with this timeout.
 pub const SILENCE_MAX: Duration = Duration::from_secs(120);
-/// The largest head of a request, in bytes. Anybody can send one, also without a login.
+/// The maximum size of the request headers in bytes. It also applies to unauthenticated clients.
 const HEAD_BYTES_MAX: usize = 128 << 10;
 
-/// Anybody can open a connection of syslog, and break it.
+/// Throttled because any client can open and break RELP connections.
 static BROKEN: Seldom = Seldom::every(Duration::from_secs(60));
 
-/// Answers all who connect.
+/// The server for client connections.
 #[derive(Clone)]
 pub struct Server {
-    /// Takes the lines of RELP.
+    /// The service that stores RELP messages.
     pub service: Arc<Service>,
-    /// Answers HTTP.
+    /// The HTTP routes.
     pub router: Router,
-    /// Whether RELP is left to senders on this machine, because it has no login.
+    /// Whether RELP, which has no authentication, is restricted to loopback clients.
     pub is_relp_local: bool,
 }
 
 impl Server {
-    /// Accepts clients for as long as the process runs.
+    /// Accepts clients for the lifetime of the process.
     ///
     /// # Errors
-    /// If the listener can't be set up.
+    /// If the listener cannot be configured.
     pub async fn run(self, listener: TcpListener) -> io::Result<()> {
         let mut port = Port::new(listener)?;
         loop {
             let (stream, from) = port.accept().await;
-            // An answer stays in memory until its client has read it. This fails only if the client has gone.
+            // Limits how long an unread response stays in memory. This fails only if the client has
+            // disconnected.
             #[cfg(target_os = "linux")]
             let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(SILENCE_MAX));
             let stream = WatchedStream::new(stream);
@@ -56,14 +57,15 @@ impl Server {
         }
     }
 
-    /// Answers one client until it goes, or is silent for too long. A request of HTTP also ends with `hung_up`.
+    /// Serves one client until it disconnects or times out. An HTTP connection is also closed when
+    /// `hung_up` completes.
     pub async fn answer(
         self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         from: SocketAddr,
         hung_up: impl Future<Output = ()>,
     ) {
-        // Reads that are larger than this buffer go past it.
+        // The buffer only serves to peek at the first byte; larger reads bypass it.
         let mut stream = BufReader::with_capacity(1, stream);
         let Ok(Ok([first])) = timeout(SILENCE_MAX, stream.fill_buf()).await else {
             return;
@@ -75,17 +77,18 @@ impl Server {
                 .max_buf_size(HEAD_BYTES_MAX);
             let router = TowerToHyperService::new(self.router);
             let connection = http.serve_connection(TokioIo::new(stream), router);
-            // Clients that vanish are no failure of ours.
+            // A broken client connection is not a server error.
             tokio::select! {
                 _ = connection.with_upgrades() => {}
                 () = hung_up => {}
             }
         } else if self.is_relp_local && !from.ip().to_canonical().is_loopback() {
             BROKEN.say(format_args!(
-                "{from} sends syslog, which has no login, so it must come from here"
+                "rejected RELP connection from {from}: with --user-file, RELP is accepted only \
+                 from loopback addresses"
             ));
         } else if let Err(error) = relp::serve(&self.service, stream).await {
-            BROKEN.say(format_args!("the connection of {from} ends: {error}"));
+            BROKEN.say(format_args!("closing RELP connection from {from}: {error}"));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Loki's way to send lines: JSON, or protobuf that is compressed with snappy.
+//! Loki's push endpoint, which accepts JSON or Snappy-compressed protobuf.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::service::Service;
 use crate::store::store;
 use crate::tenant::Tenant;
 
-/// Adds the lines of a request.
+/// Stores the lines of a push request.
 pub async fn push(
     State(service): State<Arc<Service>>,
     tenant: Tenant,
@@ -32,7 +32,7 @@ pub async fn push(
     }
     let parse = if is_json { from_json } else { from_protobuf };
     match store(&service, tenant, body, permit, parse).await? {
-        // The client gives up the whole request, and its good lines are stored.
+        // The valid lines are stored, and a 400 response keeps the client from retrying.
         Some(refusal) => Err(Refused::bad(refusal)),
         None => Ok(StatusCode::NO_CONTENT),
     }
@@ -40,11 +40,11 @@ pub async fn push(
 
 fn is_snappy(headers: &HeaderMap, is_json: bool) -> Result<bool, Refused> {
     match header_value(headers, header::CONTENT_ENCODING)? {
-        // Protobuf always is, although most clients don't say so.
+        // Protobuf is always Snappy-compressed, although most clients omit the header.
         "" | "identity" => Ok(!is_json),
         "snappy" => Ok(true),
         other => {
-            let reason = format!("{other:?} is unknown: compress with snappy, gzip or deflate");
+            let reason = format!("unsupported content encoding {other:?}; use snappy, gzip or deflate");
             Err(Refused::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason))
         }
     }
@@ -61,7 +61,7 @@ struct JsonStream {
     values: Vec<JsonLine>,
 }
 
-/// The time in nanoseconds, the text, and perhaps metadata.
+/// The timestamp in nanoseconds, the text, and optional metadata.
 #[derive(Deserialize)]
 struct JsonLine(String, String, #[serde(default)] BTreeMap<String, String>);
 
@@ -69,7 +69,7 @@ fn from_json(body: &[u8]) -> Result<Streams, Refused> {
     let push: JsonPush = serde_json::from_slice(body).map_err(Refused::bad)?;
     let stream = |JsonStream { stream, values }| {
         let line = |JsonLine(time, text, more)| {
-            let bad = |_| Refused::bad(format!("{time:?} is no time in nanoseconds"));
+            let bad = |_| Refused::bad(format!("invalid timestamp {time:?}; expected Unix time in nanoseconds"));
             Ok(Record {
                 time: time.parse().map_err(bad)?,
                 text,
@@ -125,7 +125,7 @@ struct LabelPair {
 fn from_protobuf(body: &[u8]) -> Result<Streams, Refused> {
     let push = PushRequest::decode(body).map_err(Refused::bad)?;
     let stream = |stream: StreamAdapter| {
-        // Without labels, these lines are ignored, and those of other streams are not.
+        // Invalid labels become empty, so that validation rejects only this stream.
         let labels = Query::labels(&stream.labels).unwrap_or_default();
         let line = |entry: EntryAdapter| {
             let time = entry.timestamp.unwrap_or_default();
@@ -171,12 +171,12 @@ mod tests {
             streams: vec![stream],
         }
         .encode_to_vec();
-        let streams = from_json(json).expect("it is right");
-        assert_eq!(streams, from_protobuf(&protobuf).expect("it is right"));
+        let streams = from_json(json).expect("body should be valid");
+        assert_eq!(streams, from_protobuf(&protobuf).expect("body should be valid"));
         let [(_, lines)] = &streams[..] else {
-            panic!("metadata makes no stream: {streams:?}");
+            panic!("metadata should not create a stream: {streams:?}");
         };
-        // The stream has the name `app`, too.
+        // `app` collides with a stream label.
         let expected = r#"{app_extracted="x", trace_id="9"}"#;
         assert_eq!(lines[1].metadata.to_string(), expected);
     }
@@ -191,7 +191,7 @@ mod tests {
             assert!(from_json(body.as_bytes()).is_err(), "{body}");
         }
         assert!(from_protobuf(b"abc").is_err());
-        // It says that it has 4 GB.
+        // The first body declares a length of 4 GB.
         for body in [&b"\xff\xff\xff\xff\x0f"[..], b"\x03abc"] {
             assert!(
                 decompress(body, &mut MemoryBudget::new().permit()).is_err(),

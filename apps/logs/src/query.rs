@@ -1,6 +1,6 @@
-//! Loki's way to read lines, as Grafana asks for them.
+//! Loki's query endpoints, as used by Grafana.
 //!
-//! Queries are parsed on the threads of the readers, because a regular expression can take long to compile.
+//! Queries are parsed on the reader threads, because compiling a regular expression can be slow.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ fn success(data: impl Serialize) -> Response {
     Json(Success { status, data }).into_response()
 }
 
-/// Grafana must read the flags before the result.
+/// The field order matters, because Grafana must read the flags before the result.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Streams<'a> {
@@ -45,7 +45,7 @@ struct Streams<'a> {
     stats: Value,
 }
 
-/// Returns the lines of a time, or numbers for the moments in it.
+/// Runs a log query or a metric query over a time range.
 pub async fn query_range(
     State(service): State<Arc<Service>>,
     headers: HeaderMap,
@@ -78,16 +78,16 @@ pub async fn query_range(
     service.read(tenants, look).await
 }
 
-/// Returns numbers for one moment.
+/// Runs an instant metric query.
 pub async fn query(State(service): State<Arc<Service>>, tenants: Tenants, asked: Asked) -> Answer {
     let time = asked.time(service.time())?;
-    // Grafana asks this to test a connection.
+    // Grafana's connection test.
     if asked.text()?.replace(' ', "") == "vector(1)+vector(1)" {
         return Ok(vector(&[(Labels::default(), vec![(time, 2.0)])]));
     }
     let look = move |logs: &Logs, has_left: HasLeft<'_>| {
         let Question::Numbers(metric) = asked.question()? else {
-            let reason = "lines are read with query_range, not with query";
+            let reason = "log queries are not supported as instant queries; use query_range";
             return Err(Refused::bad(reason));
         };
         let series = series_of(logs, &metric, Moments::one(time), has_left)?;
@@ -123,7 +123,7 @@ fn series_of(
     Ok(counts.finish())
 }
 
-/// Counts lines: by their streams and times, if that is enough.
+/// Counts the lines of a part, reading only streams and timestamps where possible.
 fn count(
     part: &Part<'_>,
     metric: &Metric,
@@ -151,7 +151,7 @@ fn count(
         .map_err(Refused::bad)
 }
 
-/// A number as Loki and Prometheus write it, after its time in seconds.
+/// Formats a point like Loki and Prometheus: the time in seconds, and the value as a string.
 fn written((time, number): &(Time, f64)) -> (f64, String) {
     (*time as f64 / 1e9, number.to_string())
 }
@@ -198,7 +198,7 @@ pub async fn series(State(service): State<Arc<Service>>, tenants: Tenants, asked
     from_labels(&service, tenants, asked, |all| json!(all)).await
 }
 
-/// Returns how much there is.
+/// Returns the number of streams, lines and bytes.
 pub async fn size(State(service): State<Arc<Service>>, tenants: Tenants) -> Answer {
     let look = |logs: &Logs, _: HasLeft<'_>| {
         let ((entries, bytes), streams) = (logs.visible_size(), logs.labels().count());

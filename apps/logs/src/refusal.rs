@@ -1,4 +1,5 @@
-//! Lines that can't be taken. The others of the same request are: a collector never sends it again.
+//! Validates lines. Invalid lines are rejected, but the rest of the request is stored, because
+//! collectors do not retry it.
 
 use std::fmt;
 
@@ -7,31 +8,31 @@ use thiserror::Error;
 
 use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Record, Time};
 
-/// The longest line, in bytes.
+/// The maximum size of a line in bytes.
 pub const LINE_BYTES_MAX: usize = 256 << 10;
-/// A line may be so far ahead of the group's time.
+/// How far a timestamp may be ahead of cluster time.
 pub const FUTURE_MAX: Time = 10 * 60 * 1_000_000_000;
-/// The most lines that an answer names. It counts the others.
+/// The maximum number of rejected lines that a response lists. The rest are only counted.
 const NAMED_MAX: usize = 10;
-/// The most characters of a stream's labels that an answer repeats.
+/// The maximum number of characters of a stream's labels that a response quotes.
 const SHOWN_MAX: usize = 1_000;
 
-/// Why a line is not taken.
+/// The reason why a line is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 enum Reason {
     #[error("a stream needs at least one label, as in {{app=\"mail\"}}")]
     NoLabels,
-    #[error("its labels take {0} bytes of memory; at most {LABELS_BYTES_MAX} are allowed")]
+    #[error("labels too large: {0} bytes in memory (limit: {LABELS_BYTES_MAX})")]
     LargeLabels(usize),
-    #[error("it has {0} bytes; at most {LINE_BYTES_MAX} are allowed")]
+    #[error("line too long: {0} bytes (limit: {LINE_BYTES_MAX})")]
     TooLong(usize),
-    #[error("it is from the future: its time may be ten minutes ahead at most")]
+    #[error("timestamp too new: more than 10 minutes in the future")]
     Future,
-    #[error("it is too old: it would be removed at once")]
+    #[error("timestamp too old: outside the retention period")]
     TooOld,
 }
 
-/// The lines of a request that were not taken.
+/// A summary of the rejected lines of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Refusal {
     first: Vec<String>,
@@ -39,7 +40,7 @@ pub struct Refusal {
     all: usize,
 }
 
-/// Written as Loki does it, because people know that from their collectors' logs.
+/// Uses Loki's format, which users know from their collectors' logs.
 impl fmt::Display for Refusal {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         for line in &self.first {
@@ -51,7 +52,7 @@ impl fmt::Display for Refusal {
 }
 
 impl Refusal {
-    /// Removes from a batch what can't be taken. Returns nothing if all can.
+    /// Removes the invalid lines from a batch. Returns `None` if all lines are valid.
     pub fn of(batch: &mut Batch, now: Time, age_max: Time) -> Option<Self> {
         let mut refusal = Self::default();
         for (labels, lines) in &mut batch.streams {
@@ -66,12 +67,12 @@ impl Refusal {
         (refusal.refused > 0).then_some(refusal)
     }
 
-    /// Returns how many lines were not taken.
+    /// Returns the number of rejected lines.
     pub fn count(&self) -> usize {
         self.refused
     }
 
-    /// Notes a line. Returns that it is not kept.
+    /// Records a rejected line. Always returns `false`, for use with `retain`.
     fn add(&mut self, labels: &Labels, time: Time, reason: Reason) -> bool {
         self.refused += 1;
         if self.first.len() < NAMED_MAX {
@@ -136,15 +137,16 @@ mod tests {
             ],
             ..Batch::default()
         };
-        let refusal = Refusal::of(&mut batch, now, age_max).expect("some are bad");
+        let refusal = Refusal::of(&mut batch, now, age_max).expect("some lines should be rejected");
         assert_eq!(batch.streams, [(labels("both"), good)]);
         let text = refusal.to_string();
         for part in [
-            "at most 262144 are allowed' for stream: {app=\"bad\"},\n",
-            "entry with timestamp 1970-01-01T00:09:59.999999899Z ignored, reason: 'it is too old",
-            "from the future",
+            "(limit: 262144)' for stream: {app=\"bad\"},\n",
+            "entry with timestamp 1970-01-01T00:09:59.999999899Z ignored, reason: 'timestamp too \
+             old",
+            "timestamp too new",
             "at least one label, as in {app=\"mail\"}' for stream: {},\n",
-            "its labels take 262228 bytes of memory; at most 16384 are allowed",
+            "labels too large: 262228 bytes in memory (limit: 16384)",
             "total ignored: 9 out of 11",
         ] {
             assert!(text.contains(part), "{part}: {text}");

@@ -1,4 +1,5 @@
-//! RELP, by which rsyslog sends lines: each is acknowledged, and sent again if the connection breaks before.
+//! RELP, rsyslog's reliable protocol. Each message is acknowledged, and the sender resends
+//! unacknowledged messages after reconnecting.
 
 use std::io;
 
@@ -13,13 +14,15 @@ use crate::port::SILENCE_MAX;
 use crate::service::Service;
 use crate::syslog;
 
-/// The size of the buffer of each connection. It holds all messages that rsyslog has under way, unless they are long.
+/// The read buffer size per connection. It holds rsyslog's whole window, unless the messages are
+/// long.
 const BUFFER_BYTES: usize = 128 << 10;
-/// The longest message, in bytes. Of its text, less is kept.
+/// The maximum frame size in bytes. The stored text is truncated to a lower limit.
 const FRAME_BYTES_MAX: usize = 16 << 20;
-/// The most messages that are added at once.
+/// The maximum number of messages per command.
 const TOGETHER_MAX: usize = 1_000;
-/// No more are added once these have so many bytes. A command of the log may have 16 MiB, and text that is no UTF-8 grows.
+/// The size at which a command is closed. It leaves room below the 16 MiB command limit, because
+/// invalid UTF-8 expands when it is replaced.
 const TOGETHER_BYTES_MAX: usize = 4 << 20;
 
 struct Frame {
@@ -28,10 +31,11 @@ struct Frame {
     data: Vec<u8>,
 }
 
-/// Answers one sender until it goes. It may be silent between its messages.
+/// Serves one sender until it disconnects. There is no idle timeout between messages.
 ///
 /// # Errors
-/// If the connection breaks, what comes is not RELP, or a message finds no memory or doesn't arrive in time.
+/// If the connection fails, the input is not RELP, or a message exceeds the memory budget or times
+/// out.
 pub async fn serve(
     service: &Service,
     stream: impl AsyncRead + AsyncWrite + Unpin,
@@ -47,11 +51,12 @@ pub async fn serve(
             .map(|frame| syslog::batch(&frame.data, now))
             .collect();
         if !batches.is_empty() {
-            // Without an acknowledgement, the sender connects again and repeats them.
+            // On failure, nothing is acknowledged, so the sender reconnects and resends the
+            // messages.
             service.disk.admit().map_err(io::Error::other)?;
             let pushed = service.push(service.command(batches)).await;
             if let Some(rejected) = pushed.map_err(io::Error::other)?.rejected_batch {
-                // Acknowledge the stored messages, so that the sender repeats only the others.
+                // Acknowledge the stored messages, so that the sender resends only the others.
                 let stored = lines.take(rejected);
                 let answers: String = stored.map(answer_to).collect();
                 stream.write_all(answers.as_bytes()).await?;
@@ -67,7 +72,8 @@ pub async fn serve(
     Ok(())
 }
 
-/// Reads the next message, and those that have come together with it. They are added together.
+/// Reads the next message and any others that are already buffered, so that they can share a
+/// command.
 async fn read_together(
     input: &mut BufReader<impl AsyncRead + Unpin>,
     permit: &mut MemoryPermit,
@@ -98,7 +104,7 @@ fn answer(number: &str, text: &str) -> String {
     format!("{number} rsp {} {text}\n", text.len())
 }
 
-/// Reads a message: its number, a command, the length of the data, the data, and the end of the line.
+/// Reads a frame: transaction number, command, data length, data and trailing newline.
 async fn read(
     input: &mut (impl AsyncBufRead + Unpin),
     permit: &mut MemoryPermit,
@@ -114,7 +120,7 @@ async fn read(
         .ok()
         .filter(|length| *length <= FRAME_BYTES_MAX);
     let length =
-        length.ok_or_else(|| io::Error::other("this is not RELP, or a message is too long"))?;
+        length.ok_or_else(|| io::Error::other("invalid RELP frame: bad or excessive length"))?;
     let mut data = Vec::new();
     if end == b' ' {
         data = read_data(input, length, permit).await?;
@@ -127,7 +133,7 @@ async fn read(
     }))
 }
 
-/// Reads the data of a message. It takes memory as it arrives, and not when it is announced.
+/// Reads a frame's data. Memory is charged as the data arrives, not for the declared length.
 async fn read_data(
     input: &mut (impl AsyncBufRead + Unpin),
     length: usize,
@@ -147,13 +153,13 @@ async fn read_data(
     Ok(data)
 }
 
-/// Reads up to a space or the end of a line. Returns which.
+/// Reads up to a space or newline, and returns the word and the delimiter.
 async fn word(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<(String, u8)>> {
     let mut word = String::new();
     while !input.fill_buf().await?.is_empty() {
         match input.read_u8().await? {
             end @ (b' ' | b'\n') => return Ok(Some((word, end))),
-            _ if word.len() > 32 => return Err(io::Error::other("this is not RELP")),
+            _ if word.len() > 32 => return Err(io::Error::other("invalid RELP frame: header field too long")),
             byte => word.push(byte.into()),
         }
     }

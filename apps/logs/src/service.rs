@@ -1,4 +1,4 @@
-//! One replica of the collector, and what its connections share.
+//! A replica of the log store and the state that its connections share.
 
 use std::error::Error;
 use std::io;
@@ -29,28 +29,28 @@ use crate::tenant::Tenants;
 
 /// The entries of the data directory in which earlier versions kept the state.
 const OLD_FILES: &[&str] = &["lines"];
-/// The number of requests that read lines at a time. Each may have a chunk in memory.
+/// The maximum number of concurrent queries, each of which may hold a chunk in memory.
 const READERS_MAX: usize = 4;
-/// The number of small requests that are decoded at a time.
+/// The maximum number of small requests that are decoded concurrently.
 const DECODERS_MAX: usize = 16;
-/// The time between two attempts to start, or to expire lines, while the disk is full.
+/// The retry interval for startup and retention while the disk is full.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What all connections share.
+/// The state that all connections share.
 pub struct Service {
     /// The replica.
     pub replica: Replica<Machine>,
-    /// Its archive.
+    /// The replica's archive.
     pub archiving: Archiving<Machine>,
     /// Decides whether there is space for new lines.
     pub disk: DiskSpace,
-    /// Tells of new lines.
+    /// Publishes new lines.
     pub news: broadcast::Sender<Arc<[Line]>>,
-    /// The memory for messages that are under way.
+    /// The memory budget for in-flight messages.
     pub memory: MemoryBudget,
     keep: Keep,
     readers: Arc<Semaphore>,
-    /// A permit for each byte that may be decoded at a time.
+    /// One permit for each byte that may be decoded concurrently.
     decoders: Arc<Semaphore>,
 }
 
@@ -74,7 +74,7 @@ impl Service {
     /// Starts the replica.
     ///
     /// # Errors
-    /// If it can't start.
+    /// If the replica cannot start.
     pub fn start(options: &ReplicaOptions, keep: Keep) -> Result<Arc<Self>, Box<dyn Error>> {
         let local = Local {
             disk: DiskSpace::monitor(&options.data_dir)?,
@@ -104,7 +104,7 @@ impl Service {
             tokio::time::sleep(FULL_DISK_INTERVAL).await;
             let has_expired = |logs: Logs| logs.expired(self.time(), self.keep).is_some();
             if self.disk.is_full() && self.own_logs().await.is_ok_and(has_expired) {
-                // The next round repeats a failed attempt.
+                // A failed attempt is retried in the next round.
                 let _ = self.push(self.command(vec![Batch::default()])).await;
             }
         }
@@ -125,25 +125,26 @@ impl Service {
         })
     }
 
-    /// Returns what the replica knows of itself and the group.
+    /// Returns the replica's status.
     pub fn status(&self) -> Status {
         self.replica.status()
     }
 
-    /// The group's time.
+    /// Returns the cluster time.
     pub fn time(&self) -> Time {
         unix_nanos(self.status().time)
     }
 
-    /// Removes from a batch what can't be taken. Returns nothing if all can.
+    /// Removes the invalid lines from a batch. Returns `None` if all lines are valid.
     pub fn refuse(&self, batch: &mut Batch) -> Option<Refusal> {
         Refusal::of(batch, self.time(), self.keep.age)
     }
 
-    /// Decodes a body of this size on a thread of its own. Large ones take turns, since a body can grow a hundredfold meanwhile.
+    /// Decodes a body of `bytes` bytes on a blocking thread. Large bodies are decoded one at a
+    /// time, because decoding can expand them a hundredfold.
     ///
     /// # Errors
-    /// Those of `decode`.
+    /// If `decode` fails.
     pub async fn decode<T: Send + 'static>(
         &self,
         bytes: usize,
@@ -155,22 +156,22 @@ impl Service {
         on_thread(turn, |_| decode()).await
     }
 
-    /// Returns the command that adds batches in their order.
+    /// Returns the command that adds `batches` in order.
     pub fn command(&self, batches: Vec<Batch>) -> Vec<u8> {
         let keep = self.keep;
         Push { batches, keep }.to_bytes()
     }
 
-    /// Proposes a [`command`](Self::command). Ends when its lines can't be lost any more.
+    /// Proposes a [`command`](Self::command), and returns once its lines are committed.
     ///
     /// # Errors
-    /// If the outcome is not known. The same command can then be sent again.
+    /// If the proposal fails or its outcome is unknown. The same command can then be retried.
     pub async fn push(&self, command: Vec<u8>) -> Result<Pushed, ProposeError> {
         let proposed = self.replica.propose_with(command.into(), patiently());
         Ok(proposed.await?.response)
     }
 
-    /// Returns the lines that this replica has. The group may have more.
+    /// Returns this replica's lines, which may be stale.
     ///
     /// # Errors
     /// If the replica has stopped.
@@ -179,19 +180,19 @@ impl Service {
         Ok(logs.await?.value)
     }
 
-    /// Returns all lines that were added before this call, on any replica.
+    /// Performs a linearizable read of all lines.
     ///
     /// # Errors
-    /// If the group doesn't answer.
+    /// If the cluster is unavailable.
     async fn logs(&self) -> Result<Logs, ReadError> {
         self.replica.read(|machine| machine.logs.clone()).await
     }
 
-    /// Looks at the lines of `tenants` on a thread of its own, because there may be millions in
-    /// files. `look` should end when its caller has left.
+    /// Runs `look` on the lines of `tenants`, on a blocking thread because it may read millions of
+    /// lines from files. `look` should return early if the client disconnects.
     ///
     /// # Errors
-    /// If the group doesn't answer, and those of `look`.
+    /// If the cluster is unavailable, or `look` fails.
     pub async fn read<T: Send + 'static>(
         &self,
         tenants: Tenants,
@@ -199,7 +200,8 @@ impl Service {
     ) -> Result<T, Refused> {
         let turn = Arc::clone(&self.readers).acquire_owned().await;
         let turn = turn.map_err(Refused::unavailable)?;
-        // A reader that waits has no lines yet. They would keep old files and old memory.
+        // Take the view only after the permit, so that queued queries do not pin old files and
+        // memory.
         let logs = self.logs().await.map_err(Refused::unavailable)?;
         on_thread(turn, move |has_left| {
             look(&logs.scoped(|labels| tenants.visible_labels(labels)), has_left)
@@ -208,7 +210,8 @@ impl Service {
     }
 }
 
-/// Works on a thread of its own. The turn lasts as long as the work does, although the caller may have left.
+/// Runs `work` on a blocking thread. The permit is held until the work ends, even if the caller is
+/// canceled.
 async fn on_thread<T: Send + 'static>(
     turn: OwnedSemaphorePermit,
     work: impl FnOnce(HasLeft<'_>) -> Result<T, Refused> + Send + 'static,
@@ -217,7 +220,7 @@ async fn on_thread<T: Send + 'static>(
     spawn_blocking(move || {
         let _turn = turn;
         let result = work(&|| answer.is_closed());
-        // This fails only if the caller has left.
+        // This fails only if the caller was canceled.
         let _ = answer.send(result);
     });
     answered.await.map_err(Refused::unavailable)?
@@ -225,11 +228,12 @@ async fn on_thread<T: Send + 'static>(
 
 fn is_disk_full(error: &StartError) -> bool {
     use io::ErrorKind::{QuotaExceeded, StorageFull};
-    matches!(error, StartError::Machine(it) if matches!(it.kind(), StorageFull | QuotaExceeded))
+    matches!(error, StartError::Machine(cause)
+        if matches!(cause.kind(), StorageFull | QuotaExceeded))
 }
 
-/// Names a content.
+/// Derives an idempotency key from `content`.
 pub fn name(content: &[u8]) -> [u8; 16] {
     let hash = Sha256::digest(content);
-    hash[..16].try_into().expect("a hash is longer")
+    hash[..16].try_into().expect("SHA-256 should have at least 16 bytes")
 }

@@ -1,4 +1,5 @@
-//! The lines in the simulator: replicas crash, power fails, messages are lost, and all replicas must have the same lines.
+//! Simulation test: all replicas must have the same lines despite crashes, power loss and message
+//! loss.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ fn push(chance: &mut Chance<'_>) -> Vec<u8> {
     let name = [chance.below(200) as u8; 16];
     let name = (chance.below(2) == 0).then_some(name);
     let streams = vec![(labels, lines)];
-    // Old lines go by their size here: all are from 1970. Chunks are small.
+    // All timestamps are in 1970, so only the size limit applies. It also keeps chunks small.
     let keep = Keep {
         age: u64::MAX / 2,
         bytes: 2_000 + chance.below(2_000),
@@ -44,7 +45,7 @@ fn replicas_agree_on_all_lines() {
     let open = |disk: &SimDisk| {
         let files = Files::open(Arc::new(disk.clone()), "machine/lines".into())?;
         let machine = Machine::new(files);
-        // No crash may leave a file that can't be read.
+        // Every file must be readable after a crash.
         let all = machine.logs.parts(0..Time::MAX, false, |_| true);
         all.iter().try_for_each(|part| part.read().map(drop))?;
         Ok(machine)

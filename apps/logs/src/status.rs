@@ -1,4 +1,4 @@
-//! The pages on which a replica tells its state.
+//! The readiness, version and metrics endpoints.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::answer::Refused;
 use crate::service::Service;
 
-/// Returns 200 and the leader's id if this replica can serve a query now, and 503 otherwise.
+/// Returns 200 and the leader's ID if this replica can serve a query now, and 503 otherwise.
 pub async fn ready(State(service): State<Arc<Service>>) -> Result<String, Refused> {
     let probe = || async {
         let barrier = service.replica.read(|_| ()).await;
@@ -21,7 +21,7 @@ pub async fn ready(State(service): State<Arc<Service>>) -> Result<String, Refuse
         leader.ok_or_else(|| "no leader is known".to_owned())
     };
     let leader = probe_readiness(probe).await.map_err(Refused::unavailable)?;
-    Ok(format!("ready: replica {leader} leads\n"))
+    Ok(format!("ready: replica {leader} is the leader\n"))
 }
 
 /// Returns the version.
@@ -29,18 +29,18 @@ pub async fn version() -> Json<Value> {
     Json(json!({ "version": env!("CARGO_PKG_VERSION") }))
 }
 
-/// Returns numbers for Prometheus. They are this replica's, and the group is not asked.
+/// Returns this replica's Prometheus metrics, without contacting other replicas.
 pub async fn metrics(State(service): State<Arc<Service>>) -> Result<impl IntoResponse, Refused> {
     let logs = service.own_logs().await.map_err(Refused::unavailable)?;
     let status = service.status();
     let ((lines, bytes), streams) = (logs.size(), logs.labels().count());
     let own = [
-        ("lines", "Lines that are kept", lines),
-        ("bytes", "Memory of all lines", bytes),
-        ("streams", "Streams that have lines", streams as u64),
+        ("lines", "Number of stored lines", lines),
+        ("bytes", "Uncompressed size of the stored lines in bytes", bytes),
+        ("streams", "Number of streams with stored lines", streams as u64),
         (
             "added_total",
-            "Lines that were ever added to the group",
+            "Total number of lines added to the cluster",
             logs.last_line(),
         ),
     ];

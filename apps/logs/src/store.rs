@@ -1,4 +1,4 @@
-//! The way of a request's lines into the group, whatever their format is.
+//! The write path that all HTTP ingestion formats share.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use crate::refusal::Refusal;
 use crate::service::{Service, name};
 use crate::tenant::Tenant;
 
-/// Adds the lines that `parse` finds in a body, and returns those that can't be taken. The same request counts once, however often it is
-/// sent within an hour.
+/// Stores the lines that `parse` extracts from `body`, and returns a summary of the rejected ones.
+/// Retries of a request within an hour are deduplicated.
 ///
 /// # Errors
-/// If the lines or streams are too many, the group doesn't answer, and those of `parse`.
+/// If there are too many lines or streams, the cluster is unavailable, or `parse` fails.
 pub async fn store(
     service: &Arc<Service>,
     tenant: Tenant,
@@ -32,7 +32,7 @@ pub async fn store(
     if let Some(command) = command {
         permit.grow(command.len()).map_err(Refused::unavailable)?;
         let pushed = service.push(command).await.map_err(|error| match error {
-            // A client would send it again for ever, if it were told that the group is unavailable.
+            // A 503 response would make the client retry forever.
             ProposeError::TooLarge { .. } => Refused::too_large(error),
             _ => Refused::unavailable(error),
         })?;
@@ -43,7 +43,7 @@ pub async fn store(
     Ok(refusal)
 }
 
-/// Returns the command for the good lines, and the refusal of the others.
+/// Returns the command for the valid lines, and a summary of the invalid ones.
 fn prepare(
     service: &Service,
     tenant: &Tenant,
@@ -60,12 +60,14 @@ fn prepare(
     if batch.streams.is_empty() {
         return Ok((None, refusal));
     }
-    // The name is of what is stored: the client may send the other lines again when their time has come.
+    // The key covers only the stored lines, so that a retry can add lines that were too far in the
+    // future.
     batch.name = Some(name_of(&batch.streams)?);
     Ok((Some(service.command(vec![batch])), refusal))
 }
 
-/// Names lines by their content. Collectors may send the same streams again in another order.
+/// Derives an idempotency key from the lines. It ignores the order of streams, which may change
+/// when a collector retries.
 fn name_of(streams: &Streams) -> Result<[u8; 16], Refused> {
     let mut streams: Vec<_> = streams.iter().collect();
     streams.sort_by_key(|(labels, _)| labels);
@@ -94,9 +96,9 @@ mod tests {
             });
             streams.collect()
         };
-        let name = |apps: &[&str]| name_of(&streams(apps)).expect("it can be written");
+        let name = |apps: &[&str]| name_of(&streams(apps)).expect("streams should serialize");
         assert_eq!(name(&["a1", "b1", "a2"]), name(&["b1", "a1", "a2"]));
-        // The lines of a stream are in order.
+        // The order of lines within a stream matters.
         assert_ne!(name(&["a1", "b1", "a2"]), name(&["a2", "b1", "a1"]));
     }
 }

@@ -1,4 +1,4 @@
-//! The lines on a disk, without a group.
+//! Tests of the state machine's storage, without a cluster.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -22,10 +22,10 @@ use crate::service;
 
 fn open(disk: &SimDisk) -> Machine {
     let files = Files::open(Arc::new(disk.clone()), "lines".into());
-    Machine::new(files.expect("nothing is damaged"))
+    Machine::new(files.expect("files should be intact"))
 }
 
-/// Adds some lines of two streams. With this limit, they become a chunk.
+/// Adds four lines in two streams. A small `bytes` limit turns them into a chunk.
 fn push(machine: &mut Machine, index: u64, bytes: u64) {
     assert_eq!(added(machine, index, bytes), 4);
 }
@@ -56,12 +56,12 @@ fn added(machine: &mut Machine, index: u64, bytes: u64) -> u64 {
     pushed.unwrap().lines
 }
 
-/// Ends a batch of entries. It is saved if there were many, and here are many between two indices.
+/// Commits an entry. The index is scaled so that every commit triggers a save.
 fn commit(machine: &mut Machine, index: u64) {
     let index = index * SAVE_EVERY;
     let library = LibraryState(Bytes::from_static(b"library"));
     let committed = machine.commit(Position::new(index, 1), &library);
-    committed.expect("the disk is well");
+    committed.expect("commit should succeed");
 }
 
 /// Returns the lines of one stream.
@@ -85,11 +85,11 @@ fn a_replica_goes_on_with_its_files() {
     let mut machine = open(&disk);
     push(&mut machine, 1, 10_000);
     commit(&mut machine, 1);
-    // These are not saved, with a chunk and without one.
+    // These lines are not saved. The first push creates a chunk, and the second does not.
     for (index, bytes) in [(2, 10_000), (3, 1 << 30)] {
         push(&mut machine, index, bytes);
         let committed = machine.commit(Position::new(SAVE_EVERY + 1, 1), &LibraryState::default());
-        committed.expect("the disk is well");
+        committed.expect("commit should succeed");
     }
     assert_eq!((mail(&machine).unwrap().len(), chunks(&disk).len()), (6, 2));
     drop(machine);
@@ -106,13 +106,13 @@ fn a_replica_goes_on_with_its_files() {
     commit(&mut machine, 2);
     assert_eq!((mail(&machine).unwrap().len(), chunks(&disk).len()), (4, 2));
 
-    // A reader of the old state still has its files when they leave.
+    // A reader of the old state keeps its files after they expire.
     let reader = machine.logs.clone();
     push(&mut machine, 3, 0);
     commit(&mut machine, 3);
     assert_eq!((mail(&machine).unwrap().len(), chunks(&disk).len()), (2, 3));
     let read = reader.select(0..Time::MAX, false, 100, |_| true, |_| true, &|| false);
-    assert_eq!(read.expect("the files are there").len(), 8);
+    assert_eq!(read.expect("files should still exist").len(), 8);
     drop(reader);
     assert_eq!(chunks(&disk).len(), 1);
 }
@@ -124,10 +124,10 @@ fn times_are_read_without_lines() {
     push(&mut machine, 1, 10_000);
     let read = |machine: &Machine, needed: &str, is_alike| {
         let [part] = &machine.logs.parts(0..12, false, |_| true)[..] else {
-            panic!("there is one chunk");
+            panic!("expected one chunk");
         };
         let times = part.read_times(|name| name == needed, |_, _| is_alike);
-        let times = times.expect("nothing is damaged")?;
+        let times = times.expect("files should be intact")?;
         let times = times.into_iter();
         Some(times.map(|(_, times)| times).collect::<Vec<_>>())
     };
@@ -137,7 +137,7 @@ fn times_are_read_without_lines() {
         }
         assert_eq!(read(&machine, "", false), Some(vec![vec![11]; 2]));
         assert_eq!(read(&machine, "", true), Some(vec![vec![11; 2]; 2]));
-        // All lines have an id in their metadata.
+        // All lines have `id` in their metadata.
         assert_eq!(read(&machine, "id", true), None);
     }
 }
@@ -151,15 +151,15 @@ fn another_replica_gets_the_files() {
     for index in 1..4 {
         push(&mut machine, index, 10_000);
     }
-    // The last lines are in no chunk, and the chunks in no file.
+    // The last lines are not in a chunk, and the chunks are not in files.
     push(&mut machine, 4, 1 << 30);
-    let mut view = machine.snapshot().expect("it is in memory");
+    let mut view = machine.snapshot().expect("snapshot should succeed");
     let mut bytes = Vec::new();
-    view.write_to(&mut bytes).expect("there is memory");
+    view.write_to(&mut bytes).expect("snapshot should be written");
     commit(&mut machine, 4);
 
-    // Without a commit, the old state stays.
-    behind.restore(&mut &bytes[..]).expect("it is whole");
+    // Without a commit, a restart returns to the old state.
+    behind.restore(&mut &bytes[..]).expect("snapshot should be intact");
     assert_eq!(mail(&behind).unwrap(), mail(&machine).unwrap());
     drop(behind);
     let mut behind = open(&other);
@@ -167,7 +167,7 @@ fn another_replica_gets_the_files() {
 
     let cut = behind.restore(&mut &bytes[..bytes.len() - 1]);
     assert!(cut.is_err());
-    behind.restore(&mut &bytes[..]).expect("it is whole");
+    behind.restore(&mut &bytes[..]).expect("snapshot should be intact");
     commit(&mut behind, 4);
     drop(behind);
     let behind = open(&other);
@@ -202,8 +202,8 @@ fn lines_in_files_are_recognised_after_a_restart_and_from_a_snapshot() {
     drop(machine);
     let (mut machine, mut other) = (open(&disk), open(&SimDisk::default()));
     let (mut view, mut bytes) = (machine.snapshot().unwrap(), Vec::new());
-    view.write_to(&mut bytes).expect("there is memory");
-    other.restore(&mut &bytes[..]).expect("it is whole");
+    view.write_to(&mut bytes).expect("snapshot should be written");
+    other.restore(&mut &bytes[..]).expect("snapshot should be intact");
     for machine in [&mut machine, &mut other] {
         assert_eq!(added(machine, 1, 10_000), 0);
         push(machine, 2, 10_000);
@@ -254,15 +254,15 @@ fn damage_is_noticed() {
     push(&mut machine, 1, 10_000);
     commit(&mut machine, 1);
     let [path] = &chunks(&disk)[..] else {
-        panic!("there is one chunk");
+        panic!("expected one chunk");
     };
     disk.change(path, |bytes| bytes[20] ^= 1);
-    let error = mail(&machine).expect_err("a bit is wrong").to_string();
-    assert!(error.contains("0-1.parquet is damaged"), "{error}");
+    let error = mail(&machine).expect_err("flipped bit should be detected").to_string();
+    assert!(error.contains("0-1.parquet is corrupt"), "{error}");
     drop(machine);
     disk.change(&PathBuf::from("lines/state"), |bytes| bytes[20] ^= 1);
     let opened = Files::open(Arc::new(disk.clone()), "lines".into());
-    assert!(opened.is_err_and(|error| error.to_string().contains("state is damaged")));
+    assert!(opened.is_err_and(|error| error.to_string().contains("state is corrupt")));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Lines as Loki writes them: by stream.
+//! Encodes query results in Loki's format, grouped by stream.
 
 use std::collections::BTreeMap;
 
@@ -7,21 +7,21 @@ use serde::Serialize;
 
 use crate::line::{Labels, Line};
 
-/// The header by which Grafana asks for the metadata of lines beside their labels.
+/// The header with which Grafana requests metadata separately from labels.
 const FLAGS: &str = "x-loki-response-encoding-flags";
 const APART: &str = "categorize-labels";
 
-/// The place where the metadata of lines is written.
+/// Where a response puts the metadata of lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// Among the labels. Lines with other metadata are then another stream.
+    /// In the stream labels, so that lines with different metadata form different streams.
     Together,
     /// With each line.
     Apart,
 }
 
 impl Encoding {
-    /// Returns what a client has asked for.
+    /// Returns the encoding that the client requested.
     pub fn of(headers: &HeaderMap) -> Self {
         let flags = headers.get(FLAGS).and_then(|flags| flags.to_str().ok());
         let mut flags = flags.unwrap_or_default().split(',');
@@ -31,7 +31,7 @@ impl Encoding {
         }
     }
 
-    /// Returns the flags that tell the client.
+    /// Returns the `encodingFlags` of the response.
     pub fn flags(self) -> &'static [&'static str] {
         match self {
             Self::Together => &[],
@@ -40,14 +40,14 @@ impl Encoding {
     }
 }
 
-/// A stream in an answer.
+/// A stream in a response.
 #[derive(Debug, Serialize)]
 pub struct Stream<'a> {
     stream: BTreeMap<&'a str, &'a str>,
     values: Vec<Value<'a>>,
 }
 
-/// The time, the text, and perhaps more.
+/// The timestamp, the text, and optional metadata.
 #[derive(Debug, Serialize)]
 struct Value<'a>(
     String,
@@ -62,7 +62,7 @@ struct More<'a> {
     structured_metadata: &'a Labels,
 }
 
-/// Sorts lines into their streams.
+/// Groups lines by stream.
 pub fn streams(lines: &[Line], encoding: Encoding) -> Vec<Stream<'_>> {
     let mut streams: BTreeMap<(&Labels, Option<&Labels>), Vec<Value<'_>>> = BTreeMap::new();
     for line in lines {

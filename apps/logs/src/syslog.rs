@@ -1,4 +1,4 @@
-//! Lines in the formats of syslog.
+//! Parses syslog messages (RFC 3164 and RFC 5424).
 
 use syslog_loose::{Variant, parse_message};
 
@@ -6,12 +6,12 @@ use crate::line::{Batch, Labels, Record, Time};
 use crate::refusal::{FUTURE_MAX, LINE_BYTES_MAX};
 use crate::service::name;
 
-/// The structured data that names a message, so that it counts once.
+/// The ID of the structured data element that holds a message's idempotency key.
 const ELEMENT: &str = "little-raft";
-/// The longest name of a host or an app, in bytes. RFC 5424 allows no longer ones.
+/// The maximum length of a host or app name in bytes, as in RFC 5424.
 const NAME_BYTES_MAX: usize = 255;
 
-/// Returns a message as a batch of one line. One without a time, or from the future, is of now.
+/// Converts a message to a batch of one line. A missing or future timestamp is replaced by `now`.
 pub fn batch(message: &[u8], now: Time) -> Batch {
     let text = String::from_utf8_lossy(message);
     let message = parse_message(text.trim_end(), Variant::Either);
@@ -44,7 +44,8 @@ pub fn batch(message: &[u8], now: Time) -> Batch {
     };
     Batch {
         name: uuid.map(|(_, uuid)| name(uuid.as_bytes())),
-        // Times of syslog can be whole seconds, and each message comes alone. Only its uuid tells that it was there before.
+        // Syslog timestamps may be whole seconds, and each message is its own batch, so only the
+        // UUID identifies a duplicate.
         drops_repeated: false,
         streams: vec![(labels.collect(), vec![line])],
     }
@@ -69,7 +70,7 @@ mod tests {
             let batch = batch(message, 0);
             assert_eq!(batch.name.is_some(), has_name);
             let [(labels, lines)] = &batch.streams[..] else {
-                panic!("one stream: {batch:?}");
+                panic!("expected one stream: {batch:?}");
             };
             let expected = format!(r#"{{app="mail", host="one", job="syslog", level="{level}"}}"#);
             assert_eq!((labels.to_string(), &lines[0].text[..]), (expected, text));

@@ -1,4 +1,4 @@
-//! New lines as they come, over a WebSocket.
+//! The tail endpoint, which streams new lines over a WebSocket.
 
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ use crate::service::Service;
 use crate::streams::{Encoding, streams};
 use crate::tenant::{Tenant, Tenants};
 
-/// The largest message of a client, in bytes. A client has nothing to say.
+/// The maximum size of a client message in bytes. Clients have no reason to send any.
 const MESSAGE_BYTES_MAX: usize = 1 << 10;
 
-/// Sends the last lines, and then each new one.
+/// Sends the latest lines, then streams new ones.
 pub async fn tail(
     State(service): State<Arc<Service>>,
     tenant: Tenant,
@@ -51,7 +51,7 @@ pub async fn tail(
             let added: Arc<[Line]> = tokio::select! {
                 added = news.recv() => match added {
                     Ok(added) => added,
-                    // A client that is too slow connects again, and goes on where it was.
+                    // The client is lagging. It can reconnect and resume from its last line.
                     Err(_) => return,
                 },
                 message = socket.recv() => match message {
@@ -87,6 +87,6 @@ async fn send(
     let (streams, flags) = (streams(lines, encoding), encoding.flags());
     let message = json!({ "encodingFlags": flags, "streams": streams });
     let sent = socket.send(Message::Text(message.to_string().into()));
-    // All new lines stay in memory while a client doesn't read.
+    // The timeout keeps a stalled client from pinning new lines in memory.
     timeout(PATIENCE, sent).await.map_err(axum::Error::new)?
 }

@@ -1,4 +1,4 @@
-//! Tenants are isolated on every endpoint.
+//! Tests that tenants are isolated on every endpoint.
 
 use std::future::IntoFuture;
 use std::time::Duration;

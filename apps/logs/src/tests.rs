@@ -1,4 +1,4 @@
-//! The lines, without a group.
+//! Unit tests of the log store.
 
 use std::ops::Range;
 
@@ -31,7 +31,7 @@ fn batch(name: Option<u8>, app: &str, lines: &[(Time, &str)]) -> Batch {
 fn read(logs: &Logs, times: Range<Time>, is_backward: bool, limit: usize) -> Vec<String> {
     let is_mail = |labels: &Labels| labels.get("app") != Some("web");
     let lines = logs.select(times, is_backward, limit, is_mail, |_| true, &|| false);
-    let lines = lines.expect("they are in memory");
+    let lines = lines.expect("in-memory read should succeed");
     lines.iter().map(|line| line.record.text.clone()).collect()
 }
 
@@ -46,7 +46,7 @@ fn a_batch_that_is_sent_again_counts_once() {
     assert_eq!(logs.push(0, first.clone(), KEEP).len(), 2);
     assert_eq!(logs.push(HOUR - 1, first.clone(), KEEP).len(), 0);
     assert_eq!(texts(&logs), ["a", "b"]);
-    // After an hour, nobody sends it again: this is another one.
+    // After an hour, the same key counts as a new batch.
     assert_eq!(logs.push(HOUR, first, KEEP).len(), 2);
     let without_name = batch(None, "mail", &[(7, "c")]);
     logs.push(HOUR, without_name.clone(), KEEP);
@@ -102,7 +102,7 @@ fn old_lines_go_by_age_and_by_size() {
         ..KEEP
     };
     logs.push(0, batch(None, "old", &[(0, "a")]), keep);
-    // The first line is an hour old, so they become a chunk.
+    // The first line is an hour old, so both lines become a chunk.
     logs.push(HOUR, batch(None, "old", &[(HOUR, "b")]), keep);
     assert_eq!((logs.chunks().count(), texts(&logs).len()), (1, 2));
     logs.push(17 * HOUR, batch(None, "new", &[(17 * HOUR, "c")]), keep);
@@ -117,7 +117,7 @@ fn old_lines_go_by_age_and_by_size() {
     logs.push(18 * HOUR, batch(None, "db", &[(18 * HOUR, "e")]), keep);
     assert_eq!(texts(&logs), ["e"]);
     assert_eq!(logs.labels().collect::<Vec<_>>(), [&labels("db")]);
-    // The last chunk stays, however small the limit is.
+    // The size limit never removes the last chunk.
     logs.push(
         18 * HOUR,
         batch(None, "db", &[(18 * HOUR, "f")]),

@@ -1,4 +1,4 @@
-//! The users of a replica. They have a name and a password, or give the password as a token.
+//! Authentication with HTTP Basic credentials, or with a password as a bearer token.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -14,30 +14,31 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
-/// All users. How long a search takes tells nothing of their passwords, since it compares hashes.
+/// The configured users. Lookups compare hashes, so their timing reveals nothing about passwords.
 #[derive(Clone, Debug, Default)]
 pub struct Users {
-    /// The hashes of all that a header may say.
+    /// The hashes of all valid `Authorization` header values.
     hashes: BTreeSet<[u8; 32]>,
     first: String,
 }
 
 impl Users {
-    /// Reads a file with `NAME:PASSWORD` on each line.
+    /// Reads a file with one `NAME:PASSWORD` per line.
     ///
     /// # Errors
-    /// If it can't be read, or has something else or nobody. The text names the file.
+    /// If the file cannot be read, has an invalid line, or lists no users. The message includes the
+    /// path.
     pub fn read(path: &Path) -> Result<Self, Box<dyn Error>> {
         let text = fs::read_to_string(path);
-        let text = text.map_err(|error| format!("can't read {}: {error}", path.display()))?;
+        let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
         let users = Self::parse(&text);
         Ok(users.map_err(|reason| format!("{}: {reason}", path.display()))?)
     }
 
-    /// Parses the content of such a file.
+    /// Parses the contents of a user file.
     ///
     /// # Errors
-    /// If a line is something else, or there is nobody.
+    /// If a line is invalid, or there are no users.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut users = Self::default();
         for (line, number) in text.lines().map(str::trim).zip(1..) {
@@ -48,7 +49,7 @@ impl Users {
                 .split_once(':')
                 .filter(|(_, password)| !password.is_empty());
             let (_, password) =
-                user.ok_or_else(|| format!("line {number} is not NAME:PASSWORD"))?;
+                user.ok_or_else(|| format!("line {number}: expected NAME:PASSWORD"))?;
             let login = format!("Basic {}", STANDARD.encode(line));
             users.hashes.insert(hash(&login));
             users.hashes.insert(hash(&format!("Bearer {password}")));
@@ -57,15 +58,15 @@ impl Users {
             }
         }
         match users.hashes.is_empty() {
-            true => Err("it names nobody, with NAME:PASSWORD on a line".to_owned()),
+            true => Err("no users found; expected one NAME:PASSWORD per line".to_owned()),
             false => Ok(users),
         }
     }
 
-    /// Returns the header by which the first user logs in.
+    /// Returns the `Authorization` header of the first user.
     ///
     /// # Errors
-    /// Never: base64 has only letters that a header can have.
+    /// Never fails in practice, because Base64 is valid in a header.
     pub fn login(&self) -> Result<HeaderValue, Box<dyn Error>> {
         Ok(HeaderValue::from_str(&self.first)?)
     }
@@ -75,7 +76,7 @@ impl Users {
         let Some((scheme, secret)) = login else {
             return false;
         };
-        // The case of the scheme doesn't matter.
+        // The scheme is case-insensitive.
         ["Basic", "Bearer"].into_iter().any(|known| {
             let login = format!("{known} {}", secret.trim());
             scheme.eq_ignore_ascii_case(known) && self.hashes.contains(&hash(&login))
@@ -87,7 +88,7 @@ fn hash(login: &str) -> [u8; 32] {
     Sha256::digest(login).into()
 }
 
-/// Answers only those who log in.
+/// Middleware that rejects unauthenticated requests.
 pub async fn check(State(users): State<Arc<Users>>, request: Request, next: Next) -> Response {
     let login = request.headers().get(header::AUTHORIZATION);
     if login.is_some_and(|login| users.know(login)) {
@@ -95,7 +96,8 @@ pub async fn check(State(users): State<Arc<Users>>, request: Request, next: Next
     }
     let how = [(header::WWW_AUTHENTICATE, "Basic realm=\"logs\"")];
     let reason =
-        "log in with a name and a password of the user file, or with a password as a token\n";
+        "authentication required: use Basic credentials from the user file, or a password as a \
+         bearer token\n";
     (StatusCode::UNAUTHORIZED, how, reason).into_response()
 }
 
@@ -105,15 +107,15 @@ mod tests {
 
     #[test]
     fn a_user_has_a_name_and_a_password_or_a_token() {
-        let users = Users::parse("# collectors\n\nann:s3:cret\nbob:t\n").expect("it is right");
-        let ann = users.login().expect("it is right");
+        let users = Users::parse("# collectors\n\nann:s3:cret\nbob:t\n").expect("user file should be valid");
+        let ann = users.login().expect("header should be valid");
         assert_eq!(ann, "Basic YW5uOnMzOmNyZXQ=");
         for (login, is_known) in [
             ("Basic YW5uOnMzOmNyZXQ=", true),
             ("basic YW5uOnMzOmNyZXQ=", true),
             ("Bearer s3:cret", true),
             ("Bearer t", true),
-            // It is `ann:t`.
+            // The encoding of `ann:t`.
             ("Basic YW5uOnQ=", false),
             ("Bearer YW5uOnMzOmNyZXQ=", false),
             ("Basic t", false),
@@ -124,7 +126,7 @@ mod tests {
             let header = HeaderValue::from_static(login);
             assert_eq!(users.know(&header), is_known, "{login}");
         }
-        for (text, reason) in [("", "nobody"), ("a:b\nann", "line 2"), ("ann:", "line 1")] {
+        for (text, reason) in [("", "no users"), ("a:b\nann", "line 2"), ("ann:", "line 1")] {
             assert!(Users::parse(text).expect_err(text).contains(reason));
         }
     }

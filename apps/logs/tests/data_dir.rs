@@ -1,4 +1,4 @@
-//! Data directories that are outdated, or that are lost while the replica runs.
+//! Tests data directories that are outdated, or that are lost while the replica runs.
 
 #[path = "../../group/tests/common/data_dir.rs"]
 mod data_dir;

@@ -1,4 +1,4 @@
-//! The collector on full disks.
+//! Tests the log store on full disks.
 
 #[path = "../../group/tests/common/full_disk.rs"]
 mod full_disk;

@@ -1,5 +1,5 @@
-//! The program's port: web pages can't make a browser send or read lines, and unauthenticated clients
-//! can't fill the log.
+//! Tests the client port: websites cannot use a browser to send or read lines, and unauthenticated
+//! clients cannot flood the log.
 
 #[path = "../../group/tests/common/program.rs"]
 mod program;
@@ -33,5 +33,5 @@ fn broken_connections_of_syslog_do_not_fill_the_log() {
     for _ in 0..20 {
         assert_eq!(logs.status("1 syslog no-length", &[]), None);
     }
-    assert!(logs.log().matches("this is not RELP").count() <= 1);
+    assert!(logs.log().matches("invalid RELP frame").count() <= 1);
 }

@@ -1,4 +1,4 @@
-"""SQLAlchemy's first steps, as its tutorial has them. Again and again, until its input ends."""
+"""Repeats the first steps of the SQLAlchemy tutorial until stdin closes."""
 
 import json
 import sys
@@ -8,7 +8,8 @@ import time
 from sqlalchemy import ForeignKey, String, create_engine, select, text
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, relationship
 
-# What a call may end with while replicas die. All else is the client's text for a lost connection, or an answer of the proxy.
+# The errors that a request may return while replicas are killed. The last two are the client's
+# messages for a lost connection and for a proxy error.
 DOCUMENTED = ["SQLITE_BUSY", "STREAM_EXPIRED", "NO_LEADER", "OUTCOME_UNKNOWN", "http error", "status="]
 
 
@@ -47,7 +48,7 @@ def first_steps(engine):
         session.commit()
     with Session(engine) as session:
         user = session.scalars(select(User).join(User.addresses)).one()
-        assert (user.name, [it.email_address for it in user.addresses]) == ("spongebob", ["spongebob@sqlalchemy.org"])
+        assert (user.name, [address.email_address for address in user.addresses]) == ("spongebob", ["spongebob@sqlalchemy.org"])
         session.delete(user)
         session.commit()
         assert session.scalars(select(User.name)).all() == ["patrick"]

@@ -1,4 +1,5 @@
-// Sixteen clients transfer money, each transfer with a number of its own. Prints the numbers of those that were committed.
+// Sixteen clients transfer money, each transfer with a unique ID. Prints the IDs of the committed
+// transfers.
 const { createClient } = require("@libsql/client");
 const { isDocumented, pause } = require("./errors.js");
 
@@ -35,7 +36,8 @@ async function work(client) {
         made.push(number);
         break;
       } catch (error) {
-        // Nothing was committed, or nobody knows. So the transfer is tried again, and looks first whether it was made.
+        // The transaction failed or its outcome is unknown. The retry first checks whether it was
+        // committed.
         if (!isDocumented(error)) throw error;
         await pause();
       }

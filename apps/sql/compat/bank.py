@@ -1,4 +1,6 @@
-"""Sixteen clients transfer money while leaders are killed. No transfer may be lost or made twice."""
+"""Sixteen clients transfer money while leaders are killed. No transfer may be lost or
+duplicated.
+"""
 
 import json
 import time
@@ -22,15 +24,15 @@ def main():
         three.kill_all()
         time.sleep(3)
         said, _ = clients.communicate()
-        assert clients.returncode == 0, "a client has failed"
+        assert clients.returncode == 0, "a client failed"
 
         tables = ["SELECT * FROM accounts", "SELECT rowid, number FROM transfers"]
         states = [[ask(f"http://127.0.0.1:{port}", table) for table in tables] for port in three.ports()]
-        assert states[0] == states[1] == states[2], "the replicas differ"
+        assert states[0] == states[1] == states[2], "the replicas have diverged"
         made = [number for _, number in states[0][1]]
         acknowledged = json.loads(said)
         lost = set(acknowledged) - set(made)
-        print(f"{len(acknowledged)} transfers, {three.kills} kills, lost: {len(lost)}, made twice: {len(made) - len(set(made))}")
+        print(f"{len(acknowledged)} transfers, {three.kills} kills, lost: {len(lost)}, duplicated: {len(made) - len(set(made))}")
         assert not lost and len(made) == len(set(made)) and len(acknowledged) > 500
 
 

@@ -1,4 +1,5 @@
-// Clients use all calls of @libsql/client, each on its own rows, and compare what they read with what they have written. Ends with its input.
+// Exercises the whole @libsql/client API until stdin closes. Each client uses its own rows and
+// checks that it reads what it wrote.
 const { createClient } = require("@libsql/client");
 const { isDeepStrictEqual } = require("node:util");
 const { NOTHING_DONE, isUnknown, pause } = require("./errors.js");
@@ -8,7 +9,7 @@ const url = process.argv[2];
 let [calls, failed, isOver] = [0, 0, false];
 process.stdin.on("end", () => { isOver = true; }).resume();
 
-// Ways to set a value.
+// The different ways to write a value.
 const WAYS = [
   (db, set) => db.execute(set),
   (db, set) => db.execute({ sql: set.sql.replace("?", ":value").replace("?", ":key").replace("?", ":owner"), args: { value: set.args[0], key: set.args[1], owner: set.args[2] } }),
@@ -65,12 +66,12 @@ async function work(owner) {
       if (NOTHING_DONE.includes(error.code)) possible = way === WAYS[4] ? [rows, after] : [rows];
       else if (isUnknown(error)) possible = [rows, after];
       else throw error;
-      // With the next change that is committed, the one before is done or never will be.
+      // Once a later write has committed, the failed one has either taken effect or never will.
       await untilDone(() => db.execute({ sql: "UPDATE fences SET count = count + 1 WHERE owner = ?", args: [owner] }));
     }
     const found = await untilDone(() => { calls++; return read([undefined, "read", "deferred"][count % 3]); });
     if (!possible.some((rows) => isDeepStrictEqual(rows, found))) {
-      throw new Error(`client ${owner} has read ${JSON.stringify(found)}, and not one of ${JSON.stringify(possible)}`);
+      throw new Error(`client ${owner} read ${JSON.stringify(found)}, expected one of ${JSON.stringify(possible)}`);
     }
     rows = found;
   }

@@ -1,8 +1,9 @@
-"""Three replicas behind a proxy, and what the tests ask them."""
+"""Test helpers: three replicas behind a proxy, and clients for them."""
 
 import http.client
 import json
 import os
+import re
 import subprocess
 import sys
 import time
@@ -16,7 +17,7 @@ NODE = {**os.environ, "NODE_PATH": "compat/node_modules"}
 
 
 class Database(Three):
-    """Three replicas, and one address for all."""
+    """Three replicas behind one HAProxy address."""
 
     def __init__(self, port, under=()):
         super().__init__("sql", port, under)
@@ -31,12 +32,12 @@ class Database(Three):
         super().__exit__(*arguments)
 
     def leader(self):
-        """The replica that said last that it leads."""
-        return int(self.said().rsplit(" leads", 1)[0].rsplit(" ", 1)[1])
+        """Returns the replica that most recently logged that it is the leader."""
+        return int(re.findall(r"replica (\d+) is the leader", self.said())[-1])
 
 
 def ask(url, sql):
-    """Runs a statement until there is an answer."""
+    """Retries a statement until it succeeds."""
     while True:
         try:
             connection = libsql.connect(url, auth_token="")
@@ -50,17 +51,17 @@ def ask(url, sql):
 
 
 def node(script, *arguments):
-    """Starts a program for Node. It ends when its input does."""
+    """Starts a Node.js script that exits when its stdin closes."""
     command = ["node", f"sql/compat/{script}", *arguments]
     return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=NODE)
 
 
 class Unavailable(OSError):
-    """The replica has no leader, is still catching up, or has a damaged file."""
+    """The replica has no leader, is still catching up, or has a corrupt file."""
 
 
 class Connection:
-    """One connection to one replica. Unlike `ask`, it never tries again: each failure is an exception."""
+    """A connection to one replica. Unlike `ask`, it never retries, and raises on every failure."""
 
     def __init__(self, port, token=None):
         self.http = http.client.HTTPConnection("127.0.0.1", port, timeout=120)
@@ -79,11 +80,11 @@ class Connection:
         self.send("POST", f"/v1/namespaces/{call}", settings)
 
     def execute(self, name, *statements):
-        """Returns the rows of each statement, with their values as texts."""
+        """Returns the rows of each statement, with values as strings."""
         requests = [{"type": "execute", "stmt": {"sql": sql}} for sql in statements]
         results = json.loads(self.send("POST", f"/dev/{name}/v2/pipeline", {"requests": requests}))["results"]
-        assert all(it["type"] == "ok" for it in results), (name, results)
-        return [[[value.get("value") for value in row] for row in it["response"]["result"]["rows"]] for it in results]
+        assert all(result["type"] == "ok" for result in results), (name, results)
+        return [[[value.get("value") for value in row] for row in result["response"]["result"]["rows"]] for result in results]
 
     def metric(self, name):
         lines = self.send("GET", "/metrics").decode().splitlines()
@@ -91,7 +92,9 @@ class Connection:
 
 
 def until(condition, seconds=60):
-    """Returns the first true value of a function. A replica that is not up or ready yet counts as false."""
+    """Polls `condition` and returns its first truthy result. An unreachable or unready replica
+    counts as false.
+    """
     end = time.monotonic() + seconds
     while True:
         try:
@@ -99,22 +102,22 @@ def until(condition, seconds=60):
                 return found
         except OSError:
             pass
-        assert time.monotonic() < end, "the time is over"
+        assert time.monotonic() < end, "timed out"
         time.sleep(0.02)
 
 
 def leader_among(ports):
-    """Returns the port of the replica that leads."""
+    """Returns the leader's port."""
     return until(lambda: next((port for port in ports if Connection(port).metric("sql_is_leader")), None))
 
 
 def start_load(port, sql, names=(), **options):
-    """Starts `load/main.go`. `figures` waits for its end."""
+    """Starts the load generator in `load/main.go`. Use `figures` to wait for its results."""
     command = ["target/compat/load", "-address", f"127.0.0.1:{port}", "-sql", sql, "-paths", ",".join(f"/dev/{name}" for name in names)]
     return subprocess.Popen(command + [f"-{name}={value}" for name, value in options.items()], stdout=subprocess.PIPE)
 
 
 def figures(load):
     said, _ = load.communicate(timeout=300)
-    assert load.returncode == 0, "a call has failed"
+    assert load.returncode == 0, "a request failed"
     return json.loads(said)

@@ -1,4 +1,4 @@
-// A database for each customer, with Drizzle: customers.js URL OPERATOR_TOKEN
+// Example: one database per customer, with Drizzle. Usage: customers.js URL OPERATOR_TOKEN
 const assert = require("node:assert");
 const crypto = require("node:crypto");
 const { sql } = require("drizzle-orm");
@@ -17,7 +17,7 @@ async function manage(method, path, settings) {
 // The URL must end with a slash.
 const connect = (name, authToken) => drizzle({ connection: { url: `${server}/dev/${name}/`, authToken } });
 
-// A new customer gets a copy of the template, with a token and a size of its own.
+// A new customer gets a fork of the template, with its own token and size limit.
 async function signUp(name) {
   const token = crypto.randomUUID();
   await manage("POST", `template/fork/${name}`, { token, max_db_size: "100 MB" });
@@ -38,7 +38,7 @@ async function main() {
   await assert.rejects(connect("bob", ada.token).select().from(notes), (error) => error.cause.code === "AUTH_REJECTED");
   await manage("DELETE", "bob");
   await assert.rejects(bob.db.select().from(notes));
-  console.log("Drizzle: each customer has a database of its own");
+  console.log("Drizzle: each customer has a separate database");
 }
 
 main();

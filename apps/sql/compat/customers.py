@@ -1,4 +1,6 @@
-"""A database for each customer, with SQLAlchemy: customers.py HOST:PORT OPERATOR_TOKEN"""
+"""Example: one database per customer, with SQLAlchemy. Usage: customers.py HOST:PORT
+OPERATOR_TOKEN
+"""
 
 import json
 import secrets
@@ -31,7 +33,7 @@ def connect(name, token):
 
 
 def sign_up(name):
-    """A new customer gets an empty database, with a token and a size of its own."""
+    """Creates an empty database for a new customer, with its own token and size limit."""
     token = secrets.token_urlsafe()
     manage(f"{name}/create", token=token, max_db_size="100 MB")
     engine = connect(name, token)
@@ -54,12 +56,12 @@ def main():
     add(carol, "of Carol")
     add(dan, "of Dan")
 
-    # A branch lets you try something on a customer's real data.
+    # A fork lets you experiment on a copy of a customer's real data.
     manage("carol/fork/trial")
     trial = connect("trial", OPERATOR_TOKEN)
     add(trial, "only a trial")
-    assert [texts(it) for it in [carol, dan, trial]] == [["of Carol"], ["of Dan"], ["of Carol", "only a trial"]]
-    print("SQLAlchemy: each customer has a database of its own")
+    assert [texts(engine) for engine in [carol, dan, trial]] == [["of Carol"], ["of Dan"], ["of Carol", "only a trial"]]
+    print("SQLAlchemy: each customer has a separate database")
 
 
 main()

@@ -1,4 +1,6 @@
-"""Damages the files of one replica after the other. Each must get them from the others, and its other databases must go on."""
+"""Corrupts the files of each replica in turn. The replica must fetch them from the others while
+its other databases stay available.
+"""
 
 import pathlib
 import signal
@@ -48,7 +50,7 @@ def remove(files):
 
 
 def own_text(replica, name):
-    """Returns what a replica has itself, or the error's text."""
+    """Returns the text from a stale read on one replica, or the error message."""
     connection = Connection(PORT + replica)
     connection.headers = STALE
     try:
@@ -61,7 +63,8 @@ def heals_beside_writers(group, damage, pattern):
     leader = group.leader()
     replica = leader % 3 + 1
     writers = start_load(PORT + leader, "INSERT INTO events VALUES (?)", ["ada", "bob"], clients=4, seconds=3)
-    # A deletion makes a replica flush. Otherwise its own log would repair the files.
+    # Deleting a database forces a sync. Otherwise, replaying the replica's own log would repair the
+    # files.
     Connection(PORT + replica).manage("gone/create")
     Connection(PORT + replica).send("DELETE", "/v1/namespaces/gone")
     Connection(PORT + replica).send("GET", "/file")
@@ -73,7 +76,7 @@ def heals_beside_writers(group, damage, pattern):
     until(lambda: damage is remove or not before.exists())
     figures(writers)
     for name in ["ada", "bob"]:
-        assert len({Connection(PORT + it).send("GET", f"/dev/{name}/file") for it in MEMBERS}) == 1, f"the files of {name} differ"
+        assert len({Connection(PORT + member).send("GET", f"/dev/{name}/file") for member in MEMBERS}) == 1, f"the files of {name} differ"
 
 
 def says_so_until_a_copy_is_back(group):
@@ -105,7 +108,7 @@ def main():
             for process in group.replicas.values():
                 process.kill()
                 process.wait()
-    print("changed and removed files were healed, and a damaged database stopped only itself")
+    print("corrupt and deleted files were repaired, and a corrupt database did not affect the others")
 
 
 main()

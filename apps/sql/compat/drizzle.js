@@ -1,4 +1,4 @@
-// Drizzle's first steps: a migration, and rows that are made, read, changed and deleted. Again and again, until its input ends.
+// Repeats Drizzle's getting-started steps (a migration and CRUD queries) until stdin closes.
 const assert = require("node:assert");
 const fs = require("node:fs");
 const { drizzle } = require("drizzle-orm/libsql");

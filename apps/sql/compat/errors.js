@@ -1,12 +1,14 @@
-// The errors with which a call may end while replicas die, as the README says.
+// The errors that a request may return while replicas are killed, as documented in the README.
 
-// Nothing was committed. TRANSACTION_CLOSED is the client's own word for a transaction that has failed before.
+// Nothing was committed. The client raises TRANSACTION_CLOSED for a transaction that has already
+// failed.
 exports.NOTHING_DONE = ["SQLITE_BUSY", "STREAM_EXPIRED", "NO_LEADER", "TRANSACTION_CLOSED"];
 
-// Nobody knows. With a TypeError, `fetch` says that the connection was lost; the proxy's own errors are SERVER_ERROR.
+// The outcome is unknown. `fetch` throws a TypeError for a lost connection, and proxy errors appear
+// as SERVER_ERROR.
 exports.isUnknown = (error) => error instanceof TypeError || ["OUTCOME_UNKNOWN", "SERVER_ERROR"].includes(error.code);
 
-// Drizzle has the reason in another error.
+// Drizzle wraps the original error in `cause`.
 exports.isDocumented = (error) => {
   const isReason = exports.NOTHING_DONE.includes(error.code) || exports.isUnknown(error);
   return isReason || (error.cause !== undefined && exports.isDocumented(error.cause));

@@ -1,4 +1,4 @@
-"""Runs the examples with a database for each customer, at a replica that passes their calls on."""
+"""Runs the database-per-customer examples against a follower, which forwards their requests."""
 
 import pathlib
 import secrets
@@ -21,7 +21,7 @@ def main():
         replicas = [serve("sql", PORT, directory, replica, MEMBERS, "--token-file", token_file) for replica in MEMBERS]
         try:
             follows = lambda connection: connection.metric("sql_has_leader") and not connection.metric("sql_is_leader")
-            port = until(lambda: next((PORT + it for it in MEMBERS if follows(Connection(PORT + it, TOKEN))), None))
+            port = until(lambda: next((PORT + member for member in MEMBERS if follows(Connection(PORT + member, TOKEN))), None))
             drizzle = node("customers.js", f"http://127.0.0.1:{port}", TOKEN)
             print(drizzle.communicate(timeout=60)[0], end="")
             assert drizzle.returncode == 0

@@ -1,4 +1,6 @@
-"""A plain SQLite file becomes the database of three replicas, and comes back as it was. Large changes arrive whole."""
+"""Uploads a plain SQLite file to three replicas, applies large transactions, and checks the
+downloaded files.
+"""
 
 import pathlib
 import sqlite3
@@ -10,7 +12,7 @@ ROWS = 20_000
 
 
 def make(path):
-    """Another size of pages than ours, and about 40 MB."""
+    """Creates a file of about 40 MB whose page size differs from the replicas'."""
     file = sqlite3.connect(path)
     file.executescript("PRAGMA page_size = 1024; CREATE TABLE t (id INTEGER PRIMARY KEY, x TEXT, y BLOB); CREATE INDEX i ON t (x)")
     file.executemany("INSERT INTO t (x, y) VALUES (?, ?)", ((f"row {row}", bytes([row % 251]) * 2000) for row in range(ROWS)))
@@ -31,7 +33,7 @@ def main():
         urllib.request.urlopen(urllib.request.Request(url, path.read_bytes(), method="PUT"), timeout=60)
         assert ask(three.url, "SELECT name FROM sqlite_schema ORDER BY name") == [("i",), ("t",)]
 
-        # One transaction that changes nearly all pages.
+        # Each statement is one transaction that changes nearly all pages.
         for change in ["UPDATE t SET y = zeroblob(1900), x = x || '!'", "DELETE FROM t WHERE id % 5 = 0"]:
             before.execute(change)
             ask(three.url, change)
@@ -40,9 +42,9 @@ def main():
             with urllib.request.urlopen(f"http://127.0.0.1:{port}/file", timeout=60) as answer:
                 path.write_bytes(answer.read())
             after = sqlite3.connect(path)
-            assert dump(after) == dump(before), f"the file of {port} has other rows"
+            assert dump(after) == dump(before), f"the file from port {port} has different rows"
             assert after.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
-        print(f"{ROWS} rows came from a file, were changed, and went back into one")
+        print(f"{ROWS} rows were uploaded, modified and downloaded")
 
 
 main()

@@ -1,6 +1,7 @@
-"""Writers on 100 databases, and forks, while leaders die: forks.py [KILLS]. No call may fail, and none is tried twice.
+"""Writes to 100 databases and forks them while leaders are killed. No request may fail, and none
+is retried. Usage: forks.py [KILLS]
 
-The clients ask the replicas that don't lead, because a call to a replica that dies is lost with its connection.
+Clients use only followers, because a request to a killed replica is lost with its connection.
 """
 
 import collections
@@ -30,7 +31,7 @@ class Clients:
         self.threads = [threading.Thread(target=self.repeat, args=[work], daemon=True) for work in works]
 
     def avoid(self, port, ports):
-        """Returns when no call is on its way to this port."""
+        """Stops using `port`, and waits for its in-flight requests."""
         with self.changed:
             self.ports = [other for other in ports if other != port]
             self.changed.wait_for(lambda: self.calls[port] == 0)
@@ -51,7 +52,9 @@ class Clients:
                     self.changed.notify_all()
 
     def write(self, connection, name):
-        """No key refuses a second row. The answer has the row's id, so it must be that of the attempt that was committed."""
+        """Inserts rows with random IDs, so that no constraint hides a duplicate. The returned ID
+        must belong to the attempt that was committed.
+        """
         numbers = [next(self.numbers) for _ in range(random.choice([1, 2]))]
         inserts = [f"INSERT INTO t VALUES (abs(random()), {number}) RETURNING id" for number in numbers]
         answers = connection.execute(name, *inserts) if len(inserts) == 1 else connection.execute(name, "BEGIN", *inserts, "COMMIT")[1:-1]
@@ -70,21 +73,21 @@ class Clients:
 
 def rows_of(connection, name):
     rows = connection.execute(name, "SELECT number, id FROM t")[0]
-    assert len(dict(rows)) == len(rows), f"{name} has a row twice"
+    assert len(dict(rows)) == len(rows), f"{name} has a duplicate row"
     return dict(rows)
 
 
 def check(three, clients):
     connections = [Connection(port) for port in three.ports()]
     for name in NAMES:
-        assert rows_of(connections[0], name) == clients.rows[name], f"{name} has other rows than were acknowledged"
+        assert rows_of(connections[0], name) == clients.rows[name], f"the rows of {name} differ from the acknowledged ones"
     for fork, (name, before, first_later) in clients.forks.items():
         rows = rows_of(connections[0], fork)
-        assert before.items() <= rows.items() <= clients.rows[name].items(), f"{fork} lacks rows, or has foreign ones"
-        assert all(int(number) < first_later for number in rows), f"{fork} has rows that were written after it"
+        assert before.items() <= rows.items() <= clients.rows[name].items(), f"{fork} has missing or unexpected rows"
+        assert all(int(number) < first_later for number in rows), f"{fork} has rows that were written after the fork"
     assert connections[0].metric("sql_databases") == 1 + len(NAMES) + len(clients.forks)
     for name in [*NAMES, *clients.forks]:
-        assert len({it.send("GET", f"/dev/{name}/file") for it in connections}) == 1, f"the files of {name} differ"
+        assert len({replica.send("GET", f"/dev/{name}/file") for replica in connections}) == 1, f"the files of {name} differ"
 
 
 def main():
@@ -103,19 +106,19 @@ def main():
             clients.avoid(leader, ports)
             time.sleep(random.uniform(0.2, 0.6))
             if kill % 4 == 3:
-                # This one hangs first, and closes no connection.
+                # Freeze this leader first, so that its connections stay open.
                 os.kill(three.processes[replica], signal.SIGSTOP)
                 leader_among(clients.ports)
             three.kill(replica)
             until(lambda: Connection(leader).send("GET", "/file"))
-            assert all(thread.is_alive() for thread in clients.threads), "a call has failed"
+            assert all(thread.is_alive() for thread in clients.threads), "a request failed"
         clients.is_over = True
         for thread in clients.threads:
             thread.join()
         check(three, clients)
         count = sum(map(len, clients.rows.values()))
-        print(f"{KILLS} leaders died: {count} rows and {len(clients.forks)} forks are right on all replicas, and no call failed")
-        print(f"the longest call took {clients.longest:.2f} s")
+        print(f"{KILLS} leaders killed: {count} rows and {len(clients.forks)} forks are correct on all replicas, and no request failed")
+        print(f"maximum latency: {clients.longest:.2f} s")
 
 
 main()

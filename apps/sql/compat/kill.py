@@ -1,4 +1,4 @@
-"""What other people's clients do first, again and again, while a leader is killed every five seconds."""
+"""Runs third-party clients in a loop while the leader is killed every five seconds."""
 
 import json
 import subprocess
@@ -24,12 +24,12 @@ def main():
             time.sleep(PAUSE)
             three.kill(three.leader())
             for name, client in clients.items():
-                assert client.poll() is None, f"{name} has failed"
+                assert client.poll() is None, f"{name} failed"
         for name, client in clients.items():
             said, _ = client.communicate(timeout=60)
-            assert client.returncode == 0, f"{name} has failed"
+            assert client.returncode == 0, f"{name} failed"
             print(f"{name}: {json.loads(said)}")
-        print(f"{three.kills} leaders were killed, and no call had a wrong result")
+        print(f"{three.kills} leaders killed, and no request returned a wrong result")
 
 
 main()

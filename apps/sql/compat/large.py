@@ -1,4 +1,6 @@
-"""A large database is forked, and a new replica gets it, while a client goes on writing: large.py MEGABYTES. Prints how long the slowest writes took."""
+"""Measures write latency while a large database is forked and while it is transferred to a new
+replica. Usage: large.py MEGABYTES
+"""
 
 import os
 import pathlib
@@ -28,7 +30,7 @@ def make(path):
 
 
 def write(times, is_over):
-    """Writes, and notes how long each takes. When the leader leaves, a write may be needed twice."""
+    """Writes in a loop and records each latency. A write may be retried after a leader change."""
     while not is_over.is_set():
         begun = time.monotonic()
         ask(f"http://127.0.0.1:{PORT + 1}", "UPDATE counters SET value = value + 1")
@@ -36,7 +38,7 @@ def write(times, is_over):
 
 
 def await_copy(replica):
-    """Returns when this replica has made its copy, too."""
+    """Waits until this replica has applied the fork."""
     while Connection(PORT + replica).metric("sql_databases") < 2:
         time.sleep(0.1)
 
@@ -51,7 +53,7 @@ def measure(what, work):
     is_over.set()
     writer.join()
     times.sort()
-    print(f"{what}: {seconds:.1f} s, {len(times)} writes, median {times[len(times) // 2] * 1000:.0f} ms, slowest {times[-1] * 1000:.0f} ms", flush=True)
+    print(f"{what}: {seconds:.1f} s, {len(times)} writes, median {times[len(times) // 2] * 1000:.0f} ms, maximum {times[-1] * 1000:.0f} ms", flush=True)
 
 
 def main():
@@ -62,12 +64,12 @@ def main():
         time.sleep(2)
         begun = time.monotonic()
         subprocess.run(["curl", "-sS", "--fail-with-body", "-T", file, f"http://127.0.0.1:{PORT + 1}/file"], check=True)
-        print(f"{MEGABYTES} MB became the database in {time.monotonic() - begun:.1f} s", flush=True)
-        measure("without a new replica", lambda: time.sleep(10))
+        print(f"uploaded {MEGABYTES} MB in {time.monotonic() - begun:.1f} s", flush=True)
+        measure("baseline", lambda: time.sleep(10))
         measure("during a fork", lambda: (Connection(PORT + 1).manage("default/fork/copy"), [await_copy(replica) for replica in [1, 2, 3]]))
         replicas.append(serve("sql", PORT, directory, 4, [1, 2, 4], "--join"))
         replace = [f"target/{PROFILE}/sql", "replace", "3", address(PORT, 4), "--at", address(PORT, 1).partition("=")[2]]
-        measure("while a new one gets everything", lambda: subprocess.run(replace, check=True))
+        measure("while a new replica catches up", lambda: subprocess.run(replace, check=True))
         for replica in replicas:
             replica.kill()
             replica.wait()

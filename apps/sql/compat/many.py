@@ -1,4 +1,6 @@
-"""A database for each of many customers: many.py [COUNT]. With the full 10,000, creation, memory and restart must meet their bars."""
+"""Tests one database per customer at scale. With the default of 10,000, creation time, memory
+and restart time must meet their targets. Usage: many.py [COUNT]
+"""
 
 import concurrent.futures
 import pathlib
@@ -45,7 +47,7 @@ def create(port):
     begun = time.monotonic()
     for_all(port, one)
     seconds = time.monotonic() - begun
-    report(f"{COUNT} databases were created, each with its tables, in {seconds:.0f} s", seconds < 600)
+    report(f"created {COUNT} databases with their tables in {seconds:.0f} s", seconds < 600)
 
 
 def keep_busy(port, replicas):
@@ -54,12 +56,14 @@ def keep_busy(port, replicas):
     inserts, selects = map(figures, loads)
     peak = lambda process: int(re.search(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{process.pid}/status").read_text())[1]) >> 10
     most = max(map(peak, replicas.values()))
-    rates = f"{inserts['rate']:,.0f} inserts and {selects['rate']:,.0f} selects a second"
-    report(f"{len(busy)} are busy, with {rates}: at most {most} MiB in a process", most <= 1024)
+    rates = f"{inserts['rate']:,.0f} inserts/s and {selects['rate']:,.0f} selects/s"
+    report(f"{len(busy)} active databases, {rates}: peak memory {most} MiB per process", most <= 1024)
 
 
 def open_idle(port):
-    """The first pass verifies each file. By the second, it is closed again."""
+    """Measures the cost of opening a database. The first pass verifies each file, which is
+    closed again before the second.
+    """
     connection, times = Connection(port), ([], [])
     for name in NAMES[-1500:] * 2:
         for part in times:
@@ -67,7 +71,7 @@ def open_idle(port):
             connection.execute(name, "SELECT name FROM owner")
             part.append(1000 * (time.perf_counter() - begun))
     closed, opened = (sorted(part[len(part) // 2 :])[len(part) // 4] for part in times)
-    print(f"a read takes {closed:.2f} ms if its database is closed, and {opened:.2f} ms if it is open")
+    print(f"read latency: {closed:.2f} ms for a closed database, {opened:.2f} ms for an open one")
 
 
 def read_beside_a_writer(port, clients):
@@ -78,7 +82,7 @@ def read_beside_a_writer(port, clients):
         writer = start_load(port, INSERT, [NAMES[0]], clients=clients, seconds=COUNT / 5000 + 0.2)
         rounds.append((read(), before))
         figures(writer)
-    show(f"the slowest hundredth of a neighbour's reads, in microseconds, with {clients} writing", "beside them", "before", rounds)
+    show(f"p99 read latency of another database in microseconds, {clients} writers", "with writers", "before", rounds)
 
 
 def restart(directory, replicas):
@@ -91,11 +95,13 @@ def restart(directory, replicas):
         until(lambda: Connection(PORT + replica).execute(NAMES[COUNT // 2], "INSERT INTO events (value) VALUES (0)"))
         until(lambda: Connection(PORT + replica).send("GET", f"/dev/{NAMES[0]}/file"))
     seconds = time.monotonic() - begun
-    report(f"all three were killed, and each answered again after {seconds:.1f} s", seconds <= 10)
+    report(f"all three replicas were killed and recovered within {seconds:.1f} s", seconds <= 10)
 
 
 def return_after_long(directory, replicas, leader):
-    """The log no longer has what a replica has missed. Its snapshot must leave out the large database that hasn't changed."""
+    """Restarts a replica that lags behind the retained log. Its snapshot must omit the large,
+    unchanged database.
+    """
     connection, away = Connection(leader), (leader - PORT) % 3 + 1
     connection.execute(NAMES[1], "INSERT INTO events (text) VALUES (randomblob(60000000))")
     Connection(PORT + away).send("GET", f"/dev/{NAMES[1]}/file")
@@ -110,9 +116,9 @@ def return_after_long(directory, replicas, leader):
     until(lambda: Connection(PORT + away).send("GET", f"/dev/{NAMES[2]}/file"))
     written = int(re.search(r"wchar: (\d+)", pathlib.Path(f"/proc/{replicas[away].pid}/io").read_text())[1]) / 1e6
     brought = [file.name.split(".")[0] for file in files() - before]
-    assert brought == [NAMES[2]], f"a snapshot has brought {brought}"
-    assert written < 30, f"it has written {written} MB"
-    print(f"a replica that was away got the one database that had changed, and wrote {written:.0f} MB")
+    assert brought == [NAMES[2]], f"the snapshot contained {brought}"
+    assert written < 30, f"the replica wrote {written} MB"
+    print(f"a lagging replica received only the changed database and wrote {written:.0f} MB")
 
 
 def add_member(directory, replicas):
@@ -122,7 +128,7 @@ def add_member(directory, replicas):
     Connection(PORT + 4).send("GET", "/file")
     seconds = time.monotonic() - begun
     theirs = for_all(PORT + 1, lambda connection, name: hash(connection.send("GET", f"/dev/{name}/file")), 4)
-    # Alone, it can't fetch what it lacks.
+    # Stop the others, so that the new replica cannot fetch missing files.
     for replica in [1, 2, 3]:
         replicas[replica].kill()
     assert len(list(pathlib.Path(directory, "4", "state/databases").glob("customer-*.sqlite"))) == COUNT
@@ -130,7 +136,7 @@ def add_member(directory, replicas):
     replicas[1] = serve("sql", PORT, directory, 1, [1, 2, 3])
     leader_among([PORT + 1, PORT + 4])
     assert theirs == for_all(PORT + 4, lambda connection, name: hash(connection.send("GET", f"/dev/{name}/file")), 4), "the files differ"
-    print(f"a new member had all of them after {seconds:.0f} s")
+    print(f"a new member received all databases in {seconds:.0f} s")
 
 
 def main():

@@ -1,4 +1,6 @@
-"""Gives the same random statements to the replicas and to plain SQLite. All answers must be equal."""
+"""Sends the same random statements to the replicas and to plain SQLite. All results must be
+equal.
+"""
 
 import random
 import sqlite3
@@ -25,7 +27,7 @@ def statement(chance):
 
 
 def run(connection, sql):
-    """Returns the rows, or that it has failed."""
+    """Returns the rows, or a description of the error."""
     try:
         rows = [tuple(row) for row in connection.execute(sql).fetchall() or []]
         connection.commit()
@@ -52,7 +54,7 @@ def main():
             sql = statement(chance)
             theirs, ours = run(plain, sql), run(chance.choice(replicas), sql)
             assert ours == theirs, f"statement {number}: {sql}\nSQLite: {theirs}\nours: {ours}"
-        print(f"{STATEMENTS} statements have the same answers as in SQLite")
+        print(f"{STATEMENTS} statements returned the same results as SQLite")
 
 
 main()

@@ -1,4 +1,4 @@
-//! Errors with the codes that clients of libSQL know.
+//! Errors with the codes that libSQL clients expect.
 
 use std::io;
 use std::sync::Arc;
@@ -12,20 +12,21 @@ use thiserror::Error;
 use crate::files::open::OpenFile;
 use crate::files::pages::PagesError;
 
-/// A request that has failed.
+/// The error of a failed request.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{message} ({code})")]
 pub struct Failure {
-    /// The code for programs.
+    /// The machine-readable code.
     pub code: &'static str,
-    /// The text for people.
+    /// The human-readable message.
     pub message: String,
-    /// A row has broken a constraint. SQLite has then taken back as much as the conflict clause says, such as `OR FAIL`.
+    /// Whether a constraint was violated. If so, SQLite has already rolled back as much as the
+    /// conflict clause, such as `OR FAIL`, specifies.
     pub is_constraint: bool,
 }
 
 impl Failure {
-    /// Creates a failure with this code.
+    /// Creates a failure with the given code.
     pub fn new(code: &'static str, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -34,41 +35,44 @@ impl Failure {
         }
     }
 
-    /// Nothing was committed, and the client should try the transaction again.
+    /// Creates a retryable failure: nothing was committed.
     pub fn busy(reason: &str) -> Self {
-        let message = format!("{reason}; nothing was committed, try the transaction again");
+        let message = format!("{reason}; nothing was committed, retry the transaction");
         Self::new("SQLITE_BUSY", message)
     }
 
-    /// The transaction has built on an old state.
+    /// Creates the failure for a transaction that is based on an outdated state.
     pub fn overtaken() -> Self {
         Self::busy("another transaction was committed first")
     }
 
-    /// The request is wrong.
+    /// Creates the failure for an invalid request.
     pub fn invalid(message: impl Into<String>) -> Self {
         Self::new("REQUEST_INVALID", message)
     }
 
-    /// There is no database of this name.
+    /// Creates the failure for a database that does not exist.
     pub fn missing(name: &str) -> Self {
         let message =
-            format!("there is no database `{name}`; POST /v1/namespaces/{name}/create creates it");
+            format!("database `{name}` does not exist; create it with POST \
+                 /v1/namespaces/{name}/create");
         Self::new("NAMESPACE_NOT_FOUND", message)
     }
 
-    /// There is a database of this name already.
+    /// Creates the failure for a database name that is already in use.
     pub fn exists(name: &str) -> Self {
-        let message = format!("the database `{name}` exists already");
+        let message = format!("database `{name}` already exists");
         Self::new("NAMESPACE_EXISTS", message)
     }
 
-    /// Returns whether SQLite has met a page that makes no sense.
+    /// Returns whether SQLite found a malformed page.
     pub fn is_corrupt(&self) -> bool {
         self.code == "SQLITE_CORRUPT"
     }
 
-    /// Verifies the file if this failure may come from damage, and tells of that instead. An uploaded file may make no sense by itself.
+    /// Verifies the file if this failure suggests corruption, and returns the verification error if
+    /// there is one. `SQLITE_CORRUPT` alone is not proof, because an uploaded file may have been
+    /// malformed from the start.
     pub fn suspect(self, file: &Arc<OpenFile>) -> Self {
         match self.is_corrupt().then(|| file.verify()) {
             Some(Err(damage)) if damage.is_damage() => damage.into(),
@@ -76,7 +80,7 @@ impl Failure {
         }
     }
 
-    /// The transaction has ended without its client.
+    /// Creates the failure for a transaction that the server rolled back.
     pub fn turn_lost() -> Self {
         Self::busy(
             "the transaction was rolled back because it was idle for too long, its snapshot \
@@ -84,16 +88,16 @@ impl Failure {
         )
     }
 
-    /// Nobody can say whether the transaction was committed.
+    /// Creates the failure for a transaction whose outcome is unknown.
     pub fn unknown(error: impl std::fmt::Display) -> Self {
         let message =
-            format!("the outcome is not known, and the transaction may be committed: {error}");
+            format!("outcome unknown, the transaction may have been committed: {error}");
         Self::new("OUTCOME_UNKNOWN", message)
     }
 
-    /// No majority of the replicas answers. Nothing was done.
+    /// Creates the failure for a request that had no effect because the cluster is unavailable.
     pub fn no_leader(error: impl std::fmt::Display) -> Self {
-        Self::new("NO_LEADER", format!("nothing was done: {error}"))
+        Self::new("NO_LEADER", format!("request was not executed: {error}"))
     }
 }
 
@@ -114,7 +118,7 @@ impl From<DiskFull> for Failure {
     }
 }
 
-/// The codes and texts are those of libSQL's own server.
+/// Uses the same codes and messages as sqld.
 impl From<rusqlite::Error> for Failure {
     fn from(error: rusqlite::Error) -> Self {
         let text = match &error {
@@ -131,10 +135,11 @@ impl From<rusqlite::Error> for Failure {
             other => other.to_string(),
         };
         if text.contains("must use the same text encoding") {
-            let text = "the database was replaced by a file with another text encoding: begin a new stream";
+            let text = "the database was replaced by a file with a different text encoding; open a \
+                 new stream";
             return Self::new("STREAM_EXPIRED", text);
         }
-        // A wrong type in a strict table has the code of a constraint, but no conflict clause.
+        // A type mismatch in a strict table has a constraint code, but no conflict clause applies.
         let is_constraint = error.sqlite_error().is_some_and(|error| {
             error.code == ErrorCode::ConstraintViolation
                 && error.extended_code.get() != SQLITE_CONSTRAINT_DATATYPE
@@ -159,8 +164,8 @@ impl From<PagesError> for Failure {
             PagesError::Closed => Self::no_leader(error),
             PagesError::Damaged(finding) => {
                 let text = format!(
-                    "this database is damaged on the replica that was asked ({finding}), and is fetched again from another one; \
-                     nothing was done, try again"
+                    "database is corrupt on this replica ({finding}) and is being fetched from \
+                     another one; the request was not executed, retry it"
                 );
                 Self::new("DATABASE_DAMAGED", text)
             }

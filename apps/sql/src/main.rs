@@ -1,4 +1,4 @@
-//! SQLite on several machines, for all clients of libSQL.
+//! Replicated SQLite for libSQL clients.
 
 #[cfg(test)]
 #[path = "../../group/tests/common/address.rs"]
@@ -27,31 +27,32 @@ use crate::past::ExportOptions;
 use crate::service::Service;
 use crate::state::machine::Machine;
 
-/// The port that libSQL's own server has.
+/// sqld's default port.
 const PORT: u16 = 8080;
-/// Each call that waits for its turn has a thread.
+/// The size of the blocking pool. Each request that waits for its turn occupies a thread.
 const THREADS: usize = 4_096;
-/// The stack of each thread. SQLite's limits for nested expressions, views and triggers can add up. Only the used part takes memory.
+/// The stack size per thread, which covers SQLite's combined nesting limits for expressions, views
+/// and triggers. Only the used part consumes memory.
 const STACK_BYTES: usize = 8 << 20;
 
-/// SQLite on several machines, for all clients of libSQL.
+/// Replicated SQLite for libSQL clients.
 #[derive(Parser)]
 #[command(version)]
 enum Options {
-    /// Starts three replicas on this machine
+    /// Run a three-replica cluster on this host
     Demo(ThreeOptions),
-    /// Starts one replica
+    /// Run one replica
     Serve(ServeOptions),
-    /// Lets a new replica take the place of a lost one
+    /// Replace a lost replica with a new one
     Replace(ReplaceOptions),
-    /// Skips an entry at which the replicas stop at each start, and keeps all others
+    /// Skip a poison entry that stops the replicas at every start
     Skip(SkipOptions),
-    /// Looks into an archive
+    /// Inspect an archive
     #[command(subcommand)]
     Archive(ArchiveCommand),
-    /// Makes the data directory of one replica of a new group, which begins at a moment of an archive
+    /// Restore one replica of a new cluster from an archive, at a point in time
     Restore(RestoreOptions),
-    /// Writes one database into an SQLite file, as it was at a moment of an archive
+    /// Export one database from an archive to a SQLite file, at a point in time
     Export(ExportOptions),
 }
 
@@ -61,12 +62,12 @@ struct ServeOptions {
     replica: ReplicaOptions,
     #[command(flatten)]
     web: WebOptions,
-    /// A file with the token that opens all databases, and the calls that manage them. Clients give it as `authToken`. All replicas need
-    /// the same
-    #[arg(long)]
+    /// File with the operator token, which grants access to all databases and the management API.
+    /// Clients pass it as `authToken`. All replicas need the same token
+    #[arg(long, help_heading = "Client API")]
     token_file: Option<PathBuf>,
-    /// Let the host NAME.DOMAIN stand for the database NAME
-    #[arg(long)]
+    /// Route requests for the host NAME.DOMAIN to the database NAME
+    #[arg(long, help_heading = "Client API")]
     domain: Option<String>,
 }
 
@@ -93,14 +94,14 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let token = match &options.token_file {
         Some(path) => {
             let token = std::fs::read_to_string(path);
-            let token = token.map_err(|error| format!("can't read {}: {error}", path.display()))?;
+            let token = token.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
             Some(token.trim().into())
         }
         None => None,
     };
     let listener = options.replica.bind().await?;
     let address = listener.local_addr()?;
-    // This raises the limit of open files, which says how many databases stay open.
+    // This raises the open file limit, which determines how many databases stay open.
     let port = Port::new(listener)?;
     let service = Service::start(&options.replica)?;
     apps_group::end_process_with(&service.replica, &service.archiving, &options.replica)?;

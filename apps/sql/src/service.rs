@@ -1,4 +1,4 @@
-//! One replica, and what the clients of all its databases share.
+//! A replica and the state that the clients of all its databases share.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,22 +24,22 @@ use crate::state::machine::{Local, Machine, Shared};
 use crate::state::receipts::Receipt;
 use crate::state::staged::Progress;
 
-/// One entry of the log has at most so many pages: 4 MB.
+/// The maximum number of pages per log entry (4 MB).
 const PAGES_MAX: usize = 1_000;
 /// The entries of the data directory in which earlier versions kept the state.
 const OLD_FILES: &[&str] = &[DATABASES, CATALOG, "database.sqlite"];
 
-/// A term and its leader, if this replica knows one.
+/// The current term and its leader, if known.
 pub type Leadership = Option<(u64, ReplicaId)>;
 
-/// A call that waits for the next read barrier.
+/// A request that is waiting for the next read barrier.
 type Reader = oneshot::Sender<Result<(), ReadError>>;
 
-/// The parts that all clients share.
+/// The state that all clients share.
 pub struct Service {
     /// The replica.
     pub replica: Replica<Machine>,
-    /// Its archive.
+    /// The replica's archive.
     pub archiving: Archiving<Machine>,
     /// Decides whether there is space for new data.
     pub disk: DiskSpace,
@@ -47,11 +47,12 @@ pub struct Service {
     pub local: Arc<Local>,
     /// Changes when the state machine is reopened. See [`state`](Self::state).
     pub reopened: watch::Receiver<Option<Arc<Shared>>>,
-    /// The present term and its leader.
+    /// The current term and its leader.
     pub leadership: watch::Receiver<Leadership>,
-    /// Changes that were committed here. One can have the transactions of many clients.
+    /// The number of changes committed through this replica. One change can contain the
+    /// transactions of many clients.
     pub commits: AtomicU64,
-    /// Changes that were refused, as another one came first.
+    /// The number of changes rejected because another change committed first.
     pub conflicts: AtomicU64,
     readers: mpsc::UnboundedSender<Reader>,
     /// The state machine stages one large change at a time.
@@ -63,7 +64,7 @@ impl Service {
     /// Starts the replica.
     ///
     /// # Errors
-    /// If it can't start.
+    /// If the replica cannot start.
     pub fn start(options: &ReplicaOptions) -> Result<Arc<Self>, Box<dyn Error>> {
         let disk = DiskSpace::monitor(&options.data_dir)?;
         let local = Arc::new(Local {
@@ -97,35 +98,35 @@ impl Service {
         }))
     }
 
-    /// Returns the state of the current state machine. A repair replaces it, so don't keep it
+    /// Returns the state of the current state machine. A repair replaces it, so it must not be kept
     /// beyond one request.
     pub fn state(&self) -> Arc<Shared> {
         let state = self.reopened.borrow().clone();
-        state.expect("a started replica has opened its state machine")
+        state.expect("a started replica should have opened its state machine")
     }
 
-    /// Returns the database of this name, as far as this replica has applied the log.
+    /// Looks up a database by name in this replica's applied state.
     pub fn find(&self, name: &str) -> Option<(Arc<Database>, Record)> {
         let state = self.state();
         let record = *lock(&state.catalog).databases.get(name)?;
         Some((state.databases.get(record.id)?, record))
     }
 
-    /// Returns the state and the settings of a database.
+    /// Returns the catalog record of a database.
     ///
     /// # Errors
-    /// If it was deleted, or a repair has closed it.
+    /// If the database was deleted, or a repair has closed it.
     pub fn record(&self, database: &Database) -> Result<Record, Failure> {
         let record = lock(&self.state().catalog).get(&database.name, database.id);
         database.check_current()?;
         record.ok_or_else(|| Failure::missing(&database.name))
     }
 
-    /// Waits until everything that was committed before, on any replica, can be read here. All who come during one read barrier share
-    /// the next.
+    /// Waits until this replica has applied everything that was committed before the call. Callers
+    /// that arrive during one read barrier share the next one.
     ///
     /// # Errors
-    /// If the group doesn't answer.
+    /// If the cluster is unavailable.
     pub async fn barrier(&self) -> Result<(), Failure> {
         let (reader, passed) = oneshot::channel();
         self.readers.send(reader).map_err(Failure::no_leader)?;
@@ -133,19 +134,19 @@ impl Service {
         passed.map_err(Failure::no_leader)
     }
 
-    /// Does what [`barrier`](Self::barrier) does, on a thread that may wait.
+    /// A blocking version of [`barrier`](Self::barrier).
     ///
     /// # Errors
-    /// If the group doesn't answer.
+    /// If the cluster is unavailable.
     pub fn catch_up(&self) -> Result<(), Failure> {
         let caught_up = self.replica.read(|_| ()).wait();
         caught_up.map_err(Failure::no_leader)
     }
 
-    /// Waits for a turn to write to a database.
+    /// Blocks until it is the caller's turn to write to a database.
     ///
     /// # Errors
-    /// If others write for too long, or a reader keeps an oversized WAL from being truncated.
+    /// If the wait times out, or a reader keeps an oversized WAL from being truncated.
     pub fn wait_for_turn(&self, file: &OpenFile) -> Result<Turn, Failure> {
         let turn = self.runtime.block_on(Arc::clone(&file.turns).wait())?;
         if !file.make_room_in_wal()? {
@@ -155,10 +156,11 @@ impl Service {
         Ok(turn)
     }
 
-    /// Makes the changes of a transaction on all replicas. With a term, only that term's leader appends them.
+    /// Replicates the changes of a transaction. If `term` is set, only that term's leader may
+    /// append them.
     ///
     /// # Errors
-    /// If another transaction was committed first, or the outcome is not known.
+    /// If another transaction was committed first, or the outcome is unknown.
     pub fn commit(
         &self,
         database: &Database,
@@ -176,10 +178,11 @@ impl Service {
         )
     }
 
-    /// Replaces pages on all replicas: as many at a time as one entry has, and with the last ones all of them.
+    /// Replicates `pages`. If they exceed one entry, all but the last batch are staged, and the
+    /// last entry applies them atomically.
     ///
     /// # Errors
-    /// As [`commit`](Self::commit), and those of the pages.
+    /// See [`commit`](Self::commit). Also fails if `pages` yields an error.
     pub fn replace(
         &self,
         database: &Database,
@@ -217,10 +220,10 @@ impl Service {
         Ok(())
     }
 
-    /// Has all replicas carry out a command. With a term, only that term's leader appends it.
+    /// Replicates and applies a command. If `term` is set, only that term's leader may append it.
     ///
     /// # Errors
-    /// If it is refused, or the outcome is not known.
+    /// If the command is rejected, or the outcome is unknown.
     pub fn carry_out(&self, command: Command, term: Option<u64>) -> Result<(), Failure> {
         if matches!(command.action, Action::Create(..) | Action::Fork(..)) {
             self.disk.admit()?;
@@ -235,7 +238,7 @@ impl Service {
             Outcome::Exists(name) => Err(Failure::exists(&name)),
             Outcome::Invalid(reason) => {
                 let text = format!(
-                    "all replicas have refused the change, and nothing was committed: {reason}"
+                    "invalid change, nothing was committed: {reason}"
                 );
                 Err(Failure::new("SQLITE_CORRUPT", text))
             }
@@ -253,7 +256,7 @@ async fn pass_barriers(replica: Replica<Machine>, mut waiting: mpsc::UnboundedRe
     let mut readers = Vec::new();
     while waiting.recv_many(&mut readers, usize::MAX).await > 0 {
         let passed = replica.read(|_| ()).await;
-        // A reader may have left.
+        // A reader may have been canceled.
         readers
             .drain(..)
             .for_each(|reader| drop(reader.send(passed.clone())));

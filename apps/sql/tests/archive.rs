@@ -1,4 +1,4 @@
-//! All databases, or only one, go back to a moment of the archive.
+//! Tests point-in-time recovery of all databases and of a single one.
 
 #[path = "../../group/tests/common/archived.rs"]
 mod archived;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 const SQL: &str = env!("CARGO_BIN_EXE_sql");
 
-/// Runs a statement, and returns the first value of its result.
+/// Runs a statement and returns the first value of its result.
 fn run(sql: &Program, name: &str, statement: &str) -> Value {
     let body =
         json!({"requests": [{"type": "execute", "stmt": {"sql": statement}}, {"type": "close"}]});
@@ -65,7 +65,8 @@ fn three_replicas_go_on_from_the_moment_before_a_mistake() {
     create(&sql[0], "bob");
     assert_eq!(rows(&sql[1], "ada"), "old,new");
     let later = group.moment();
-    // The group has the moments of its origin, and its own. Each replica passes the calls to the leader.
+    // The cluster can restore points on both its parent timeline and its own. Each replica forwards
+    // the requests to the leader.
     for (index, replica) in sql.iter().enumerate() {
         manage(replica, "POST", &format!("/ada/fork/{index}"), &at(&after));
         assert_eq!(rows(replica, &index.to_string()), "wrong");
@@ -100,7 +101,7 @@ fn one_database_goes_back_while_another_takes_writes() {
 }
 
 fn scratch_files(group: &Archived) -> usize {
-    let files = fs::read_dir(group.path("1/state")).expect("it is there");
+    let files = fs::read_dir(group.path("1/state")).expect("directory should exist");
     let is_scratch = |name: &str| name.starts_with("replay-");
     let names = files.flatten().map(|file| file.file_name());
     names.filter(|name| is_scratch(&name.to_string_lossy())).count()
@@ -109,8 +110,8 @@ fn scratch_files(group: &Archived) -> usize {
 #[test]
 fn a_deleted_database_comes_back_with_its_limits_and_as_a_file() {
     let group = Archived::new(SQL, 1);
-    // A crash has left this.
-    fs::create_dir_all(group.path("1/state/replay-0/databases")).expect("it is made");
+    // A crash during a replay leaves this directory behind.
+    fs::create_dir_all(group.path("1/state/replay-0/databases")).expect("directory should be created");
     let sql = &group.start(&[])[0];
     assert_eq!(scratch_files(&group), 0);
     create(sql, "ada");
@@ -121,8 +122,8 @@ fn a_deleted_database_comes_back_with_its_limits_and_as_a_file() {
     assert!(manage(sql, "GET", "/ada/config", "").contains("54321"));
 
     let export = ["export", "archive", "ada", "ada.sqlite", "--at", &before];
-    group.run(&export).expect("it is written");
-    let file = rusqlite::Connection::open(group.path("ada.sqlite")).expect("it opens");
+    group.run(&export).expect("export should succeed");
+    let file = rusqlite::Connection::open(group.path("ada.sqlite")).expect("exported file should open");
     let row = file.query_row("SELECT x FROM t", [], |row| row.get(0));
     assert_eq!(row, Ok("old".to_owned()));
     assert!(group.run(&export).is_err_and(|error| error.contains("exists")));
@@ -136,10 +137,10 @@ fn a_refused_restore_says_why_and_leaves_no_database() {
     let moment = &group.moment();
     for (path, moment, reason) in [
         ("/ada/fork/new", "2001-01-01T00:00:00", "MOMENT_NOT_FOUND"),
-        ("/ada/fork/new", "yesterday", "write it like"),
+        ("/ada/fork/new", "yesterday", "expected a time such as"),
         ("/ada/fork/default", moment, "NAMESPACE_EXISTS"),
-        ("/new/restore", moment, "there was no database `new`"),
-        ("/new/create", moment, "take a timestamp"),
+        ("/new/restore", moment, "database `new` did not exist"),
+        ("/new/create", moment, "accept a timestamp"),
     ] {
         let text = refusal(sql, path, moment);
         assert!(text.contains(reason), "{text}");
@@ -156,7 +157,7 @@ fn a_refused_restore_says_why_and_leaves_no_database() {
 #[test]
 fn only_the_operator_may_restore() {
     let group = Archived::new(SQL, 1);
-    fs::write(group.path("token"), "the-token-of-the-operator").expect("it is written");
+    fs::write(group.path("token"), "the-token-of-the-operator").expect("file should be writable");
     let sql = &group.serve(&["--token-file=token"])[0];
     for path in ["/default/restore", "/default/fork/new"] {
         assert!(refusal(sql, path, &now()).contains("AUTH_REJECTED"));
@@ -166,18 +167,18 @@ fn only_the_operator_may_restore() {
 #[test]
 fn a_store_that_fails_costs_no_write_and_is_reported() {
     let group = Archived::new(SQL, 1);
-    fs::write(group.path("archive"), "no directory").expect("it is written");
+    fs::write(group.path("archive"), "no directory").expect("file should be writable");
     let sql = &group.serve(&[])[0];
     create(sql, "ada");
     let wait_for = |part: &str, read: &dyn Fn() -> String| {
         eventually(|| Some(read()).filter(|text| text.contains(part)).ok_or_else(read))
     };
-    wait_for("nothing was archived since", &|| sql.log());
+    wait_for("nothing has been archived since", &|| sql.log());
     wait_for(r#""behind_since":"2"#, &|| manage(sql, "GET", "", ""));
-    let metric = "\nsql_archive_behind_since_timestamp_seconds ";
+    let metric = "\nsql_archive_lagging_since_timestamp_seconds ";
     let metrics = wait_for(metric, &|| sql.call("GET /metrics", "").1);
     assert!(!metrics.contains(&format!("{metric}0")));
 
-    fs::remove_file(group.path("archive")).expect("it is there");
+    fs::remove_file(group.path("archive")).expect("file should exist");
     wait_for(r#""behind_since":null"#, &|| manage(sql, "GET", "", ""));
 }

@@ -1,4 +1,4 @@
-//! Data directories that are outdated, or that are lost while the replica runs.
+//! Tests data directories that are outdated, or that are lost while the replica runs.
 
 #[path = "../../group/tests/common/data_dir.rs"]
 mod data_dir;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 const SQL: &str = env!("CARGO_BIN_EXE_sql");
 
-/// Runs a statement, and returns its rows.
+/// Runs a statement and returns its rows.
 fn execute(sql: &Program, headers: &str, statement: &str) -> Result<Vec<Value>, String> {
     let execute = json!({"type": "execute", "stmt": {"sql": statement}});
     let body = json!({"requests": [execute, {"type": "close"}]}).to_string();

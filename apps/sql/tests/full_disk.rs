@@ -1,4 +1,4 @@
-//! The databases on full disks.
+//! Tests the databases on full disks.
 
 #[path = "../../group/tests/common/full_disk.rs"]
 mod full_disk;

@@ -1,4 +1,4 @@
-//! The program's port for clients.
+//! Tests the client port.
 
 #[path = "../../group/tests/common/program.rs"]
 mod program;
@@ -37,10 +37,10 @@ fn a_byte_after_a_call_does_not_hide_that_its_caller_has_left() {
     let body = format!(r#"{{"requests":[{{"type":"sequence","sql":"{endless}"}}]}}"#);
     let length = body.len();
     let call = format!("POST /v2/pipeline HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{body}G");
-    let mut caller = TcpStream::connect(sql.address).expect("it listens");
-    caller.write_all(call.as_bytes()).expect("it is sent");
-    caller.shutdown(Shutdown::Write).expect("it is open");
-    // A call that goes on is answered when its statement's time is over.
+    let mut caller = TcpStream::connect(sql.address).expect("server should be listening");
+    caller.write_all(call.as_bytes()).expect("request should be sent");
+    caller.shutdown(Shutdown::Write).expect("shutdown should succeed");
+    // If the request kept running, it would get a response when its statement times out.
     let mut answer = String::new();
     let _ = caller.read_to_string(&mut answer);
     assert_eq!(answer, "");

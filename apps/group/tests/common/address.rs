@@ -1,15 +1,16 @@
-//! Free addresses for the tests of the apps, which include this file.
+//! Finds free addresses. The apps' tests include this file.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::net::TcpSocket;
 
-/// Returns an address that was free just now. Its port is below the range for outgoing connections, since one of these could
-/// take it. Each process begins its search at another port.
+/// Returns a currently unused address. Its port is below the ephemeral range, so that no outgoing
+/// connection can take it. Each process starts its search at a different port.
 ///
-/// The search only binds, and doesn't listen. A process that another test starts meanwhile has a copy of each socket for a moment.
-/// A copy that listens would accept the test's connections, and keep the port from the program.
+/// The probe socket binds but does not listen, because a process that another test spawns
+/// concurrently inherits it briefly. An inherited listener would accept the test's connections and
+/// keep the app from binding the port.
 pub fn free_address() -> SocketAddr {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 10_000;
@@ -18,12 +19,12 @@ pub fn free_address() -> SocketAddr {
     let mut addresses = (0..COUNT).map(|_| {
         let search = SEARCHES.fetch_add(1, Ordering::Relaxed);
         let port = u16::try_from(FIRST + begin.wrapping_add(search) % COUNT);
-        SocketAddr::from(([127, 0, 0, 1], port.expect("it is below 20,000")))
+        SocketAddr::from(([127, 0, 0, 1], port.expect("port should be below 20,000")))
     });
     let is_free = |address: &SocketAddr| {
-        let socket = TcpSocket::new_v4().expect("a socket");
-        socket.set_reuseaddr(true).expect("it has this option");
+        let socket = TcpSocket::new_v4().expect("socket should be created");
+        socket.set_reuseaddr(true).expect("SO_REUSEADDR should be supported");
         socket.bind(*address).is_ok()
     };
-    addresses.find(is_free).expect("loopback has free ports")
+    addresses.find(is_free).expect("loopback should have a free port")
 }

@@ -1,6 +1,6 @@
-//! The groups of an app that share an archive. The tests of the apps include this file.
+//! A test cluster with an archive. The apps' tests include this file.
 
-// Each test uses only a part of this file.
+// Each test uses only part of this file.
 #![allow(dead_code)]
 
 #[path = "program.rs"]
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use self::program::{Program, free_address};
 
-/// The data directories of one group, and its archive.
+/// The data directories and the archive of a test cluster.
 pub struct Archived {
     path: &'static str,
     directory: TempDir,
@@ -26,24 +26,24 @@ pub struct Archived {
 }
 
 impl Archived {
-    /// Prepares a group of so many replicas of the program at this path.
+    /// Prepares a cluster of `size` replicas of the binary at `path`.
     pub fn new(path: &'static str, size: u64) -> Self {
         let members = Vec::from_iter((1..=size).map(|id| format!("{id}={}", free_address())));
         Self {
             path,
-            directory: tempfile::tempdir().expect("a directory"),
+            directory: tempfile::tempdir().expect("temp dir should be created"),
             size,
             members: format!("--members={}", members.join(",")),
             max_lag: "20ms",
         }
     }
 
-    /// Returns a path in the directory of this test.
+    /// Returns a path in the test's directory.
     pub fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
-    /// Starts all replicas, and doesn't wait for the archive.
+    /// Starts all replicas without waiting for the archive.
     pub fn serve(&self, flags: &[&str]) -> Vec<Program> {
         let serve = |id| {
             let mut command = self.command(&["serve", "--archive-url=archive"]);
@@ -53,7 +53,7 @@ impl Archived {
         (1..=self.size).map(serve).collect()
     }
 
-    /// Starts all replicas, and waits until the archive has a moment of them.
+    /// Starts all replicas and waits until the archive has a restorable point in time.
     pub fn start(&self, flags: &[&str]) -> Vec<Program> {
         let replicas = self.serve(flags);
         eventually(|| {
@@ -64,23 +64,25 @@ impl Archived {
         replicas
     }
 
-    /// Returns the present moment, once it can be restored. All later writes come after it, also by the group's clock.
+    /// Returns the current time, after waiting until it can be restored. All subsequent writes have
+    /// a later cluster time.
     pub fn moment(&self) -> String {
         let moment = now();
         eventually(|| self.run(&["restore", "archive", "--dry-run", "--at", &moment]));
         moment
     }
 
-    /// Removes the data of all replicas, and restores them to a moment. Their marks stay beside the directories.
+    /// Deletes all data directories and restores them to a point in time. The member files next to
+    /// the directories are kept.
     pub fn restore(&self, moment: &str) {
         let restore = |id: u64, flags: &[&str]| {
-            fs::remove_dir_all(self.path(&id.to_string())).expect("it has had data");
-            self.restore_one(id, flags).expect("it is restored")
+            fs::remove_dir_all(self.path(&id.to_string())).expect("data directory should exist");
+            self.restore_one(id, flags).expect("restore should succeed")
         };
         let said = restore(1, &["--at", moment]);
         for id in 2..=self.size {
             let mut words = said.split(' ').skip_while(|word| *word != "--history");
-            restore(id, &["--history", words.nth(1).expect("it is printed")]);
+            restore(id, &["--history", words.nth(1).expect("restore should print the timeline ID")]);
         }
     }
 
@@ -88,12 +90,12 @@ impl Archived {
         self.run_for(id, &[&["restore", "archive"], flags].concat())
     }
 
-    /// Runs a command with the flags of one replica.
+    /// Runs a subcommand with the flags of one replica.
     pub fn run_for(&self, id: u64, words: &[&str]) -> Result<String, String> {
         outcome(self.command(words).args(self.member(id)))
     }
 
-    /// Runs a command in the directory of this test. Returns its output, or its complaint.
+    /// Runs a subcommand in the test's directory. Returns stdout on success, and stderr on failure.
     pub fn run(&self, words: &[&str]) -> Result<String, String> {
         outcome(&mut self.command(words))
     }
@@ -111,20 +113,20 @@ impl Archived {
 }
 
 fn outcome(command: &mut Command) -> Result<String, String> {
-    let output = command.output().expect("it starts");
-    let text = |bytes| String::from_utf8(bytes).expect("it is text");
+    let output = command.output().expect("process should start");
+    let text = |bytes| String::from_utf8(bytes).expect("output should be UTF-8");
     match output.status.success() {
         true => Ok(text(output.stdout)),
         false => Err(text(output.stderr)),
     }
 }
 
-/// Returns the present time, as `--at` takes it.
+/// Returns the current time in the format of `--at`.
 pub fn now() -> String {
     humantime::format_rfc3339_nanos(SystemTime::now()).to_string()
 }
 
-/// Repeats an attempt until it succeeds, for a minute at most.
+/// Retries `attempt` until it succeeds, for at most a minute.
 pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let begun = Instant::now();
     loop {

@@ -13,7 +13,7 @@ use self::archived::{Archived, eventually};
 pub fn check_old_layout_is_rejected(binary: &'static str, old_file: &str) {
     let cluster = Archived::new(binary, 1);
     fs::create_dir_all(cluster.path("1").join(old_file)).unwrap();
-    // If it starts after all, it exits successfully at the end of its input.
+    // If it starts anyway, it exits successfully when stdin closes.
     let result = cluster.run_for(1, &["serve", "--with-parent", "--listen=127.0.0.1:0"]);
     let error = result.unwrap_err();
     assert!(error.contains("layout of an older version"), "{error}");

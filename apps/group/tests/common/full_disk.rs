@@ -2,7 +2,7 @@
 //!
 //! Each disk is a tmpfs, so the test is skipped if the user may not mount one.
 
-// Each app uses only a part of this file.
+// Each app uses only part of this file.
 #![allow(dead_code)]
 
 #[path = "program.rs"]
@@ -33,17 +33,17 @@ pub type Keys = BTreeSet<u64>;
 /// The result of a request. An error contains the response.
 pub type Response<T> = Result<T, String>;
 
-/// The requests of an app.
+/// The app-specific parts of the scenario.
 pub struct App {
     pub binary: &'static str,
     pub flags: &'static [&'static str],
     /// Whether its state machine writes to the disk.
     pub is_durable: bool,
-    /// A part of the response to a write that is rejected for lack of space.
+    /// A substring of the response to a write that is rejected for lack of space.
     pub rejection: &'static str,
-    /// Writes a record with a unique number and a size, and returns its key.
+    /// Writes a record with the given unique number and size, and returns its key.
     pub write: fn(&Program, u64, usize) -> Response<u64>,
-    /// Returns at least those of the keys that exist.
+    /// Returns a set that contains each of the given keys that exists.
     pub read: fn(&Program, &Keys) -> Response<Keys>,
     /// Deletes a key, if the app has such a request.
     pub delete: Option<fn(&Program, u64) -> Response<()>>,
@@ -86,12 +86,13 @@ impl Cluster {
         }
     }
 
-    /// Takes all space from one replica, including all that its reserve releases, while the others accept writes.
+    /// Uses up all space on one replica, including the space that its reserve releases, while the
+    /// others accept writes.
     fn exhaust_one_reserve(&mut self) {
         eventually(|| self.write(0, SMALL_BYTES));
         self.verify();
         let disk = &self.disks[0];
-        eventually(|| ensure(disk.reserved_bytes() > 0, "there is no reserve"));
+        eventually(|| ensure(disk.reserved_bytes() > 0, "reserve is missing"));
         eventually(|| {
             disk.fill();
             ensure(
@@ -205,10 +206,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends a process without an orderly shutdown, and starts it again.
+    /// Terminates a process without a graceful shutdown, and restarts it.
     pub fn restart(&mut self, at: usize, flags: &[&str]) {
         let log = self.replicas.remove(at).log();
-        for word in ["has stopped", "panicked", "skip", "damaged"] {
+        for word in ["has stopped", "panicked", "skip", "damaged", "corrupt"] {
             assert!(!log.contains(word), "{log}");
         }
         self.replicas.insert(at, self.serve(at, flags));
@@ -223,7 +224,7 @@ impl Cluster {
     }
 }
 
-/// A small file system in memory.
+/// A small tmpfs.
 pub struct Disk(TempDir);
 
 impl Disk {
@@ -242,7 +243,7 @@ impl Disk {
         self.0.path().join("data")
     }
 
-    /// Takes all free space.
+    /// Uses up all free space.
     pub fn fill(&self) {
         let mut options = File::options();
         let mut ballast = options.create(true).append(true).open(self.ballast());
@@ -281,7 +282,7 @@ pub fn ensure(condition: bool, error: &str) -> Response<()> {
     condition.then_some(()).ok_or_else(|| error.to_owned())
 }
 
-/// Repeats an attempt until it succeeds.
+/// Retries `attempt` until it succeeds.
 #[track_caller]
 pub fn eventually<T>(mut attempt: impl FnMut() -> Response<T>) -> T {
     let start = Instant::now();

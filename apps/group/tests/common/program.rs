@@ -1,6 +1,6 @@
-//! One replica of an app, in a process of its own. The tests of the apps include this file.
+//! Runs one replica of an app as a child process. The apps' tests include this file.
 
-// Each test uses only a part of this file.
+// Each test uses only part of this file.
 #![allow(dead_code)]
 
 mod address;
@@ -23,19 +23,19 @@ pub struct Program {
 }
 
 impl Program {
-    /// Starts the program at this path, alone in its group, and waits until it listens.
+    /// Starts the binary at `path` as a single-replica cluster, and waits until it is listening.
     pub fn start(path: &str, flags: &[&str]) -> Self {
         let members = format!("--members=1={}", free_address());
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("temp dir should be created");
         let mut command = Command::new(path);
         command.args(["serve", &members]).args(flags);
         command.arg("--data-dir").arg(directory.path().join("data"));
         Self::serve_in(directory, &mut command)
     }
 
-    /// Runs a command `serve` that lacks only `--listen`, and waits until it listens.
+    /// Adds `--listen` to a `serve` command, runs it, and waits until it is listening.
     pub fn serve(command: &mut Command) -> Self {
-        Self::serve_in(tempfile::tempdir().expect("a directory"), command)
+        Self::serve_in(tempfile::tempdir().expect("temp dir should be created"), command)
     }
 
     fn serve_in(directory: TempDir, command: &mut Command) -> Self {
@@ -43,31 +43,32 @@ impl Program {
         let process = command
             .args(["--with-parent", &format!("--listen={address}")])
             .stdin(Stdio::piped())
-            .stderr(File::create(directory.path().join("log")).expect("a file"))
+            .stderr(File::create(directory.path().join("log")).expect("log file should be created"))
             .spawn();
         let mut program = Self {
-            process: process.expect("it starts"),
+            process: process.expect("process should start"),
             address,
             directory,
         };
         while TcpStream::connect(address).is_err() {
             assert!(
                 matches!(program.process.try_wait(), Ok(None)),
-                "it has ended"
+                "process exited during startup"
             );
             thread::sleep(Duration::from_millis(10));
         }
         program
     }
 
-    /// Returns what the program has written to its log.
+    /// Returns the process's log output.
     pub fn log(&self) -> String {
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
-    /// Sends a request with these lines as its headers. Returns the status of the answer, or `None` if the program hangs up.
+    /// Sends a request with the given header lines. Returns the response status, or `None` if the
+    /// server closes the connection.
     pub fn status(&self, method_and_path: &str, headers: &[&str]) -> Option<u16> {
-        let mut stream = TcpStream::connect(self.address).expect("it listens");
+        let mut stream = TcpStream::connect(self.address).expect("server should be listening");
         let head = format!(
             "{method_and_path} HTTP/1.1\r\n{}\r\n\r\n",
             headers.join("\r\n")
@@ -77,7 +78,7 @@ impl Program {
         line.split(' ').nth(1)?.parse().ok()
     }
 
-    /// Sends a request with this JSON as its body. Returns the status and the body of the answer.
+    /// Sends a request with a JSON body. Returns the response status and body.
     pub fn call(&self, method_and_path: &str, body: &str) -> (u16, String) {
         let headers = format!(
             "Content-Type: application/json\r\nContent-Length: {}",
@@ -91,18 +92,18 @@ impl Program {
         (status.expect(head), body.to_owned())
     }
 
-    /// Sends a text, and returns all that comes until the program hangs up.
+    /// Sends `text` and reads the response until the server closes the connection.
     pub fn exchange(&self, text: &str) -> String {
-        let mut stream = TcpStream::connect(self.address).expect("it listens");
-        stream.write_all(text.as_bytes()).expect("it is sent");
+        let mut stream = TcpStream::connect(self.address).expect("server should be listening");
+        stream.write_all(text.as_bytes()).expect("request should be sent");
         let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("it answers");
+        stream.read_to_string(&mut answer).expect("response should be readable");
         answer
     }
 
-    /// Sends SIGTERM, and waits until the program has ended.
+    /// Sends SIGTERM and waits for the process to exit.
     pub fn terminate(&mut self) {
-        // `wait` would close the input first, and so end it.
+        // `wait` would close the child's stdin, which makes it exit.
         let _input = self.process.stdin.take();
         let kill = format!("kill -TERM {}", self.process.id());
         let sent = Command::new("sh").args(["-c", &kill]).status();
@@ -113,7 +114,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // `wait` closes the program's input, and that ends it.
+        // `wait` closes the child's stdin, which makes it exit.
         let _ = self.process.wait();
         eprint!("{}", self.log());
     }

@@ -1,4 +1,4 @@
-# The README of logs shows the same for a real machine.
+# The README of `logs` shows the equivalent production configuration.
 extensions:
   file_storage:
     directory: ${env:DIRECTORY}

@@ -1,5 +1,6 @@
-"""OpenTelemetry's collector reads a million lines from four files, while the leader is killed five times. Each file's lines must be there
-once, in order."""
+"""The OpenTelemetry Collector ships a million lines from four files while the leader is killed
+five times. Each file's lines must be stored exactly once and in order.
+"""
 
 import json
 import os
@@ -22,7 +23,7 @@ SECONDS_MAX = 200
 
 
 def get(port, path, **parameters):
-    """Asks a replica until it answers."""
+    """Retries a GET request until the replica responds."""
     while True:
         try:
             url = f"http://127.0.0.1:{port}/{path}?{urllib.parse.urlencode(parameters)}"
@@ -33,12 +34,14 @@ def get(port, path, **parameters):
 
 
 def stored(port):
-    """How many lines there are."""
+    """Returns the number of stored lines."""
     return json.loads(get(port, "loki/api/v1/index/stats", query="{}"))["entries"]
 
 
 def lines(name):
-    """The lines of a file. The collector takes files with the same beginning for one."""
+    """Returns the lines of a file. They include its name, because the collector identifies files
+    by their first bytes.
+    """
     return [f"{name}: request {number} is done in {number * 7919 % 1000} ms" for number in range(LINES)]
 
 
@@ -56,9 +59,9 @@ def main():
             collector = subprocess.Popen(command, env=environment, stderr=said)
         for kill in range(1, KILLS + 1):
             while (before := stored(three.port)) < total * kill // (KILLS + 1):
-                assert time.monotonic() < begin + SECONDS_MAX, f"{before} lines came"
+                assert time.monotonic() < begin + SECONDS_MAX, f"timed out with {before} lines stored"
                 time.sleep(0.05)
-            assert before < total, "the collector was done before the last kill"
+            assert before < total, "the collector finished before the last kill"
             three.kill(leader())
         while stored(three.port) < total and time.monotonic() < begin + SECONDS_MAX:
             time.sleep(0.2)
@@ -77,8 +80,8 @@ def main():
             repeated += len(found) - len(set(found))
             if found != expected:
                 at = next((at for at, pair in enumerate(zip(found, expected)) if pair[0] != pair[1]), len(found))
-                print(f"{name}: {len(found)} lines, different from number {at} on: {found[at : at + 5]}")
-        print(f"{total} lines in {seconds:.0f} s, {three.kills} killed leaders, {again} requests sent again, lost: {lost}, twice: {repeated}")
+                print(f"{name}: {len(found)} lines, first difference at index {at}: {found[at : at + 5]}")
+        print(f"{total} lines in {seconds:.0f} s, {three.kills} leaders killed, {again} requests retried, lost: {lost}, duplicated: {repeated}")
         assert lost == repeated == 0
 
 

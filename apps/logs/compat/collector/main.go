@@ -1,4 +1,4 @@
-// OpenTelemetry's collector, with those of its parts that send the lines of files to Loki.
+// An OpenTelemetry Collector with only the components that ship log files to Loki.
 package main
 
 import (

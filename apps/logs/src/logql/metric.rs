@@ -1,4 +1,4 @@
-//! Queries that compute numbers from lines: `sum by (level) (count_over_time({app="mail"} |= "error" [5m]))`.
+//! LogQL metric queries, such as `sum by (level) (count_over_time({app="mail"} |= "error" [5m]))`.
 
 use std::collections::BTreeSet;
 
@@ -6,20 +6,20 @@ use super::rest::Rest;
 use super::{AGGREGATIONS_MAX, Query, QueryError};
 use crate::line::{Labels, Line, Time};
 
-/// A query for numbers.
+/// A metric query.
 #[derive(Clone, Debug)]
 pub struct Metric {
-    /// The steps with the series of all streams, the outermost first.
+    /// The vector aggregations, outermost first.
     pub aggregations: Vec<Aggregation>,
-    /// The function of the lines.
+    /// The range aggregation.
     pub function: Function,
-    /// The lines.
+    /// The log query that selects the lines.
     pub query: Query,
-    /// The time before each moment whose lines count.
+    /// The length of the window that precedes each point.
     pub range: Time,
 }
 
-/// A function of lines.
+/// A range aggregation over lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Function {
     /// `count_over_time`
@@ -44,16 +44,16 @@ impl Function {
     }
 }
 
-/// Makes one series of several.
+/// A vector aggregation, which merges several series into one.
 #[derive(Clone, Debug)]
 pub struct Aggregation {
-    /// How their numbers become one.
+    /// The operator that combines the values.
     pub operator: Operator,
-    /// Which series belong together.
+    /// The labels to group by.
     pub grouping: Grouping,
 }
 
-/// How several numbers become one.
+/// An aggregation operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operator {
     /// `sum`
@@ -81,17 +81,17 @@ impl Operator {
     }
 }
 
-/// The labels by which series are told apart.
+/// The labels by which series are grouped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Grouping {
-    /// Only these.
+    /// Only these labels.
     By(BTreeSet<String>),
-    /// All but these.
+    /// All labels except these.
     Without(BTreeSet<String>),
 }
 
 impl Grouping {
-    /// Tells series apart by all labels.
+    /// Returns the grouping by all labels.
     pub fn by_all() -> Self {
         Self::Without(BTreeSet::new())
     }
@@ -115,7 +115,7 @@ impl Grouping {
         Ok(Some(group(names)))
     }
 
-    /// Returns whether series are told apart by a label.
+    /// Returns whether the grouping includes a label.
     pub fn has(&self, name: &str) -> bool {
         match self {
             Self::By(names) => names.contains(name),
@@ -123,12 +123,12 @@ impl Grouping {
         }
     }
 
-    /// Returns the labels by which a series is told from others.
+    /// Returns the grouping key for a label set.
     pub fn of(&self, labels: &Labels) -> Labels {
         labels.filter(|name| self.has(name))
     }
 
-    /// Does the same with the labels of a line and of its stream.
+    /// Returns the grouping key for a line's stream labels and metadata.
     pub fn of_line(&self, line: &Line) -> Labels {
         let labels = self.of(&line.labels);
         match line.record.metadata.is_empty() {
@@ -139,19 +139,19 @@ impl Grouping {
 }
 
 impl Metric {
-    /// Returns whether the texts of lines matter.
+    /// Returns whether evaluation needs the text of the lines.
     pub fn needs_texts(&self) -> bool {
         matches!(self.function, Function::Bytes | Function::BytesPerSecond)
             || self.query.needs_texts()
     }
 
-    /// Parses a query.
+    /// Parses a metric query.
     ///
     /// # Errors
-    /// If it is no query for numbers, or one that is not built here.
+    /// If the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         let mut rest = Rest::new(text);
-        // Queries may be nested as deep as they are long, so this is no recursion.
+        // A loop instead of recursion, because deeply nested input could overflow the stack.
         let mut operators = Vec::new();
         let function = loop {
             let before = rest;

@@ -1,22 +1,22 @@
-//! The rest of a query while it is parsed.
+//! The input cursor of the query parser.
 
 use super::QueryError;
 use crate::line::{TIME_MAX, Time};
 
-/// The rest of a query. It begins with no space.
+/// The unparsed remainder of a query, without leading whitespace.
 #[derive(Clone, Copy, Debug)]
 pub struct Rest<'a>(&'a str);
 
 impl<'a> Rest<'a> {
-    /// Begins to parse.
+    /// Creates a cursor at the start of `query`.
     pub fn new(query: &'a str) -> Self {
         Self(query.trim())
     }
 
-    /// Ends.
+    /// Finishes parsing.
     ///
     /// # Errors
-    /// If something is left.
+    /// If input remains.
     pub fn end(self) -> Result<(), QueryError> {
         match self.0 {
             "" => Ok(()),
@@ -24,7 +24,7 @@ impl<'a> Rest<'a> {
         }
     }
 
-    /// Returns an error: here should be something else.
+    /// Returns a syntax error at the current position.
     pub fn expected(&self, expected: &'static str) -> QueryError {
         QueryError::Expected {
             expected,
@@ -32,22 +32,22 @@ impl<'a> Rest<'a> {
         }
     }
 
-    /// Returns an error: nobody has built this.
+    /// Returns an error for an unsupported feature at the current position.
     pub fn not_built(&self) -> QueryError {
         QueryError::NotBuilt(self.0.to_owned())
     }
 
-    /// Skips this text, if it comes next.
+    /// Consumes `text` if it comes next.
     pub fn skip(&mut self, text: &str) -> bool {
         let rest = self.0.strip_prefix(text);
         self.0 = rest.map_or(self.0, str::trim_start);
         rest.is_some()
     }
 
-    /// Skips this text.
+    /// Consumes `text`.
     ///
     /// # Errors
-    /// If something else comes next.
+    /// If it does not come next.
     pub fn expect(&mut self, text: &'static str) -> Result<(), QueryError> {
         match self.skip(text) {
             true => Ok(()),
@@ -55,21 +55,21 @@ impl<'a> Rest<'a> {
         }
     }
 
-    /// Takes a range: `[5m]`.
+    /// Parses a range such as `[5m]`.
     pub fn range(&mut self) -> Result<Time, QueryError> {
         let range = self.0.strip_prefix('[').and_then(|rest| rest.split_once(']'));
         let range = range.and_then(|(range, rest)| Some((duration(range)?, rest)));
-        let (range, rest) = range.ok_or_else(|| self.expected("a range, as in [5m]"))?;
+        let (range, rest) = range.ok_or_else(|| self.expected("a range such as [5m]"))?;
         self.0 = rest.trim_start();
         Ok(range)
     }
 
-    /// Skips one of these texts.
+    /// Consumes the first of `texts` that comes next, if any.
     pub fn skip_any<const N: usize>(&mut self, texts: [&str; N]) -> bool {
         texts.into_iter().any(|text| self.skip(text))
     }
 
-    /// Skips this word, if it comes next, and not only as the beginning of a longer one.
+    /// Consumes `word` if it comes next as a whole word.
     pub fn skip_word(&mut self, word: &str) -> bool {
         let mut rest = *self;
         let is_next = rest.name().is_ok_and(|name| name == word);
@@ -79,50 +79,51 @@ impl<'a> Rest<'a> {
         is_next
     }
 
-    /// Skips the first of these operators that comes next, and returns whether it negates and whether it has a regular expression.
+    /// Consumes the first matching operator, and returns its `(is_negated, is_regex)` flags.
     pub fn operator(&mut self, operators: [(&str, bool, bool); 4]) -> Option<(bool, bool)> {
         let mut operators = operators.into_iter();
         let operator = operators.find(|(operator, ..)| self.skip(operator));
         operator.map(|(_, is_negated, is_regex)| (is_negated, is_regex))
     }
 
-    /// Takes a name.
+    /// Parses an identifier.
     pub fn name(&mut self) -> Result<String, QueryError> {
         let end = self.0.find(|c: char| !c.is_alphanumeric() && c != '_');
         let (name, rest) = self.0.split_at(end.unwrap_or(self.0.len()));
         if name.is_empty() {
-            return Err(self.expected("the name of a label"));
+            return Err(self.expected("a label name"));
         }
         self.0 = rest.trim_start();
         Ok(name.to_owned())
     }
 
-    /// Takes a text between quotes with escapes, or between backquotes without.
+    /// Parses a double-quoted string with escapes, or a raw string in backticks.
     pub fn string(&mut self) -> Result<String, QueryError> {
         if let Some(rest) = self.0.strip_prefix('`') {
             let (text, rest) = rest
                 .split_once('`')
-                .ok_or_else(|| self.expected("the end of a text"))?;
+                .ok_or_else(|| self.expected("a closing backtick"))?;
             self.0 = rest.trim_start();
             return Ok(text.to_owned());
         }
         let text = self.0.strip_prefix('"');
         let (text, rest) = text
             .and_then(unquote)
-            .ok_or_else(|| self.expected("a text between quotes"))?;
+            .ok_or_else(|| self.expected("a quoted string"))?;
         self.0 = rest.trim_start();
         Ok(text)
     }
 }
 
-/// Parses a time such as `1m30s`. It is not 0.
+/// Parses a non-zero duration such as `1m30s`.
 pub fn duration(text: &str) -> Option<Time> {
     let nanoseconds = humantime::parse_duration(text).ok()?.as_nanos();
     let nanoseconds = nanoseconds.try_into().unwrap_or(TIME_MAX);
     (nanoseconds > 0).then_some(nanoseconds.min(TIME_MAX))
 }
 
-/// Takes a text with the escapes of Go up to the next quote. Go writes the labels that collectors send, and escapes more than JSON does.
+/// Unescapes a Go string literal up to its closing quote. Collectors format labels with Go, which
+/// has more escapes than JSON.
 fn unquote(text: &str) -> Option<(String, &str)> {
     let (mut bytes, mut rest) = (Vec::new(), text);
     loop {
@@ -153,7 +154,7 @@ fn unquote(text: &str) -> Option<(String, &str)> {
             'v' => '\x0b',
             '"' | '\'' | '\\' | '/' => escape,
             'x' => {
-                // This is a byte, and perhaps a part of a character.
+                // A raw byte, which may be part of a multi-byte character.
                 bytes.push(number.ok()?.try_into().ok()?);
                 continue;
             }

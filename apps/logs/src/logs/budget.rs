@@ -27,13 +27,13 @@ pub struct StreamLimit;
 /// The memory that the labels of the stored streams use.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LabelBudget {
-    /// Has no zero values.
+    /// Contains no zero values.
     by_tenant: OrdMap<String, u64>,
     total: u64,
 }
 
 impl LabelBudget {
-    /// Returns the bytes of all tenants together.
+    /// Returns the usage of all tenants in bytes.
     pub fn total(&self) -> u64 {
         self.total
     }

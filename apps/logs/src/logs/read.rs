@@ -1,4 +1,4 @@
-//! How lines are read: the new ones and one chunk after the other, so that few are in memory.
+//! Queries over the log store. They read a few chunks at a time, to bound memory usage.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,29 +15,29 @@ use crate::chunk::Chunk;
 use crate::line::{Labels, Line, Record, Time};
 use crate::parquet::Times;
 
-/// The most parts that are read at a time for one reader.
+/// The maximum number of parts that one query reads concurrently.
 const AT_ONCE_MAX: usize = 4;
-/// The memory of the lines of one answer, with their labels.
+/// The memory limit for the lines of one response, including their labels.
 const ANSWER_BYTES_MAX: usize = 512 << 20;
 
-/// Returns whether the client that has asked is gone.
+/// A callback that returns whether the client has disconnected.
 pub type HasLeft<'a> = &'a (dyn Fn() -> bool + Sync);
 
-/// Why no lines are returned.
+/// An error from selecting lines.
 #[derive(Debug, Error)]
 pub enum SelectError {
-    /// A file can't be read.
+    /// A chunk file cannot be read.
     #[error(transparent)]
     File(#[from] io::Error),
-    /// The lines don't fit into one answer.
-    #[error("the lines have more than {ANSWER_BYTES_MAX} bytes: ask with a smaller limit")]
+    /// The result exceeds the response size limit.
+    #[error("result too large (limit: {ANSWER_BYTES_MAX} bytes); use a smaller limit")]
     TooLarge,
-    /// Nobody waits for the answer.
-    #[error("the client has left")]
+    /// The client has disconnected.
+    #[error("client disconnected")]
     Left,
 }
 
-/// Reads parts at the same time, and returns the lines that are wanted.
+/// Reads parts concurrently and returns the matching lines.
 fn read_all(parts: &[Part<'_>], wants: &(impl Fn(&Line) -> bool + Sync)) -> io::Result<Vec<Line>> {
     let read = |part: &Part<'_>| -> io::Result<Vec<Line>> {
         Ok(part.read()?.into_iter().filter(wants).collect())
@@ -52,7 +52,7 @@ fn read_all(parts: &[Part<'_>], wants: &(impl Fn(&Line) -> bool + Sync)) -> io::
             .collect();
         let lines = readers
             .into_iter()
-            .map(|reader| reader.join().expect("a reader does not panic"));
+            .map(|reader| reader.join().expect("reader thread should not panic"));
         Ok(lines.collect::<io::Result<Vec<_>>>()?.concat())
     })
 }
@@ -84,8 +84,9 @@ impl Logs {
         sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1))
     }
 
-    /// Returns the lines of a time in all streams that are wanted. Those that can be the last ones come first if the reader goes
-    /// backward, and else the others.
+    /// Returns the parts that may contain lines of the wanted streams in a time range. They are
+    /// sorted by their latest timestamp, descending, for a backward query, and otherwise by their
+    /// earliest timestamp.
     pub fn parts(
         &self,
         times: Range<Time>,
@@ -120,11 +121,11 @@ impl Logs {
         parts
     }
 
-    /// Returns the first lines of a time that are wanted: by time and then in the order of the log. If the reader goes backward, these are
-    /// the last ones, and in the other order.
+    /// Returns the first `limit` matching lines in a time range, ordered by timestamp and then by
+    /// commit order. A backward query returns the last lines, in reverse order.
     ///
     /// # Errors
-    /// If a file can't be read, the lines are too large, or the client has left.
+    /// If a file cannot be read, the result is too large, or the client has disconnected.
     pub fn select(
         &self,
         times: Range<Time>,
@@ -156,7 +157,8 @@ impl Logs {
             if found.iter().map(Line::bytes).sum::<usize>() > ANSWER_BYTES_MAX {
                 return Err(SelectError::TooLarge);
             }
-            // Most readers want the newest lines, and these are in the first part. Others wait for the disk.
+            // Most queries only need the newest part. The others are I/O-bound, so concurrency
+            // ramps up.
             (rest, at_once) = (later, AT_ONCE_MAX.min(2 * at_once));
         }
         match has_left() {
@@ -175,13 +177,13 @@ impl Logs {
         self.last_line
     }
 
-    /// Returns how many lines there are, and their bytes before they are compressed.
+    /// Returns the number of lines and their uncompressed size in bytes.
     pub fn size(&self) -> (u64, u64) {
         (self.lines, self.bytes)
     }
 }
 
-/// Lines that are read together.
+/// A unit of reading: one chunk, or the new lines.
 pub struct Part<'a> {
     first: Time,
     last: Time,
@@ -196,11 +198,13 @@ enum Source<'a> {
 }
 
 impl Part<'_> {
-    /// Returns the times of the lines that are wanted: by stream, and rising. If the first and the last line are alike, the first time
-    /// stands for all. Returns nothing if some of the needed names may be in the lines' metadata, or if the lines are new.
+    /// Returns the ascending timestamps of each wanted stream, without reading the lines. If
+    /// `are_alike` holds for the first and last timestamp, the first is used for all lines.
+    ///
+    /// Returns `None` for the new lines, or if the metadata may contain a needed name.
     ///
     /// # Errors
-    /// If they are in a file that can't be read.
+    /// If the chunk file cannot be read.
     pub fn read_times(
         &self,
         is_needed: impl Fn(&str) -> bool,
@@ -216,10 +220,10 @@ impl Part<'_> {
         }
     }
 
-    /// Returns the lines that are wanted, in some order.
+    /// Returns the wanted lines in unspecified order.
     ///
     /// # Errors
-    /// If they are in a file that can't be read.
+    /// If the chunk file cannot be read.
     pub fn read(&self) -> io::Result<Vec<Line>> {
         let new = match self.source {
             Source::Chunk(chunk) => return chunk.read(&self.times, &self.wanted),

@@ -1,7 +1,7 @@
-//! Recognises lines that a client sends again.
+//! Deduplicates lines that a client resends.
 //!
-//! The fingerprints are a part of the replicated state. No file is read to find a line, so all replicas decide alike, also one whose
-//! file is damaged.
+//! The fingerprints are part of the replicated state. Lookups read no files, so all replicas decide
+//! identically, even if one has a corrupt file.
 
 use std::mem;
 
@@ -11,13 +11,15 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::line::{Labels, Record, Time};
 
-/// The number of the last lines that are remembered at least. At most, it is twice as many.
+/// The minimum number of recent lines to track. Up to twice as many are tracked.
 const GENERATION_LINES: usize = 500_000;
 
-/// The time of a line, and a hash of its labels, its text and its metadata. Only lines of the same nanosecond can collide.
+/// A line's timestamp and a hash of its labels, text and metadata. Only lines with the same
+/// timestamp can collide.
 type Fingerprint = (Time, u64);
 
-/// The fingerprints of the last lines, in two generations. The older one is forgotten as a whole.
+/// The fingerprints of recent lines, in two generations. The older generation is dropped all at
+/// once.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Seen {
     newer: OrdSet<Fingerprint>,
@@ -25,8 +27,9 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// Removes the lines that an earlier request had, and remembers the others. Equal lines of one request all stay: a program can
-    /// write the same text twice within one tick of its clock.
+    /// Removes the lines that an earlier request contained, and records the others. Identical lines
+    /// within one request are kept, because an application can log the same text twice in one clock
+    /// tick.
     pub fn remove_repeated(&mut self, streams: &mut [(Labels, Vec<Record>)]) {
         let mut new = Vec::new();
         for (labels, lines) in streams {
@@ -46,7 +49,7 @@ impl Seen {
         }
     }
 
-    /// Returns how many lines are remembered.
+    /// Returns the number of tracked lines.
     pub fn count(&self) -> usize {
         self.newer.len() + self.older.len()
     }
@@ -57,7 +60,7 @@ impl Seen {
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("texts and numbers can be written")
+    postcard::to_stdvec(value).expect("strings and integers should serialize")
 }
 
 #[cfg(test)]

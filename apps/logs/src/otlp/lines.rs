@@ -1,5 +1,5 @@
-//! Loki's rules for the records of OTLP. Some attributes of the resource are the labels of a stream. The body of a record is the text of a
-//! line. All else is the line's metadata.
+//! Converts OTLP records to lines by Loki's rules: some resource attributes become stream labels,
+//! the body becomes the text, and everything else becomes metadata.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use super::messages::{ExportRequest, KeyValue, LogRecord, Scope, Value};
 use crate::answer::Refused;
 use crate::line::{Labels, Record, Streams, Time, label_name};
 
-/// The attributes of a resource that become labels, as in Loki's default configuration.
+/// The resource attributes that become labels, as in Loki's default configuration.
 const LABELS: [&str; 18] = [
     "cloud_availability_zone",
     "cloud_region",
@@ -28,21 +28,21 @@ const LABELS: [&str; 18] = [
     "service_name",
     "service_namespace",
 ];
-/// The memory that the lines of one request may take.
+/// The memory limit for the lines of one request.
 const BYTES_MAX: usize = 96 << 20;
 
-/// Names and their values. Of two equal names, the last one counts.
+/// Name-value pairs. If a name occurs twice, the last value wins.
 type Pairs = Vec<(String, String)>;
 
-/// The memory that a request has taken. A small request could take any amount: each line gets a copy of its resource's attributes, and
-/// each attribute in a map gets a copy of the map's name.
+/// The memory used by one request. A small request can expand without bound, because each line
+/// copies its resource's attributes and each nested attribute copies its parent's name.
 #[derive(Default)]
 struct Budget(usize);
 
 impl Budget {
     fn spend(&mut self, bytes: usize) -> Result<(), Refused> {
         self.0 += bytes;
-        let reason = "the lines are too large with all their attributes: send smaller batches";
+        let reason = "lines are too large with their attributes expanded; send smaller batches";
         match self.0 <= BYTES_MAX {
             true => Ok(()),
             false => Err(Refused::too_large(reason)),
@@ -50,10 +50,10 @@ impl Budget {
     }
 }
 
-/// Returns the lines of a request. Those without any time are of `now`.
+/// Returns the lines of a request. Lines without a timestamp get `now`.
 ///
 /// # Errors
-/// If they take too much memory.
+/// If the lines exceed the memory limit.
 pub fn streams(request: ExportRequest, now: Time) -> Result<Streams, Refused> {
     let mut streams = BTreeMap::<Labels, Vec<Record>>::new();
     let budget = &mut Budget::default();
@@ -89,7 +89,7 @@ fn split(attributes: Pairs) -> (Labels, Pairs) {
     ([default].into_iter().chain(labels).collect(), metadata)
 }
 
-/// Returns the metadata of all lines of a scope.
+/// Returns the metadata that all lines of a scope share.
 fn scope(scope: Scope, budget: &mut Budget) -> Result<Pairs, Refused> {
     let mut metadata = flatten("", scope.attributes, budget)?;
     let dropped = number(scope.dropped_attributes_count);
@@ -101,7 +101,7 @@ fn scope(scope: Scope, budget: &mut Budget) -> Result<Pairs, Refused> {
     Ok(metadata)
 }
 
-/// Returns the time, the text and the own metadata of a record.
+/// Returns a record's timestamp, text and own metadata.
 fn record_parts(
     record: LogRecord,
     now: Time,
@@ -129,7 +129,8 @@ fn record_parts(
     Ok((time, text, metadata))
 }
 
-/// Returns attributes as texts, under names that a query can have. The attribute `method` in a map `http` is named `http_method`.
+/// Flattens attributes into strings with valid label names. For example, `method` in the map `http`
+/// becomes `http_method`.
 fn flatten(prefix: &str, attributes: Vec<KeyValue>, budget: &mut Budget) -> Result<Pairs, Refused> {
     let mut pairs = Pairs::new();
     for KeyValue { key, value } in attributes.into_iter().filter(|attribute| !attribute.key.is_empty()) {
@@ -158,7 +159,7 @@ fn present<const N: usize>(fields: [(&str, String); N]) -> impl Iterator<Item = 
     fields.map(|(name, value)| (name.to_owned(), value))
 }
 
-/// Writes a number. In OTLP, 0 means that there is none.
+/// Formats a number. Zero means unset in OTLP, and yields an empty string.
 fn number(number: impl Into<u64>) -> String {
     match number.into() {
         0 => String::new(),
@@ -166,7 +167,7 @@ fn number(number: impl Into<u64>) -> String {
     }
 }
 
-/// Writes the id of a trace or a span. In OTLP, zeros mean that there is none.
+/// Formats a trace or span ID. All zeros means unset in OTLP, and yields an empty string.
 fn id(id: &[u8]) -> String {
     match id.iter().all(|byte| *byte == 0) {
         true => String::new(),

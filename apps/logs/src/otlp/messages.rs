@@ -1,4 +1,5 @@
-//! The messages of OTLP for logs, with the fields that we read. The specification of OTLP gives their names and numbers.
+//! The OTLP log messages, limited to the fields that are used. Names and tags follow the OTLP
+//! specification.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -148,7 +149,7 @@ pub struct PartialSuccess {
     pub error_message: String,
 }
 
-/// A value in JSON has one of these fields, or none.
+/// The JSON form of a value, which has at most one of these fields.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct JsonValue {
@@ -158,7 +159,7 @@ struct JsonValue {
     double_value: Option<Json>,
     array_value: Option<Array>,
     kvlist_value: Option<Map>,
-    /// It is in base64, and is stored so.
+    /// Base64, which is stored without decoding.
     bytes_value: Option<String>,
 }
 
@@ -177,7 +178,8 @@ impl From<JsonValue> for AnyValue {
 }
 
 impl AnyValue {
-    /// Returns a value as it is written in a line or a label: a text as it is, and lists and maps as JSON.
+    /// Converts the value to text for a line or label. Strings are unchanged, and arrays and maps
+    /// become JSON.
     pub fn into_text(self) -> String {
         text(self.into_json())
     }
@@ -190,7 +192,7 @@ impl AnyValue {
             Some(Value::Bool(is)) => is.into(),
             Some(Value::Int(number)) => number.into(),
             Some(Value::Double(number)) if !number.is_finite() => number.to_string().into(),
-            // Loki writes whole numbers without a point.
+            // Loki formats whole numbers without a decimal point.
             Some(Value::Double(number)) if number as i64 as f64 == number => (number as i64).into(),
             Some(Value::Double(number)) => number.into(),
             Some(Value::Array(array)) => array.values.into_iter().map(Self::into_json).collect(),
@@ -208,7 +210,8 @@ fn text(json: Json) -> String {
     }
 }
 
-/// Reads a number, which JSON may have between quotes. Anything else stays a text: one odd attribute must not cost all lines.
+/// Parses a number, which may be quoted. Anything else is kept as a string, so that one invalid
+/// attribute does not fail the whole request.
 fn number(json: Json) -> Value {
     let text = text(json);
     let number = text.parse().map(Value::Int);
@@ -216,9 +219,9 @@ fn number(json: Json) -> Value {
     number.unwrap_or(Value::Text(text))
 }
 
-/// Reads nanoseconds, with or without quotes.
+/// Parses a timestamp in nanoseconds, which may be quoted.
 fn time<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
     let text = text(Json::deserialize(from)?);
-    let bad = |_| D::Error::custom(format!("{text:?} is no time in nanoseconds"));
+    let bad = |_| D::Error::custom(format!("invalid timestamp {text:?}; expected Unix time in nanoseconds"));
     text.parse().map_err(bad)
 }

@@ -1,4 +1,4 @@
-//! OTLP as exporters send it. `compat/collectors.py` lets real ones judge it.
+//! Tests of the OTLP endpoint. `compat/collectors.py` tests it with real exporters.
 
 use std::io::Write;
 
@@ -44,7 +44,7 @@ fn gzip(body: &[u8]) -> Vec<u8> {
     gzip.finish().unwrap()
 }
 
-/// Returns the lines of a request that arrives at the time 9.
+/// Returns the lines of a request that arrives at time 9.
 fn streams(json: &[u8]) -> Streams {
     lines::streams(Format::Json.decode(json).unwrap(), 9).unwrap()
 }
@@ -106,7 +106,7 @@ fn some_attributes_of_the_resource_are_labels_and_all_else_is_metadata() {
         ],
     });
     let [(labels, lines)] = &streams(&request(&resource, &[record]))[..] else {
-        panic!("there is one stream");
+        panic!("expected one stream");
     };
     assert_eq!(
         json!(labels),
@@ -176,7 +176,7 @@ async fn a_small_request_cant_grow_without_a_limit() {
             request(&[json!({ "key": long, "value": map })], &[]),
             "smaller batches",
         ),
-        // These fit into the memory, and not into one command of the log.
+        // These lines fit the memory limit but exceed the maximum command size.
         (request(&resource, &vec![record; 100]), "bytes"),
     ] {
         let answer = export(&client, JSON, "identity", &body).await;

@@ -1,5 +1,6 @@
-// Load sends the request of `@libsql/client`'s `execute` again and again, and prints the rate and the times as JSON.
-// That client needs more than a millisecond of processor time for a call, so it would measure itself.
+// Load repeatedly sends the same request as `execute` in @libsql/client, and prints throughput and
+// latency as JSON. That client needs over a millisecond of CPU time per request, so it would be the
+// bottleneck.
 package main
 
 import (
@@ -20,12 +21,12 @@ import (
 )
 
 var (
-	address = flag.String("address", "127.0.0.1:8080", "the server")
-	paths   = flag.String("paths", "", "such as /dev/a,/dev/b: each client takes the next one")
-	clients = flag.Int("clients", 1, "how many calls run at a time")
-	seconds = flag.Float64("seconds", 2, "how long")
-	pause   = flag.Duration("pause", 0, "the time between two calls of a client")
-	sql     = flag.String("sql", "SELECT ?", "the statement; its value is a random number from 1 to 1000")
+	address = flag.String("address", "127.0.0.1:8080", "server address")
+	paths   = flag.String("paths", "", "comma-separated database paths, such as /dev/a,/dev/b, assigned to clients in turn")
+	clients = flag.Int("clients", 1, "number of concurrent clients")
+	seconds = flag.Float64("seconds", 2, "duration in seconds")
+	pause   = flag.Duration("pause", 0, "delay between the requests of one client")
+	sql     = flag.String("sql", "SELECT ?", "statement to run; its parameter is a random number from 1 to 1000")
 )
 
 type outcome struct {
@@ -53,7 +54,7 @@ func work(path string, end time.Time) (done outcome) {
 		case answer.StatusCode == 200 && !bytes.Contains(text, []byte(`"error"`)):
 			done.milliseconds = append(done.milliseconds, time.Since(begun).Seconds()*1000)
 		case bytes.Contains(text, []byte("SQLITE_BUSY")):
-			// libSQL's own server refuses some of many writers. They don't count.
+			// sqld rejects some writes under contention. They are counted separately.
 			done.busy++
 		default:
 			log.Fatalf("%s: %s", answer.Status, text)

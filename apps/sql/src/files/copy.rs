@@ -1,7 +1,8 @@
-//! A copy of a database that is made while its clients go on writing.
+//! Copies a database while clients keep writing to it.
 //!
-//! First the file is copied as it is. Then the pages are copied that have changed meanwhile, until few are left. The leader does this before
-//! it proposes a fork, so only the last few pages hold up its state machine.
+//! The file is copied first, and then the pages that changed in the meantime, until few remain. The
+//! leader does this before it proposes a fork, so that only the last few pages block its state
+//! machine.
 
 use std::mem;
 use std::path::Path;
@@ -13,12 +14,13 @@ use crate::files::pages::PagesError;
 use crate::files::turns::lock;
 use crate::files::view::View;
 
-/// The number of changed pages at which a copy is ready. They take a few milliseconds to copy.
+/// The number of remaining changed pages at which a copy is ready. Copying them takes a few
+/// milliseconds.
 const FEW: usize = 256;
-/// The most attempts to come near a database that changes quickly.
+/// The maximum number of catch-up rounds for a database that changes quickly.
 const ROUNDS_MAX: usize = 10;
 
-/// A copy that lacks only the newest changes.
+/// A copy that lacks only the latest changes.
 pub struct RunningCopy {
     source: Arc<OpenFile>,
     changed: Arc<ChangedPages>,
@@ -26,10 +28,10 @@ pub struct RunningCopy {
 }
 
 impl RunningCopy {
-    /// Copies a database into a new file in a replica's directory.
+    /// Copies a database to a new file in the replica's directory.
     ///
     /// # Errors
-    /// Those of the disk and of SQLite.
+    /// If an I/O or SQLite operation fails.
     pub fn new(source: Arc<OpenFile>, directory: &Path) -> Result<Self, PagesError> {
         let mut copy = Self {
             changed: source.watch_changes()?,
@@ -46,10 +48,10 @@ impl RunningCopy {
         Ok(copy)
     }
 
-    /// Returns a file that equals the database as it is now. No change may run concurrently.
+    /// Returns a file that equals the database's current state. No change may run concurrently.
     ///
     /// # Errors
-    /// Those of the disk and of SQLite.
+    /// If an I/O or SQLite operation fails.
     pub fn finish(mut self) -> Result<NewFile, PagesError> {
         self.catch_up()?;
         Ok(self.file)

@@ -1,6 +1,8 @@
-//! One database on this replica. The log says which state it must have. Its file has that state or a later one, or is damaged.
+//! One database on this replica. The log determines its expected state, and its file is either at
+//! that state or later, or corrupt.
 //!
-//! A damaged database stops only itself. Its changes are left out until a file from another replica takes its place.
+//! Corruption affects only that database. Its changes are skipped until a file from another replica
+//! replaces it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,10 +20,11 @@ use crate::files::view::View;
 use crate::files::wal;
 use crate::statements::Traffic;
 
-/// A repair is given up if more pages change during it: 256 MB. It then begins again.
+/// The maximum number of pages (256 MB) that may change during a repair. Beyond that, the repair
+/// restarts.
 const MISSED_MAX: usize = 1 << 16;
 
-/// The newest content of each page that has changed since a repair began.
+/// The latest content of each page that has changed since a repair began.
 type Missed = BTreeMap<u32, Page>;
 
 /// The view that a fork has opened for a snapshot, if any.
@@ -48,21 +51,21 @@ impl Reservation {
     }
 }
 
-/// One database. Its locks are taken in the order of the fields, and those of its files after `missed`.
+/// A database. Its locks are acquired in field order, and the locks of its files after `missed`.
 pub struct Database {
-    /// The index of the entry that has created it.
+    /// The index of the entry that created the database.
     pub id: u64,
-    /// Its name.
+    /// The name.
     pub name: String,
     /// The queues and statistics of its clients.
     pub traffic: Traffic,
-    /// It is held during a fork on the leader, so there is one at a time.
+    /// Held during a fork on the leader, so that only one runs at a time.
     forking: Mutex<()>,
-    /// `None` unless a repair runs. It is held while the file is changed or replaced.
+    /// `None` unless a repair is running. Held while the file is changed or replaced.
     missed: Mutex<Option<Missed>>,
     open: Mutex<Option<Arc<OpenFile>>>,
     stored: Mutex<Arc<StoredFile>>,
-    /// The last change that the log has had.
+    /// The last change according to the log.
     expected: Mutex<Stamp>,
     copy: Mutex<Option<RunningCopy>>,
     reservations: Mutex<Vec<Weak<PinnedView>>>,
@@ -71,7 +74,7 @@ pub struct Database {
 }
 
 impl Database {
-    /// Touches no file.
+    /// Creates the handle without accessing any file.
     pub fn new(name: FileName, common: Arc<Common>) -> Self {
         Self {
             id: name.id,
@@ -89,34 +92,36 @@ impl Database {
         }
     }
 
-    /// Returns its present file.
+    /// Returns the current file.
     pub fn stored(&self) -> Arc<StoredFile> {
         Arc::clone(&lock(&self.stored))
     }
 
-    /// Returns the last change that the log has had.
+    /// Returns the stamp of the last change according to the log.
     pub fn expected(&self) -> Stamp {
         *lock(&self.expected)
     }
 
-    /// Returns the index up to which the file has all changes, as far as is known. `None` if it is damaged.
+    /// Returns the index up to which the file is known to have all changes, or `None` if it is
+    /// corrupt.
     pub fn index(&self) -> Option<u64> {
         let stored = self.stored();
         let index = stored.index.load(Ordering::SeqCst);
         stored.damage().is_none().then_some(index)
     }
 
-    /// Notes a state that the log has reached without a change of this file: at a start, by a snapshot, or by a fork.
+    /// Sets the expected state without changing the file, at startup or after a snapshot or fork.
     pub fn expect(&self, stamp: Stamp) {
         let mut missed = lock(&self.missed);
         *missed = None;
         *lock(&self.expected) = stamp;
     }
 
-    /// Opens it for clients. The first use after a start reads all pages, so that nobody gets data that has rotted meanwhile.
+    /// Opens the database for clients. The first use after startup verifies all pages, so that
+    /// clients never read data that was corrupted at rest.
     ///
     /// # Errors
-    /// If it is damaged, and those of the disk.
+    /// If the database is corrupt, or an I/O operation fails.
     pub fn open_verified(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
         self.was_used.store(true, Ordering::Relaxed);
         let file = self.open()?;
@@ -128,10 +133,10 @@ impl Database {
         Ok(file)
     }
 
-    /// Opens it, if it is not open.
+    /// Opens the database, unless it is already open.
     ///
     /// # Errors
-    /// If it is damaged, and those of the disk.
+    /// If the database is corrupt, or an I/O operation fails.
     pub fn open(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
         let _permit = self.common.gate.enter()?;
         let mut open = lock(&self.open);
@@ -151,7 +156,7 @@ impl Database {
     }
 
     fn open_anew(&self, stored: &Arc<StoredFile>, expected: Stamp) -> Result<OpenFile, PagesError> {
-        // A database gets its file when it is first used.
+        // The file is created on first use.
         if expected.index == 0 && !stored.path.try_exists()? {
             stored.remove();
             NewFile::create(&self.common.directory)?.finish(&stored.path)?;
@@ -164,12 +169,14 @@ impl Database {
         }
     }
 
-    /// Closes it, unless it is in use or was used since the last attempt. Returns whether it is closed.
+    /// Closes the database, unless it is in use or was used since the last attempt. Returns whether
+    /// it is closed.
     pub fn close_if_idle(&self) -> bool {
         if self.was_used.swap(false, Ordering::Relaxed) {
             return false;
         }
-        // It closes under the lock. SQLite would refuse a new connection while the last one cleans up.
+        // Close under the lock, because SQLite rejects new connections while the last one is
+        // cleaning up.
         let mut open = lock(&self.open);
         open.take_if(|file| Arc::strong_count(file) == 1);
         open.is_none()
@@ -199,10 +206,11 @@ impl Database {
         }
     }
 
-    /// Replaces some pages. `pages` is called more than once, and must give the same each time. Damage is no error here.
+    /// Replaces pages. `pages` is called more than once and must return the same pages each time.
+    /// Corruption marks the file instead of returning an error.
     ///
     /// # Errors
-    /// Those of the disk. The call can then be repeated.
+    /// If an I/O operation fails. The call can then be retried.
     pub fn change<I>(
         self: &Arc<Self>,
         pages: impl Fn() -> I,
@@ -222,23 +230,26 @@ impl Database {
         Ok(())
     }
 
-    /// Begins to keep the changes that a damaged file misses. Returns the least index of a file that can take its place.
+    /// Starts buffering the changes that a corrupt file misses. Returns the minimum index that a
+    /// replacement file must have.
     pub fn begin_repair(&self) -> u64 {
-        // No change may come between these two steps.
+        // The lock keeps changes from running between these two steps.
         let mut missed = lock(&self.missed);
         *missed = Some(Missed::new());
         self.expected().index
     }
 
-    /// Forgets the changes that were kept for a repair.
+    /// Discards the changes that were buffered for a repair.
     pub fn end_repair(&self) {
         *lock(&self.missed) = None;
     }
 
-    /// Lets a new file take the place of a damaged or an older one, and adds the changes that were kept for a repair.
+    /// Replaces a corrupt or outdated file with `new`, and applies the changes that were buffered
+    /// for a repair.
     ///
     /// # Errors
-    /// If these don't lead to the state of the log, and those of the disk. The old file stays then.
+    /// If the result is not the expected state, or an I/O operation fails. The old file is then
+    /// kept.
     pub fn install(&self, new: NewFile) -> Result<(), PagesError> {
         let _permit = self.common.gate.enter()?;
         let mut missed = lock(&self.missed);
@@ -273,10 +284,10 @@ impl Database {
         OpenFile::open(Arc::clone(stored))?.change(|| missed.values().cloned().map(Ok), expected)
     }
 
-    /// Makes a copy that lacks only the newest changes, and keeps it while `fork` runs.
+    /// Prepares a nearly complete copy, and keeps it while `fork` runs.
     ///
     /// # Errors
-    /// If the database is damaged, and those of the disk.
+    /// If the database is corrupt, or an I/O operation fails.
     pub fn with_copy<T>(self: &Arc<Self>, fork: impl FnOnce() -> T) -> Result<T, PagesError> {
         let _forking = lock(&self.forking);
         let copy = RunningCopy::new(self.open_verified()?, &self.common.directory)?;
@@ -310,24 +321,25 @@ impl Database {
         self.open().and_then(View::open)
     }
 
-    /// Gives `target` the state that the log has for this database. If this file is damaged or ahead of the log, the
-    /// target is fetched from another replica like a damaged database.
+    /// Copies this database's expected state to `target`. If the file is corrupt or ahead of the
+    /// log, `target` is marked as corrupt, so that it is fetched from another replica.
     ///
     /// # Errors
-    /// Those of the disk. The call must then be repeated before this database changes.
+    /// If an I/O operation fails. The call must then be retried before this database changes.
     pub fn fork(self: &Arc<Self>, target: &Arc<Self>) -> Result<(), PagesError> {
         let stamp = self.expected();
         if stamp.index > 0 {
             self.pin_reservations();
         }
-        // The copy is durable before this file changes again. So it is there if the entry is applied again after a restart.
+        // The copy is durable before this file changes again, so it exists if the entry is replayed
+        // after a restart.
         if stamp.index > 0 && !target.stored().path.exists() {
             let copied = self.copy_at(stamp).and_then(|new| target.install(new));
             if let Err(error) = copied {
                 if !error.is_damage() && !matches!(error, PagesError::Overtaken) {
                     return Err(error);
                 }
-                let text = format!("it could not be copied here: {error}");
+                let text = format!("the fork could not be copied locally: {error}");
                 drop(target.stored().watch::<()>(Err(PagesError::Damaged(text))));
             }
         }
@@ -347,7 +359,7 @@ impl Database {
 }
 
 fn is_behind() -> PagesError {
-    PagesError::damaged("the file lacks committed changes")
+    PagesError::damaged("the file is missing committed changes")
 }
 
 fn note_missed(

@@ -1,4 +1,5 @@
-//! All databases of this replica. An idle one costs a file: only the busiest stay open.
+//! All databases of this replica. Only recently used ones stay open, so an idle database needs only
+//! its file.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -17,32 +18,33 @@ use crate::files::pages::PagesError;
 use crate::files::stored::{FileName, StoredFile};
 use crate::files::turns::lock;
 
-/// The number of databases that stay open, if the process may open enough files.
+/// The maximum number of open databases, if the file descriptor limit allows it.
 const OPEN_MAX: u64 = 512;
-/// A busy database has twelve files open. As many are left for clients.
+/// The file descriptors to budget per database: twelve for a busy database, and twelve for clients.
 const FILES_EACH: u64 = 24;
-/// The time between two looks for databases to close.
+/// The interval between scans for databases to close.
 const CLOSING_INTERVAL: Duration = Duration::from_millis(50);
-/// The time between two looks for files to verify.
+/// The interval between scans for files to verify.
 const VERIFYING_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which large WALs are truncated.
 const SHRINKING_INTERVAL: Duration = Duration::from_secs(5);
-/// Each file is verified after a start, and then again after this time.
+/// The interval at which each file is verified again, after its verification at startup.
 const VERIFIED_FOR: Duration = Duration::from_secs(24 * 60 * 60);
-/// After each file, the verifier pauses so many times as long as it has worked.
+/// The ratio of the verifier's idle time to its working time.
 const PAUSE_FACTOR: u32 = 9;
 
-/// All databases that have a file here or may get one, by their ids. Some may be deleted, or not yet be in the catalog.
+/// All databases that have or may get a local file, by ID. Some may be deleted, or not in the
+/// catalog yet.
 pub struct Databases {
     all: Mutex<BTreeMap<u64, Arc<Database>>>,
     common: Arc<Common>,
 }
 
-/// The replica's directory and its list of open databases. Each database refers to them.
+/// The state that all databases of a replica share.
 pub struct Common {
     /// The replica's directory.
     pub directory: PathBuf,
-    /// Guards the access to the files.
+    /// Guards access to the files.
     pub gate: Arc<Gate>,
     on_damage: Arc<Notify>,
     open: Mutex<VecDeque<Weak<Database>>>,
@@ -50,10 +52,10 @@ pub struct Common {
 }
 
 impl Databases {
-    /// Finds the files in a replica's directory, and opens none.
+    /// Lists the database files in a replica's directory without opening them.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If an I/O operation fails.
     pub fn find(directory: &Path) -> io::Result<Self> {
         let files_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let common = Arc::new(Common {
@@ -77,11 +79,10 @@ impl Databases {
         Ok(Self { all, common })
     }
 
-    /// Starts the threads that close, shrink and verify files. They end when the databases are
-    /// dropped.
+    /// Starts the threads that close, shrink and verify files. They exit when `self` is dropped.
     ///
     /// # Errors
-    /// If a thread can't be started.
+    /// If a thread cannot be started.
     pub fn look_after(self: &Arc<Self>) -> io::Result<()> {
         self.repeat("sql-close", CLOSING_INTERVAL, |databases| {
             databases.common.close_beyond(databases.common.open_max);
@@ -127,16 +128,16 @@ impl Databases {
         }
     }
 
-    /// Finds damage in databases that nobody uses.
+    /// Scrubs the databases that are due, which finds corruption even in unused ones.
     fn verify_due(&self) {
-        // A deleted database must not wait for the end of a long pass.
+        // Weak references let a deleted database be removed during a long pass.
         for database in Vec::from_iter(self.all().iter().map(Arc::downgrade)) {
             let begun = Instant::now();
             let Some(database) = database.upgrade().filter(|candidate| is_due(candidate)) else {
                 continue;
             };
             if let Err(error) = verify(&database) {
-                apps_group::log!("the database {} can't be read: {error}", database.name);
+                apps_group::log!("cannot read database {}: {error}", database.name);
             }
             drop(database);
             thread::sleep(begun.elapsed() * PAUSE_FACTOR);
@@ -148,12 +149,12 @@ impl Databases {
         &self.common.directory
     }
 
-    /// Returns a database, if it is known here.
+    /// Returns the database with this ID, if any.
     pub fn get(&self, id: u64) -> Option<Arc<Database>> {
         lock(&self.all).get(&id).cloned()
     }
 
-    /// Returns a database, and adds it if it is new here.
+    /// Returns the database with this ID, adding it if necessary.
     pub fn get_or_add(&self, id: u64, name: &str) -> Arc<Database> {
         let new = || {
             let name = FileName {
@@ -171,7 +172,8 @@ impl Databases {
         lock(&self.all).values().cloned().collect()
     }
 
-    /// Removes the databases with such ids. Each file goes once nobody uses it.
+    /// Removes the databases whose IDs match `is_deleted`. Each file is deleted once it is no
+    /// longer in use.
     pub fn remove(&self, is_deleted: impl Fn(u64) -> bool) {
         let deleted = Vec::from_iter(lock(&self.all).extract_if(.., |id, _| is_deleted(*id)));
         for (_, database) in deleted {
@@ -179,7 +181,7 @@ impl Databases {
         }
     }
 
-    /// Waits until damage is found. Damage since the last wait counts, too.
+    /// Waits until corruption is found, or returns at once if any was found since the last wait.
     pub async fn damage_found(&self) {
         self.common.on_damage.notified().await;
     }
@@ -193,7 +195,7 @@ fn is_due(database: &Database) -> bool {
     expected > 0 && (index < expected || is_old(*lock(&database.stored().verified_at)))
 }
 
-/// Damage is no error here: it is told where it is marked.
+/// Corruption is not an error here, because it is logged where the file is marked.
 fn verify(database: &Arc<Database>) -> Result<(), PagesError> {
     let verified = database.open().and_then(|file| {
         let at = file.verify()?;
@@ -207,19 +209,20 @@ fn verify(database: &Arc<Database>) -> Result<(), PagesError> {
 }
 
 impl Common {
-    /// Returns what is remembered of a file that is new here.
+    /// Creates the handle for a database file.
     pub fn stored_file(&self, name: FileName) -> Arc<StoredFile> {
         let (gate, on_damage) = (Arc::clone(&self.gate), Arc::clone(&self.on_damage));
         Arc::new(StoredFile::new(&self.directory, name, gate, on_damage))
     }
 
-    /// Notes an open database. To close one takes flushes, so the caller does that only if the thread for it falls behind.
+    /// Registers an open database. Closing one requires fsyncs, so the caller does that only if the
+    /// background thread falls behind.
     pub fn has_opened(&self, database: &Arc<Database>) {
         lock(&self.open).push_back(Arc::downgrade(database));
         self.close_beyond(self.open_max + self.open_max / 4);
     }
 
-    /// Each database that was used gets a second chance.
+    /// Closes databases until at most `count` are open, using the second-chance algorithm.
     fn close_beyond(&self, count: usize) {
         let attempts = 2 * lock(&self.open).len();
         for _ in 0..attempts {

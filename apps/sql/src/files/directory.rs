@@ -1,4 +1,4 @@
-//! The files in a replica's directory. Only their owner can read them.
+//! The files in a replica's directory, which only their owner can read.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
@@ -8,26 +8,27 @@ use std::path::{Path, PathBuf};
 use apps_group::REPLAY;
 use tempfile::NamedTempFile;
 
-/// The folder with the files of all databases.
+/// The subdirectory that holds the database files.
 pub const DATABASES: &str = "databases";
-/// The file that says which databases there are, and where a restart begins.
+/// The file that lists the databases and the log position at which a restart resumes.
 pub const CATALOG: &str = "catalog";
-/// The beginning of the names of files with staged pages.
+/// The name prefix of files with staged pages.
 pub const STAGED: &str = "staged-";
-/// The beginning of the names of files that are uploaded, copied or fetched.
+/// The name prefix of files that are being uploaded, copied or fetched.
 const UNFINISHED: &str = "upload-";
 
-/// Returns the path of a file that SQLite keeps beside a database.
+/// Returns the path of one of SQLite's auxiliary files for a database.
 pub fn beside(database: &Path, suffix: &str) -> PathBuf {
     let mut path = database.as_os_str().to_owned();
     path.push(suffix);
     path.into()
 }
 
-/// Creates the directory if it is missing, and removes unfinished files and replays.
+/// Creates the directory if it is missing, and removes leftover temporary files and replay
+/// directories.
 ///
 /// # Errors
-/// Those of the disk.
+/// If an I/O operation fails.
 pub fn prepare(directory: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(0o700);
@@ -38,15 +39,15 @@ pub fn prepare(directory: &Path) -> io::Result<()> {
     for path in files_that_begin(directory, REPLAY)? {
         fs::remove_dir_all(path)?;
     }
-    // A killed process may have renamed a file only in the system's memory.
+    // A killed process may have renamed a file without syncing the directory.
     flush_names(&directory.join(DATABASES))?;
     flush_names(directory)
 }
 
-/// Returns the files of a folder whose names begin with this text.
+/// Returns the files in `folder` whose names have the given prefix.
 ///
 /// # Errors
-/// Those of the disk.
+/// If the directory cannot be read.
 pub fn files_that_begin(folder: &Path, beginning: &str) -> io::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for file in fs::read_dir(folder)? {
@@ -58,28 +59,28 @@ pub fn files_that_begin(folder: &Path, beginning: &str) -> io::Result<Vec<PathBu
     Ok(paths)
 }
 
-/// Opens a file, and creates it if it is missing.
+/// Opens a file, creating it if it is missing.
 ///
 /// # Errors
-/// Those of the disk.
+/// If an I/O operation fails.
 pub fn create(path: &Path) -> io::Result<File> {
     let mut options = File::options();
     options.create(true).truncate(false).read(true).write(true);
     options.mode(0o600).open(path)
 }
 
-/// Creates a file that is removed when it is dropped, or at the next start.
+/// Creates a temporary file that is removed on drop, or at the next startup.
 ///
 /// # Errors
-/// Those of the disk.
+/// If an I/O operation fails.
 pub fn create_unfinished(directory: &Path) -> io::Result<NamedTempFile> {
     NamedTempFile::with_prefix_in(UNFINISHED, directory)
 }
 
-/// Writes a file durably, as a whole or not at all.
+/// Writes a file atomically and durably.
 ///
 /// # Errors
-/// Those of the disk.
+/// If an I/O operation fails.
 pub fn write_whole(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let mut file = create_unfinished(directory)?;
     file.write_all(bytes)?;
@@ -88,18 +89,18 @@ pub fn write_whole(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()>
     flush_names(directory)
 }
 
-/// Flushes the names of a folder's files.
+/// Syncs a directory's entries.
 ///
 /// # Errors
-/// Those of the disk.
+/// If an I/O operation fails.
 pub fn flush_names(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// Flushes all files on the file system of this folder.
+/// Syncs the whole file system that contains `folder`.
 ///
 /// # Errors
-/// Those of the disk since the folder was opened. Only Linux tells them.
+/// If a write has failed since `folder` was opened. Only Linux reports such errors.
 pub fn flush_file_system(folder: &File) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::fs::syncfs(folder)?;
@@ -108,10 +109,10 @@ pub fn flush_file_system(folder: &File) -> io::Result<()> {
     folder.sync_all()
 }
 
-/// Returns the free room on the disk, in bytes.
+/// Returns the free disk space in bytes.
 ///
 /// # Errors
-/// Those of the disk.
+/// If the file system cannot be queried.
 pub fn free_bytes(directory: &Path) -> io::Result<u64> {
     let disk = rustix::fs::statvfs(directory)?;
     Ok(disk.f_bavail * disk.f_frsize)

@@ -1,6 +1,6 @@
-//! The pages that a transaction has written, before it ends. No function of SQLite names them, but the index of its write-ahead log does:
-//! SQLite notes there the page of each frame that it writes, and reads its own uncommitted pages that way.
-//! <https://sqlite.org/walformat.html> describes the index.
+//! Finds the pages that an open transaction has written. SQLite has no API for this, but its WAL
+//! index records the page number of every frame, including uncommitted ones. The format is
+//! described at <https://sqlite.org/walformat.html>.
 
 use std::fs::File;
 use std::io;
@@ -9,42 +9,45 @@ use std::path::Path;
 
 use crate::files::directory::beside;
 
-/// Each block of the index has so many numbers of four bytes. A table follows that SQLite searches.
+/// The number of 32-bit page numbers in each index block. SQLite's hash table follows them.
 const NUMBERS: u64 = 4_096;
 const BLOCK_BYTES: u64 = 32 << 10;
-/// The header takes the place of so many numbers in the first block.
+/// The number of slots that the header occupies in the first block.
 const HEADER_NUMBERS: u64 = 34;
-/// The place in the header that says how many frames are committed.
+/// The offset of the header field that counts committed frames.
 const COMMITTED: u64 = 16;
 
-/// The index of a database's write-ahead log. It stays open: to close a file would end the locks that SQLite has on it.
+/// A database's WAL index. It must stay open, because closing any descriptor of a file releases
+/// SQLite's POSIX locks on it.
 pub struct Frames {
     index: File,
 }
 
 impl Frames {
-    /// Opens the index beside a database. A connection must have read from it, and stay open.
+    /// Opens the WAL index of a database. A connection must have read from the database, and must
+    /// stay open.
     ///
     /// # Errors
-    /// If it can't be opened.
+    /// If the index cannot be opened.
     pub fn open(database: &Path) -> io::Result<Self> {
         let index = File::open(beside(database, "-shm"))?;
         Ok(Self { index })
     }
 
-    /// Returns the numbers of all pages in the log, and perhaps of others. Only these can be newer than the database's own file.
+    /// Returns a superset of the page numbers in the WAL. Only these pages can be newer than the
+    /// main database file.
     ///
     /// # Errors
-    /// If the index can't be read.
+    /// If the index cannot be read.
     pub fn all(&self) -> io::Result<Vec<u32>> {
         self.after(0)
     }
 
-    /// Returns the numbers of all pages that the transaction has written to the log. Others can be among them: where a block begins, the
-    /// numbers of an earlier log may follow.
+    /// Returns a superset of the page numbers that the open transaction has written to the WAL. At
+    /// a block boundary, stale numbers from an earlier WAL may be included.
     ///
     /// # Errors
-    /// If the index can't be read.
+    /// If the index cannot be read.
     pub fn uncommitted(&self) -> io::Result<Vec<u32>> {
         let mut committed = [0; 4];
         self.index.read_exact_at(&mut committed, COMMITTED)?;
@@ -73,7 +76,7 @@ impl Frames {
     }
 }
 
-/// The index is in the machine's own order of bytes.
+/// The index uses native byte order.
 fn number(bytes: &[u8]) -> u32 {
-    u32::from_ne_bytes(bytes.try_into().expect("four bytes"))
+    u32::from_ne_bytes(bytes.try_into().expect("slice should have four bytes"))
 }

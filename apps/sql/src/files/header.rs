@@ -1,4 +1,5 @@
-//! The header of a database: the first 100 bytes of its first page. <https://sqlite.org/fileformat.html> describes it.
+//! The database header, which is the first 100 bytes of page 1. The format is described at
+//! <https://sqlite.org/fileformat.html>.
 
 use std::ops::Range;
 
@@ -8,43 +9,44 @@ use crate::files::pages::PAGE_BYTES;
 pub const HEADER_BYTES: usize = 100;
 const MAGIC: &[u8] = b"SQLite format 3\0";
 const PAGE_SIZE: Range<usize> = 16..18;
-/// Both bytes are 1 in a file without a write-ahead log, and 2 in a file with one. SQLite doesn't write to files with higher versions.
+/// The file format versions: 1 without a WAL, and 2 with one. SQLite does not write to files with
+/// higher versions.
 const VERSIONS: Range<usize> = 18..20;
-/// These bytes are the same in all files.
+/// The payload fractions, which are the same in all files.
 const FRACTIONS: Range<usize> = 21..24;
 
-/// A field of four bytes. Its value is its offset.
+/// A four-byte header field. The discriminant is its offset.
 #[derive(Clone, Copy)]
 pub enum Field {
     /// The number of pages.
     Count = 28,
-    /// A connection reads the schema again when this number has changed.
+    /// The schema cookie. Connections reload the schema when it changes.
     SchemaCookie = 40,
-    /// The format of the schema, up to 4.
+    /// The schema format number, at most 4.
     SchemaFormat = 44,
-    /// It is 0 in a file without `auto_vacuum`.
+    /// The largest root page, or 0 without `auto_vacuum`.
     LargestRoot = 52,
-    /// The encoding of texts, up to 3.
+    /// The text encoding, at most 3.
     Encoding = 56,
-    /// It is 0 unless `auto_vacuum` is `incremental`.
+    /// Non-zero if `auto_vacuum` is `incremental`.
     Incremental = 64,
 }
 
 impl Field {
-    /// Reads the field from a first page.
+    /// Reads the field from page 1.
     pub fn get(self, first: &[u8]) -> u32 {
-        u32::from_be_bytes(first[self as usize..][..4].try_into().expect("four bytes"))
+        u32::from_be_bytes(first[self as usize..][..4].try_into().expect("slice should have four bytes"))
     }
 
-    /// Writes the field to a first page.
+    /// Writes the field to page 1.
     pub fn set(self, first: &mut [u8], value: u32) {
         first[self as usize..][..4].copy_from_slice(&value.to_be_bytes());
     }
 }
 
-/// Writes what SQLite writes into the first page of a new file. The page must be all zeros.
+/// Initializes page 1 like SQLite does for a new file. The page must be zeroed.
 pub fn for_empty_database(first: &mut [u8]) {
-    /// The table of the schema follows the header. It is one leaf without rows.
+    /// The schema table, which follows the header and is a single empty leaf.
     const LEAF: [u8; 7] = [13, 0, 0, 0, 0, (PAGE_BYTES >> 8) as u8, 0];
     first[..MAGIC.len()].copy_from_slice(MAGIC);
     first[PAGE_SIZE].copy_from_slice(&(PAGE_BYTES as u16).to_be_bytes());
@@ -53,49 +55,50 @@ pub fn for_empty_database(first: &mut [u8]) {
     first[HEADER_BYTES..][..LEAF.len()].copy_from_slice(&LEAF);
 }
 
-/// Changes the header of a file with `count` pages so that replicas can use the file.
+/// Adapts the header of a file with `count` pages for use by replicas.
 pub fn for_replicas(first: &mut [u8], count: u32) {
     for version in &mut first[VERSIONS] {
         *version = (*version).max(2);
     }
-    // Old versions of SQLite leave a wrong number here.
+    // Old SQLite versions leave a stale page count.
     Field::Count.set(first, count);
-    // Both kinds of `auto_vacuum` have the same pages.
+    // Both `auto_vacuum` modes use the same page layout.
     if vacuums_at_commit(first) {
         Field::Incremental.set(first, 1);
     }
 }
 
-/// Changes the header so that the file needs no write-ahead log.
+/// Switches the header out of WAL mode.
 pub fn for_backup(first: &mut [u8]) {
     first[VERSIONS].fill(1);
 }
 
-/// Checks that a replica can go on with this first page.
+/// Checks that a replica can use a database with this first page.
 ///
 /// # Errors
-/// The text says which field is wrong.
+/// Returns a message that names the invalid field.
 pub fn check(first: &[u8]) -> Result<(), &'static str> {
     if !first.starts_with(MAGIC) || first[FRACTIONS] != [64, 32, 32] {
-        Err("the header is not that of a SQLite file")
+        Err("not a SQLite file header")
     } else if first[PAGE_SIZE] != (PAGE_BYTES as u16).to_be_bytes() {
-        Err("the header has another page size")
+        Err("unsupported page size in the header")
     } else if first[VERSIONS] != [2, 2] {
-        Err("the header has a file format version that can't be written")
+        Err("unsupported file format version in the header")
     } else if Field::Count.get(first) == 0 {
-        Err("the header counts no pages")
+        Err("page count in the header is zero")
     } else if Field::SchemaFormat.get(first) > 4 {
-        Err("the header has an unknown schema format")
+        Err("unknown schema format in the header")
     } else if Field::Encoding.get(first) > 3 {
-        Err("the header has an unknown text encoding")
+        Err("unknown text encoding in the header")
     } else if vacuums_at_commit(first) {
-        Err("the header has `auto_vacuum = full`")
+        Err("`auto_vacuum = full` is not supported")
     } else {
         Ok(())
     }
 }
 
-/// With `auto_vacuum = full`, each replica's own commit would move pages, after their checksum was made.
+/// With `auto_vacuum = full`, each replica's commit would move pages after their checksum was
+/// computed.
 fn vacuums_at_commit(first: &[u8]) -> bool {
     Field::LargestRoot.get(first) != 0 && Field::Incremental.get(first) == 0
 }

@@ -1,7 +1,8 @@
-//! The files of a replica. Each replica has its own, and only the state machine commits to them.
+//! A replica's database files. Only the state machine commits to them.
 //!
-//! The [`Databases`](databases::Databases) have a [`Database`](database::Database) for each name. That has one
-//! [`StoredFile`](stored::StoredFile) at a time, and an [`OpenFile`](open::OpenFile) while it is used.
+//! [`Databases`](databases::Databases) holds one [`Database`](database::Database) per name. Each
+//! has one current [`StoredFile`](stored::StoredFile), and an [`OpenFile`](open::OpenFile) while it
+//! is in use.
 
 pub mod copy;
 pub mod database;

@@ -1,4 +1,4 @@
-//! A database's file that is written page by page, before SQLite sees it.
+//! A database file that is built page by page before SQLite opens it.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -12,16 +12,16 @@ use crate::files::directory::{create_unfinished, flush_names};
 use crate::files::pages::{PAGE_BYTES, Page, STAMP, Stamp, numbers};
 use crate::files::turns::lock;
 
-/// The file is flushed after so many bytes. One large flush would hold up those of the replica's log.
+/// The number of bytes between syncs. One large sync would delay the syncs of the Raft log.
 const STEP_BYTES: u64 = 4 << 20;
 
-/// A file that is removed when it is dropped.
+/// A database file under construction, which is removed on drop.
 pub struct NewFile {
     file: NamedTempFile,
     unflushed_bytes: u64,
-    /// The stamp that it will have.
+    /// The stamp of the finished file.
     pub stamp: Stamp,
-    /// The number of pages that it will have.
+    /// The page count of the finished file.
     pub count: u32,
 }
 
@@ -29,7 +29,7 @@ impl NewFile {
     /// Creates an empty database in a replica's directory.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If an I/O operation fails.
     pub fn create(directory: &Path) -> io::Result<Self> {
         let mut new = Self {
             file: create_unfinished(directory)?,
@@ -41,10 +41,11 @@ impl NewFile {
         Ok(new)
     }
 
-    /// Reads what a [`View`](crate::files::view::View) has written on another replica.
+    /// Receives a database that a [`View`](crate::files::view::View) on another replica has
+    /// written.
     ///
     /// # Errors
-    /// If that is cut off or damaged, and those of the disk.
+    /// If the input is truncated or corrupt, or an I/O operation fails.
     pub fn receive(directory: &Path, from: &mut dyn Read) -> io::Result<Self> {
         let mut new = Self::create(directory)?;
         new.stamp.index = u64::from_le_bytes(read(from)?);
@@ -58,24 +59,25 @@ impl NewFile {
         }
         match checksum == new.stamp.checksum {
             true => Ok(new),
-            false => Err(io::Error::other("the copy's checksum is wrong")),
+            false => Err(io::Error::other("checksum mismatch in the received database")),
         }
     }
 
     /// Writes one page.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If an I/O operation fails.
     pub fn write(&mut self, page: &Page) -> io::Result<()> {
         let offset = u64::from(page.number - 1) * PAGE_BYTES as u64;
         self.file.as_file().write_all_at(&page.content, offset)?;
         self.has_written(PAGE_BYTES as u64)
     }
 
-    /// Copies all bytes of another file. On file systems such as XFS and Btrfs, both then share their blocks (reflink).
+    /// Copies the contents of another file. On file systems such as XFS and Btrfs, the two files
+    /// then share their blocks (reflink).
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If an I/O operation fails.
     pub fn copy_from(&mut self, source: &Mutex<File>) -> io::Result<()> {
         let length = lock(source).metadata()?.len();
         for offset in (0..length).step_by(STEP_BYTES as usize) {
@@ -97,10 +99,10 @@ impl NewFile {
         Ok(())
     }
 
-    /// Gives the file its stamp and its name, durably.
+    /// Writes the stamp and durably moves the file to `path`.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If an I/O operation fails.
     pub fn finish(self, path: &Path) -> io::Result<()> {
         let file = self.file.as_file();
         file.set_len(u64::from(self.count) * PAGE_BYTES as u64)?;

@@ -1,7 +1,8 @@
-//! A database that is open, and the only connection that commits to it.
+//! An open database and the only connection that commits to it.
 //!
-//! Damage must not spread. So a replica keeps the hash of each page in memory, and proposes no change of a page that differs from its hash.
-//! A change that doesn't fit a file then shows that this file is damaged.
+//! To keep corruption from spreading, a replica holds each page's hash in memory and never proposes
+//! a change to a page that does not match its hash. If a committed change does not fit a file, that
+//! file must therefore be the corrupt one.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -24,40 +25,41 @@ use crate::files::view::View;
 use crate::files::wal;
 use crate::statements::pool::Pool;
 
-/// The numbers of the pages that have changed since somebody last looked.
+/// The numbers of the pages that have changed since the set was last drained.
 pub type ChangedPages = Mutex<BTreeSet<u32>>;
 
 /// The pages that a transaction has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The index of the change before. If another one came between, this one has seen an old state.
+    /// The index of the preceding change. If another change commits first, this one is outdated.
     pub base: u64,
-    /// The checksum of all pages after it.
+    /// The database checksum after the change.
     pub checksum: u64,
     /// The new pages.
     pub pages: Vec<Page>,
 }
 
-/// A database that is open. The fields are closed in this order, because to close a plain file ends the locks that SQLite has on it.
+/// An open database. The field order matters on drop, because closing a plain file releases
+/// SQLite's POSIX locks on it.
 pub struct OpenFile {
-    /// The connections that wait for clients.
+    /// The idle client connections.
     pub pool: Pool,
-    /// The clients that want to write.
+    /// The queue of writers.
     pub turns: Arc<Turns>,
     own: Mutex<Own>,
     /// The open views. A change holds this lock from saving their pages until it has committed.
     pub(super) views: Mutex<Vec<Weak<Mutex<Preimages>>>>,
-    /// Shows the changes of a transaction.
+    /// The WAL index, which lists the pages that a transaction has written.
     pub frames: Frames,
-    /// The database's own file, without its write-ahead log.
+    /// The main database file, without its WAL.
     pub plain: Mutex<File>,
     schema_version: AtomicU64,
-    /// The file's path, hashes and damage. They stay when this is closed.
+    /// The file's path, page hashes and corruption status, which outlive this handle.
     pub stored: Arc<StoredFile>,
     _permit: Permit,
 }
 
-/// Its lock is held during each change.
+/// The state that is locked during each change.
 struct Own {
     connection: Connection,
     stamp: Stamp,
@@ -65,10 +67,10 @@ struct Own {
 }
 
 impl OpenFile {
-    /// Opens the file, and reads only its first page.
+    /// Opens the file, reading only its first page.
     ///
     /// # Errors
-    /// If the file is missing, can't be read, or has a damaged header.
+    /// If the file is missing, cannot be read, or has a corrupt header.
     pub fn open(stored: Arc<StoredFile>) -> Result<Self, PagesError> {
         let permit = stored.gate.enter()?;
         let plain = open_plain(&stored.path)?;
@@ -97,7 +99,7 @@ impl OpenFile {
         lock(&self.own).stamp
     }
 
-    /// Returns a number that changes with the schema.
+    /// Returns a counter that changes whenever the schema does.
     pub fn schema_version(&self) -> u64 {
         self.schema_version.load(Ordering::SeqCst)
     }
@@ -116,10 +118,10 @@ impl OpenFile {
         Ok(!wal::is_overfull(path, count)?)
     }
 
-    /// Reads all pages, and compares them with their checksum. Changes go on meanwhile.
+    /// Verifies all pages against the database checksum, without blocking changes.
     ///
     /// # Errors
-    /// If the file is damaged, and those of SQLite.
+    /// If the file is corrupt, or a SQLite operation fails.
     pub fn verify(self: &Arc<Self>) -> Result<Instant, PagesError> {
         let view = View::open(Arc::clone(self))?;
         let mut found = Vec::new();
@@ -132,17 +134,19 @@ impl OpenFile {
         if hashes.is_empty() {
             *hashes = found;
         } else {
-            // A change has noted its own hashes, which may be newer than the view.
+            // Keep the hashes that changes have recorded, because they may be newer than the view.
             let unknown = hashes.iter_mut().zip(found).filter(|(hash, _)| **hash == 0);
             unknown.for_each(|(hash, found)| *hash = found);
         }
         Ok(Instant::now())
     }
 
-    /// Returns the change that these pages make to the state at `base`, if they make one. The file must be verified.
+    /// Returns the change that `written` makes to the state at `base`, or `None` if no page
+    /// differs. The file must have been verified.
     ///
     /// # Errors
-    /// If the database has changed since, or an old page is damaged, and those of SQLite.
+    /// If the database has changed since `base`, an old page is corrupt, or a SQLite operation
+    /// fails.
     pub fn compare(&self, base: u64, written: Vec<Page>) -> Result<Option<Change>, PagesError> {
         let own = lock(&self.own);
         if own.stamp.index != base {
@@ -157,7 +161,7 @@ impl OpenFile {
         for page in written {
             let old = Page::read(&reading, page.number)?;
             if old.as_ref().map(Page::hash) != hashes.get(page.number as usize - 1).copied() {
-                return Err(PagesError::damaged("a page is not what was written"));
+                return Err(PagesError::damaged("a page does not match its hash"));
             }
             if old.as_ref() != Some(&page) {
                 pages.push(page);
@@ -171,22 +175,24 @@ impl OpenFile {
         }))
     }
 
-    /// Replaces some pages, unless the file has this change already. `pages` is called twice, and must give the same each time.
+    /// Replaces pages, unless the file already has this change. `pages` is called twice and must
+    /// return the same pages each time.
     ///
     /// # Errors
-    /// Damage, if the pages don't lead to the stamp's checksum. After any other error, the call can be repeated.
+    /// Reports corruption if the result does not match the stamp's checksum. After any other error,
+    /// the call can be retried.
     pub fn change<I>(&self, pages: impl Fn() -> I, stamp: Stamp) -> Result<(), PagesError>
     where
         I: Iterator<Item = Result<Page, PagesError>>,
     {
         let mut own = lock(&self.own);
-        // A file may be ahead of the log: after a restart, or if it came from another replica.
+        // A file may be ahead of the log after a restart, or if it came from another replica.
         if stamp.index < own.stamp.index || stamp == own.stamp {
             return Ok(());
         }
         self.turns.take_over(&own.connection)?;
         let changed = self.change_in(&mut own, pages, stamp);
-        // SQLite does it by itself after some errors.
+        // After some errors, SQLite has already rolled back.
         if !own.connection.is_autocommit() {
             own.connection.execute_batch("ROLLBACK")?;
         }
@@ -211,7 +217,7 @@ impl OpenFile {
             }
         });
         if checksum_with(&own.connection, noted)? != stamp.checksum {
-            return Err(PagesError::damaged("a change doesn't fit the file"));
+            return Err(PagesError::damaged("checksum mismatch when applying a change"));
         }
         let views = lock(&self.views);
         for view in views.iter().filter_map(Weak::upgrade) {
@@ -220,7 +226,8 @@ impl OpenFile {
             lock(&view).save(&own.connection, overwritten.chain(removed));
         }
         let (before, after) = write(&own.connection, pages(), stamp)?;
-        // The next writer must see a new version, and so must a reader that has looked between the two steps.
+        // Increment before and after the commit, so that both the next writer and a reader that ran
+        // in between see a new version.
         let step = u64::from(before != after);
         self.schema_version.fetch_add(step, Ordering::SeqCst);
         own.connection.execute_batch("COMMIT")?;
@@ -229,10 +236,10 @@ impl OpenFile {
         self.remember(own, stamp, count, &new);
         wal::enforce_limit(&self.stored.path, count, |age| self.pool.abort_readers(age));
         if before.encoding != after.encoding {
-            // The new connection reads before the old one closes, so the write-ahead log stays.
+            // The new connection reads before the old one closes, so the WAL is kept.
             own.connection = connect(&self.stored.path)?;
         }
-        // SQLite doesn't know that pages in its memory mean something else now.
+        // Drop the page cache, because SQLite does not know that the cached pages are outdated.
         Ok(own.connection.release_memory()?)
     }
 
@@ -250,10 +257,11 @@ impl OpenFile {
         }
     }
 
-    /// Returns the pages in which [`plain`](Self::plain) may differ from the database. Each later change adds its own.
+    /// Returns the set of pages in which [`plain`](Self::plain) may differ from the database. Later
+    /// changes add their pages to it.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If the WAL index cannot be read.
     pub fn watch_changes(&self) -> Result<Arc<ChangedPages>, PagesError> {
         let mut own = lock(&self.own);
         let changed = Arc::new(Mutex::new(BTreeSet::from_iter(self.frames.all()?)));
@@ -262,7 +270,8 @@ impl OpenFile {
     }
 }
 
-/// SQLite takes some wrong headers for a file that may only be read. That would look like a fault of the disk.
+/// Checks the header first, because SQLite treats some invalid headers as read-only files, which
+/// would look like a disk fault.
 fn open_plain(path: &Path) -> Result<File, PagesError> {
     let mut first = [0; HEADER_BYTES];
     let opened = File::open(path).and_then(|mut file| file.read_exact(&mut first).map(|()| file));
@@ -277,7 +286,8 @@ fn open_plain(path: &Path) -> Result<File, PagesError> {
 
 fn connect(path: &Path) -> Result<Connection, PagesError> {
     let connection = pages::open(path)?;
-    // A power cut may take the last commits, but never a part of one. The replica's log has them.
+    // Power loss may drop the last commits, but never part of one. They are replayed from the Raft
+    // log.
     connection.execute_batch("PRAGMA synchronous = NORMAL")?;
     Ok(connection)
 }

@@ -1,4 +1,5 @@
-//! The pages of a database. They are what the replicas exchange, through SQLite's table `sqlite_dbpage`.
+//! Database pages, the unit of replication. They are accessed through SQLite's `sqlite_dbpage`
+//! table.
 
 use std::io;
 use std::ops::{Range, RangeInclusive};
@@ -13,44 +14,44 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::files::header::{self, Field};
 
-/// The length of a page.
+/// The page size in bytes.
 pub const PAGE_BYTES: usize = 4096;
-/// SQLite locks the bytes of this page, and stores nothing there.
+/// SQLite's lock-byte page, which stores no data.
 pub const LOCK_PAGE: u32 = (1 << 30) / PAGE_BYTES as u32 + 1;
-/// The bytes of the first page that have its [`Stamp`].
+/// The bytes of page 1 that hold the [`Stamp`].
 pub const STAMP: Range<usize> = 72..88;
 
-/// A page with its number. The first has the number 1.
+/// A page and its number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
-    /// The number.
+    /// The page number, starting at 1.
     pub number: u32,
-    /// The content, without the bytes that each replica has of its own.
+    /// The content, with replica-specific bytes zeroed.
     pub content: Bytes,
 }
 
-/// A note of each replica in its first page, where SQLite leaves 20 bytes free.
+/// The version of a database. Each replica stores it in the 20 reserved bytes of the SQLite header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
-    /// The index of the last entry that has changed the database.
+    /// The index of the last entry that changed the database.
     pub index: u64,
-    /// The sum of all pages' hashes.
+    /// The wrapping sum of all page hashes.
     pub checksum: u64,
 }
 
-/// Pages could not be read or written.
+/// An error from reading or writing pages.
 #[derive(Debug, Error)]
 pub enum PagesError {
-    /// SQLite has failed.
+    /// A SQLite operation failed.
     #[error("{0}")]
     Sqlite(#[from] rusqlite::Error),
-    /// A file has failed.
+    /// A file operation failed.
     #[error("{0}")]
     File(#[from] io::Error),
-    /// The files of this replica are wrong.
+    /// This replica's file is corrupt.
     #[error("{0}")]
     Damaged(String),
-    /// The database has changed since a transaction began.
+    /// The database has changed since the transaction began.
     #[error("another transaction was committed first")]
     Overtaken,
     /// The state machine that owned the database was dropped.
@@ -59,13 +60,13 @@ pub enum PagesError {
 }
 
 impl PagesError {
-    /// Creates the error for a wrong file.
+    /// Creates a corruption error.
     pub fn damaged(finding: &str) -> Self {
         Self::Damaged(finding.to_owned())
     }
 
-    /// Whether the database is not what was written. A full disk or a failed system call is not
-    /// corruption, with the exception of `EIO` on a read, which SQLite itself reports as corruption.
+    /// Returns whether this error indicates corruption. A full disk or a failed system call does
+    /// not, except for `EIO` on a read, which SQLite itself reports as corruption.
     pub fn is_damage(&self) -> bool {
         use rusqlite::ErrorCode::{DatabaseCorrupt, NotADatabase};
         match self {
@@ -97,10 +98,10 @@ impl From<PagesError> for io::Error {
 }
 
 impl Page {
-    /// Takes out what is not the same on all replicas.
+    /// Creates a page, zeroing the bytes that differ between replicas.
     pub fn new(number: u32, mut content: Vec<u8>) -> Self {
         if number == 1 {
-            // SQLite counts changes here, and tells its version, around the stamp.
+            // These ranges hold SQLite's change counters, its version and the stamp.
             for own in [24..28, 72..100] {
                 content[own].fill(0);
             }
@@ -111,65 +112,65 @@ impl Page {
         }
     }
 
-    /// The only page of a database in which nothing was ever written.
+    /// Returns the only page of a new database.
     pub fn of_empty_database() -> Self {
         let mut content = vec![0; PAGE_BYTES];
         header::for_empty_database(&mut content);
         Self::new(1, content)
     }
 
-    /// Reads a page of the state that this connection sees, if there is one.
+    /// Reads a page as this connection sees it, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Those of SQLite.
+    /// If a SQLite operation fails.
     pub fn read(connection: &Connection, number: u32) -> rusqlite::Result<Option<Self>> {
         let page = read(connection, number)?;
         Ok(page.map(|content| Self::new(number, content)))
     }
 
-    /// Checks a page that has come in a command.
+    /// Validates a page from a command.
     ///
     /// # Errors
-    /// If no database of a replica can have it.
+    /// If the page cannot be part of a replicated database.
     pub fn check(&self) -> Result<(), &'static str> {
         if self.content.len() != PAGE_BYTES {
-            return Err("a page has a wrong length");
+            return Err("invalid page length");
         }
         match self.number {
-            0 | LOCK_PAGE => Err("a page has a wrong number"),
-            1 if *self != Self::new(1, self.content.to_vec()) => Err("the first page has a stamp"),
+            0 | LOCK_PAGE => Err("invalid page number"),
+            1 if *self != Self::new(1, self.content.to_vec()) => Err("page 1 contains replica-specific bytes"),
             1 => header::check(&self.content),
             _ => Ok(()),
         }
     }
 
-    /// The number of all pages, if this is the first one.
+    /// Returns the database's page count if this is page 1.
     pub fn count(&self) -> Option<u32> {
         (self.number == 1).then(|| Field::Count.get(&self.content))
     }
 
-    /// Its part of the checksum.
+    /// Returns the page's contribution to the database checksum.
     pub fn hash(&self) -> u64 {
         xxh3_64_with_seed(&self.content, self.number.into())
     }
 }
 
 impl Stamp {
-    /// The stamp of a database in which nothing was ever written.
+    /// Returns the stamp of a new database.
     pub fn of_empty_database() -> Self {
         let checksum = Page::of_empty_database().hash();
         Self { index: 0, checksum }
     }
 
-    /// The bytes for the first page.
+    /// Encodes the stamp for page 1.
     pub fn to_bytes(self) -> Vec<u8> {
         [self.index, self.checksum].map(u64::to_le_bytes).concat()
     }
 
-    /// Reads the stamp of the state that this connection sees.
+    /// Reads the stamp as this connection sees it.
     ///
     /// # Errors
-    /// Those of SQLite.
+    /// If a SQLite operation fails.
     pub fn read(connection: &Connection) -> rusqlite::Result<Self> {
         let Some(page) = read(connection, 1)? else {
             return Ok(Self::default());
@@ -182,43 +183,43 @@ impl Stamp {
     }
 }
 
-/// Opens a database that exists. SQLite would otherwise create an empty one in the place of a lost file.
+/// Opens an existing database. By default, SQLite would replace a lost file with an empty one.
 ///
 /// # Errors
-/// Those of SQLite.
+/// If a SQLite operation fails.
 pub fn connect(path: &Path) -> rusqlite::Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     Connection::open_with_flags(path, flags)
 }
 
-/// Opens a database for its pages. The connection works whatever they contain.
+/// Opens a database for page access. The connection works even if the schema is invalid.
 ///
 /// # Errors
-/// Those of SQLite.
+/// If a SQLite operation fails.
 pub fn open(path: &Path) -> rusqlite::Result<Connection> {
     let connection = connect(path)?;
-    // SQLite would otherwise refuse all statements if it can't parse the schema.
+    // Without this, SQLite rejects all statements if it cannot parse the schema.
     connection.execute_batch("PRAGMA writable_schema = ON")?;
     Ok(connection)
 }
 
-/// Returns how many pages there are in the state that this connection sees.
+/// Returns the page count as this connection sees it.
 ///
 /// # Errors
-/// Those of SQLite.
+/// If a SQLite operation fails.
 pub fn count(connection: &Connection) -> rusqlite::Result<u32> {
     connection.query_row("PRAGMA page_count", [], |row| row.get(0))
 }
 
-/// Returns these numbers without that of the page that has no content.
+/// Iterates over page numbers, skipping the lock-byte page.
 pub fn numbers(pages: RangeInclusive<u32>) -> impl Iterator<Item = u32> {
     pages.filter(|number| *number != LOCK_PAGE)
 }
 
-/// Returns the checksum after these pages have replaced those that the connection sees.
+/// Returns the checksum that the database would have after writing `pages`.
 ///
 /// # Errors
-/// Those of SQLite, and of the pages.
+/// If a SQLite operation fails, or `pages` yields an error.
 pub fn checksum_with(
     connection: &Connection,
     pages: impl IntoIterator<Item = Result<Page, PagesError>>,
@@ -242,11 +243,11 @@ pub fn checksum_with(
     Ok(checksum)
 }
 
-/// The parts of a header that concern open connections.
+/// The header fields that affect open connections.
 #[derive(PartialEq, Eq)]
 pub struct Schema {
     cookie: u32,
-    /// The encoding of texts. A connection keeps its first one.
+    /// The text encoding. A connection keeps the one that it saw first.
     pub encoding: u32,
 }
 
@@ -259,10 +260,10 @@ impl Schema {
     }
 }
 
-/// Replaces pages, as the last part of a transaction. Returns the schema before and after.
+/// Replaces pages as the last step of a transaction. Returns the schema fields before and after.
 ///
 /// # Errors
-/// Those of SQLite, and of the pages.
+/// If a SQLite operation fails, or `pages` yields an error.
 pub fn write(
     connection: &Connection,
     pages: impl IntoIterator<Item = Result<Page, PagesError>>,
@@ -282,18 +283,19 @@ pub fn write(
         }
     }
     first[STAMP].copy_from_slice(&stamp.to_bytes());
-    // With the first page, SQLite notices that tables may have changed, and reads the others. So it comes last.
+    // Write page 1 last, because it makes SQLite reload the schema from the other pages.
     write.execute(params![1, first])?;
     Ok((before, Schema::of(&first)))
 }
 
-/// Checks that this program can read and write pages.
+/// Checks that this binary's SQLite supports page access.
 ///
 /// # Errors
-/// If SQLite was built without that.
+/// If SQLite was built without `sqlite_dbpage`.
 pub fn check_build() -> io::Result<()> {
     let connection = Connection::open_in_memory().map_err(io::Error::other)?;
-    let text = "SQLite was built without the settings of `apps/.cargo/config.toml`: build this program in the folder `apps`";
+    let text = "SQLite was built without the flags in `apps/.cargo/config.toml`; build this binary \
+         from the `apps` directory";
     let prepared = connection.prepare("SELECT * FROM sqlite_dbpage").map(drop);
     prepared.map_err(|_| io::Error::other(text))
 }

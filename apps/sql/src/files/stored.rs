@@ -1,7 +1,7 @@
-//! The file of one database, and what this replica remembers of it, also while it is closed.
+//! A database file and the metadata that this replica keeps for it, even while it is closed.
 //!
-//! A file is never replaced under its own name, because SQLite finds the files beside it by that name. The next one has the next
-//! *generation* in its name: `NAME.ID.GENERATION.sqlite`.
+//! A file is never replaced in place, because SQLite derives the names of its auxiliary files from
+//! it. The replacement has the next *generation* in its name: `NAME.ID.GENERATION.sqlite`.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -19,7 +19,7 @@ use crate::files::pages::PagesError;
 /// The name of a database's file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FileName {
-    /// The index of the entry that has created the database. A name can come back, but an id never does.
+    /// The index of the entry that created the database. Unlike names, IDs are never reused.
     pub id: u64,
     /// The number of times that this replica has replaced the file.
     pub generation: u64,
@@ -28,7 +28,7 @@ pub struct FileName {
 }
 
 impl FileName {
-    /// Returns `None` for other files.
+    /// Parses a path, or returns `None` if it is not a database file.
     pub fn of(path: &Path) -> Option<Self> {
         let name = path.file_name()?.to_str()?.strip_suffix(".sqlite")?;
         let (name, generation) = name.rsplit_once('.')?;
@@ -47,19 +47,20 @@ impl FileName {
     }
 }
 
-/// A file that may be open, closed, or missing.
+/// A database file that may be open, closed or missing.
 pub struct StoredFile {
-    /// Its name.
+    /// The parsed file name.
     pub name: FileName,
-    /// Its path.
+    /// The file's path.
     pub path: PathBuf,
-    /// The file has at least the changes up to this index, unless it is damaged.
+    /// The index up to which the file has all changes, unless it is corrupt.
     pub index: AtomicU64,
-    /// The hash of each page, the first page first. It is 0 for a page that was neither verified nor written since the start.
+    /// The hash of each page, in order. It is 0 for pages that have not been verified or written
+    /// since startup.
     pub hashes: Mutex<Vec<u64>>,
-    /// When all pages were last compared with their checksum.
+    /// The time of the last full verification.
     pub verified_at: Mutex<Option<Instant>>,
-    /// Guards the access to its path.
+    /// Guards access to the path.
     pub gate: Arc<Gate>,
     damage: OnceLock<String>,
     on_damage: Arc<Notify>,
@@ -67,7 +68,8 @@ pub struct StoredFile {
 }
 
 impl StoredFile {
-    /// Touches no file. `on_damage` is told when damage is found.
+    /// Creates the handle without accessing the file. `on_damage` is notified when corruption is
+    /// found.
     pub fn new(directory: &Path, name: FileName, gate: Arc<Gate>, on_damage: Arc<Notify>) -> Self {
         Self {
             path: name.path(directory),
@@ -82,38 +84,39 @@ impl StoredFile {
         }
     }
 
-    /// Returns the damage that was found. Such a file is never used again.
+    /// Describes the corruption that was found, if any. A corrupt file is never used again.
     pub fn damage(&self) -> Option<&str> {
         self.damage.get().map(String::as_str)
     }
 
-    /// Passes a result on. If it tells of damage, the file is marked.
+    /// Returns `result`, and marks the file as corrupt if the error indicates that.
     ///
     /// # Errors
-    /// That of the result. Damage becomes [`PagesError::Damaged`].
+    /// Returns the error in `result`. Corruption becomes [`PagesError::Damaged`].
     pub fn watch<T>(&self, result: Result<T, PagesError>) -> Result<T, PagesError> {
         let finding = match result {
             Err(error) if error.is_damage() => error.to_string(),
             other => return other,
         };
         if self.damage.set(finding.clone()).is_ok() {
-            apps_group::log!("the database {} is damaged: {finding}", self.name.database);
+            apps_group::log!("database {} is corrupt: {finding}", self.name.database);
             self.on_damage.notify_one();
         }
         Err(PagesError::Damaged(finding))
     }
 
-    /// Lets the file be removed once nobody uses it.
+    /// Marks the file for removal once it is no longer in use.
     pub fn give_up(&self) {
         self.is_obsolete.store(true, Ordering::Relaxed);
     }
 
-    /// Removes the file and those beside it. A file that stays only takes room, so failures are only told.
+    /// Removes the file and its auxiliary files. Failures are only logged, because leftover files
+    /// just waste space.
     pub fn remove(&self) {
         for path in ["-wal", "-shm", ""].map(|suffix| beside(&self.path, suffix)) {
             match fs::remove_file(&path) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
-                    apps_group::log!("{} can't be removed: {error}", path.display());
+                    apps_group::log!("cannot remove {}: {error}", path.display());
                 }
                 _ => {}
             }

@@ -1,4 +1,4 @@
-//! Those who want to write. SQLite allows one at a time, and so does this replica.
+//! The write queue of a database. Like SQLite, a replica allows one writer at a time.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::thread;
@@ -10,10 +10,10 @@ use tokio::time::timeout;
 
 use crate::failure::Failure;
 
-/// The longest time to wait for a turn.
+/// The maximum time to wait for a turn.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The line of those who wait, and the transaction that writes.
+/// The queue of waiting writers, and the current write transaction.
 pub struct Turns {
     line: Arc<Semaphore>,
     writer: Mutex<Option<Writer>>,
@@ -21,11 +21,11 @@ pub struct Turns {
 
 struct Writer {
     connection: Arc<Mutex<Connection>>,
-    /// Ends a statement that runs there.
+    /// Interrupts a statement that is running on the connection.
     interrupt: InterruptHandle,
 }
 
-/// A turn to write. It ends when this is dropped.
+/// The exclusive right to write, which is released on drop.
 pub struct Turn {
     turns: Arc<Turns>,
     _permit: OwnedSemaphorePermit,
@@ -41,32 +41,33 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// Waits for a turn. The first to come is the first to write.
+    /// Waits for a turn, in FIFO order.
     ///
     /// # Errors
-    /// If others write for too long.
+    /// If the wait times out.
     pub async fn wait(self: Arc<Self>) -> Result<Turn, Failure> {
         let permit = timeout(PATIENCE, Arc::clone(&self.line).acquire_owned()).await;
-        let permit = permit.map_err(|_| Failure::busy("others have been writing for too long"))?;
+        let permit = permit.map_err(|_| Failure::busy("timed out waiting for other writers"))?;
         Ok(Turn {
             turns: self,
-            _permit: permit.expect("nobody closes the line"),
+            _permit: permit.expect("semaphore should never be closed"),
         })
     }
 
-    /// Begins a transaction of the replica itself. It never waits for a client: one that writes is taken back.
+    /// Begins a transaction for the state machine. Instead of waiting for a client's write
+    /// transaction, it rolls that transaction back.
     ///
     /// # Errors
-    /// Those of SQLite.
+    /// If a SQLite operation fails.
     pub fn take_over(&self, connection: &Connection) -> rusqlite::Result<()> {
         loop {
-            // Its lock is free again while the replica waits for the writer, who needs it to end.
+            // Release the lock before waiting for the writer, which needs it to finish.
             let writer = lock(&self.writer).take();
             if let Some(writer) = writer {
                 writer.roll_back();
             }
             match connection.execute_batch("BEGIN IMMEDIATE") {
-                // A client has begun, and will be found in a moment.
+                // A client has just begun a transaction, and is about to register it.
                 Err(error) if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) => {
                     thread::sleep(Duration::from_millis(1));
                 }
@@ -77,7 +78,7 @@ impl Turns {
 }
 
 impl Turn {
-    /// Tells who writes.
+    /// Registers the connection that is writing.
     pub fn begins(&self, connection: &Arc<Mutex<Connection>>, interrupt: InterruptHandle) {
         *lock(&self.turns.writer) = Some(Writer {
             connection: Arc::clone(connection),
@@ -85,8 +86,8 @@ impl Turn {
         });
     }
 
-    /// The transaction has ended. Returns whether its changes may be proposed: if not, the replica changes the database itself, and waits
-    /// for the connection.
+    /// Unregisters the writer. Returns whether its changes may be proposed. If not, the state
+    /// machine has taken over and is waiting for the connection.
     pub fn end_writing(&self) -> bool {
         lock(&self.turns.writer).take().is_some()
     }
@@ -104,19 +105,19 @@ impl Writer {
             match self.connection.try_lock() {
                 Ok(connection) => break connection,
                 Err(TryLockError::Poisoned(connection)) => break connection.into_inner(),
-                // A statement runs, or is about to.
+                // A statement is running, or is about to.
                 Err(TryLockError::WouldBlock) => self.interrupt.interrupt(),
             }
             thread::sleep(Duration::from_millis(1));
         };
         if !connection.is_autocommit() {
-            // SQLite has perhaps done it already.
+            // SQLite may have rolled back already.
             let _ = connection.execute_batch("ROLLBACK");
         }
     }
 }
 
-/// Locks also what was locked when a thread panicked.
+/// Locks a mutex, ignoring poisoning.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! A database as it is at one moment, while others go on writing.
+//! Consistent views of a database that do not block writers.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
@@ -12,11 +12,11 @@ use crate::files::pages::{self, LOCK_PAGE, PAGE_BYTES, Page, PagesError, Stamp, 
 use crate::files::preimages::Preimages;
 use crate::files::turns::lock;
 
-/// The database as it was when this was opened.
+/// The state of a database at the time when the view was opened.
 pub struct View {
     connection: Connection,
     preimages: Arc<Mutex<Preimages>>,
-    /// The last change.
+    /// The stamp of the last change.
     pub stamp: Stamp,
     /// The number of pages.
     pub count: u32,
@@ -24,10 +24,10 @@ pub struct View {
 }
 
 impl View {
-    /// Looks at the newest state of a file.
+    /// Opens a view of the file's latest state.
     ///
     /// # Errors
-    /// Those of SQLite.
+    /// If a SQLite operation fails.
     pub fn open(file: Arc<OpenFile>) -> Result<Self, PagesError> {
         let mut views = lock(&file.views);
         let opened = pages::open(&file.stored.path).and_then(|connection| {
@@ -48,14 +48,14 @@ impl View {
         })
     }
 
-    /// Returns all pages. If their checksum is wrong, an error takes the place of the last one.
+    /// Iterates over all pages. On a checksum mismatch, the last item is an error.
     pub fn pages(&self) -> impl Iterator<Item = Result<Page, PagesError>> + '_ {
         let mut checksum = 0_u64;
         numbers(1..=self.count).map(move |number| {
             let page = self.page(number)?;
             checksum = checksum.wrapping_add(page.hash());
             if number == self.count && checksum != self.stamp.checksum {
-                let wrong = PagesError::damaged("the checksum of its pages is wrong");
+                let wrong = PagesError::damaged("checksum mismatch");
                 return self.file.stored.watch(Err(wrong));
             }
             Ok(page)
@@ -65,7 +65,7 @@ impl View {
     /// Returns one page.
     ///
     /// # Errors
-    /// If it is missing, and those of SQLite.
+    /// If the page is missing, or a SQLite operation fails.
     pub fn page(&self, number: u32) -> Result<Page, PagesError> {
         // A long download must not delay a repair.
         self.file.stored.gate.check()?;
@@ -77,10 +77,11 @@ impl View {
         self.file.stored.watch(page)
     }
 
-    /// Writes all for [`NewFile::receive`](crate::files::new_file::NewFile::receive) on another replica.
+    /// Writes the database for [`NewFile::receive`](crate::files::new_file::NewFile::receive) on
+    /// another replica.
     ///
     /// # Errors
-    /// Those of both sides.
+    /// If reading a page or writing to `out` fails.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&self.stamp.to_bytes())?;
         out.write_all(&self.count.to_le_bytes())?;
@@ -90,24 +91,24 @@ impl View {
         Ok(())
     }
 
-    /// Writes all as a plain SQLite file.
+    /// Writes the database as a plain SQLite file.
     ///
     /// # Errors
-    /// Those of both sides.
+    /// If reading a page or writing to `out` fails.
     pub fn write_plain(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut pages = self.pages();
         pages.try_for_each(|page| out.write_all(&plain(page.map_err(io::Error::other)?)))
     }
 }
 
-/// Returns the bytes that a plain file has for this page.
+/// Returns the bytes of this page in a plain SQLite file.
 pub fn plain(page: Page) -> Bytes {
     let mut content = page.content.to_vec();
     if page.number == 1 {
         header::for_backup(&mut content);
     }
     if page.number == LOCK_PAGE + 1 {
-        // Replicas leave out the page before this one, but it has its place in a file.
+        // Replicas skip the preceding lock-byte page, but a file must contain it.
         content.splice(..0, [0; PAGE_BYTES]);
     }
     content.into()

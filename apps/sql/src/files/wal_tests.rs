@@ -1,4 +1,4 @@
-//! No reader can make a database's WAL grow without limit.
+//! Tests that readers cannot make a database's WAL grow without limit.
 
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -148,7 +148,7 @@ fn shrinking_does_not_invalidate_a_current_snapshot() {
 #[test]
 fn writes_are_rejected_while_an_uninterruptible_reader_pins_an_overfull_wal() {
     let database = Database::new();
-    // The pool does not know this connection, so it cannot be aborted.
+    // This connection is not registered with the pool, so it cannot be aborted.
     let reader = database.client();
     let reader = reader.connection.lock().unwrap();
     let insert = "INSERT INTO t VALUES (1)";

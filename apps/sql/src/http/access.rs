@@ -1,4 +1,5 @@
-//! The check of tokens. The operator's token opens everything, and a database's own token only that database.
+//! Token authentication. The operator token grants full access, and a database token grants access
+//! to that database only.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use crate::files::database::Database;
 use crate::http::Site;
 use crate::http::names::Name;
 
-/// Returns the form in which a token is kept. To compare hashes takes the same time for all wrong tokens.
+/// Hashes a token for storage. Comparing hashes also avoids leaking the token through timing.
 pub fn hash(token: &str) -> [u8; 32] {
     Sha256::digest(token).into()
 }
@@ -26,20 +27,21 @@ pub fn has_operator_token(site: &Site, headers: &HeaderMap) -> bool {
     token.is_some() && token == given(headers)
 }
 
-/// Lets only the operator through.
+/// Middleware that requires the operator token.
 pub async fn for_operator(
     State(site): State<Arc<Site>>,
     request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
     if site.options.token.is_some() && !has_operator_token(&site, request.headers()) {
-        let text = "this call needs the token of `--token-file`, in the header `Authorization: Bearer TOKEN`";
+        let text = "this request requires the token from `--token-file`, sent as `Authorization: \
+             Bearer TOKEN`";
         return Err(Failure::new("AUTH_REJECTED", text));
     }
     Ok(next.run(request).await)
 }
 
-/// Gives a call its [`Database`], if its token opens that.
+/// Middleware that authorizes a request and attaches its [`Database`].
 pub async fn for_database(
     State(site): State<Arc<Site>>,
     Extension(Name(name)): Extension<Name>,
@@ -59,13 +61,13 @@ pub async fn for_database(
     Ok(next.run(request).await)
 }
 
-/// A stranger doesn't learn which names there are.
+/// Checks the token first, so that unauthenticated clients cannot probe for database names.
 fn open(site: &Site, name: &str, given: Option<[u8; 32]>) -> Result<Arc<Database>, Failure> {
     let found = site.service.find(name);
     let own = found.as_ref().and_then(|(_, record)| record.settings.token);
     let tokens = [own, site.options.token.as_deref().map(hash)];
     if tokens != [None, None] && !(given.is_some() && tokens.contains(&given)) {
-        let text = "this database needs its token, as `authToken`";
+        let text = "missing or invalid token for this database; pass it as `authToken`";
         return Err(Failure::new("AUTH_REJECTED", text));
     }
     Ok(found.ok_or_else(|| Failure::missing(name))?.0)

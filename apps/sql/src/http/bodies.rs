@@ -1,4 +1,5 @@
-//! The bodies of calls are in memory. They have bounds: in bytes for each and for all together, and in time.
+//! Buffers request bodies, with limits on their individual size, their total size and their
+//! transfer time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,16 +16,17 @@ use tokio::time::timeout;
 use crate::failure::Failure;
 use crate::http::refuse;
 
-/// The largest body, in bytes.
+/// The maximum size of a body in bytes.
 pub const BODY_MAX: usize = 64 << 20;
-/// The most bytes of all bodies together.
+/// The maximum total size of all bodies in bytes.
 const BUDGET: usize = 4 * BODY_MAX;
-/// The first bytes of each body don't count. So large calls can't keep small ones out.
+/// The size of each body that is exempt from the budget, so that large requests cannot starve small
+/// ones.
 const FREE: usize = 64 << 10;
-/// Time in which a body must have come.
+/// The timeout for receiving a body.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The memory that all bodies share. It has a permit for each byte.
+/// The memory budget for all bodies, with one permit per byte.
 #[derive(Clone)]
 pub struct MemoryBudget(Arc<Semaphore>);
 
@@ -34,14 +36,14 @@ impl Default for MemoryBudget {
     }
 }
 
-/// Reads the whole body of a call, and keeps its permit until the call is answered.
+/// Middleware that reads the whole body, and holds its permit until the response is ready.
 pub async fn collect(State(budget): State<MemoryBudget>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     match timeout(PATIENCE, budget.read(body)).await {
         Ok(Ok((body, _permit))) => next.run(Request::from_parts(parts, body.into())).await,
         Ok(Err((status, failure))) => refuse(status, failure),
         Err(_) => {
-            let failure = Failure::invalid("the rest of the body hasn't come");
+            let failure = Failure::invalid("timed out reading the request body");
             refuse(StatusCode::REQUEST_TIMEOUT, failure)
         }
     }
@@ -58,13 +60,13 @@ impl MemoryBudget {
             let cut_off = |_| {
                 (
                     StatusCode::BAD_REQUEST,
-                    Failure::invalid("the body is cut off"),
+                    Failure::invalid("request body is truncated"),
                 )
             };
             let bytes = bytes.map_err(cut_off)?;
             let length = whole.len() + bytes.len();
             if length > BODY_MAX {
-                let failure = Failure::invalid(format!("the body has more than {BODY_MAX} bytes"));
+                let failure = Failure::invalid(format!("request body too large (limit: {BODY_MAX} bytes)"));
                 return Err((StatusCode::PAYLOAD_TOO_LARGE, failure));
             }
             permit.merge(self.take(length.saturating_sub(FREE) - permit.num_permits())?);
@@ -75,7 +77,7 @@ impl MemoryBudget {
 
     fn take(&self, bytes: usize) -> Result<SemaphorePermit<'_>, (StatusCode, Failure)> {
         self.0.try_acquire_many(bytes as u32).map_err(|_| {
-            let failure = Failure::busy("too many large calls are on their way");
+            let failure = Failure::busy("too many large requests in flight");
             (StatusCode::SERVICE_UNAVAILABLE, failure)
         })
     }

@@ -1,4 +1,4 @@
-//! The calls with statements.
+//! The Hrana endpoints, which execute statements.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,12 +20,13 @@ use crate::statements::hrana::Statements;
 use crate::statements::session::{Freshness, Session};
 use crate::statements::writer;
 
-/// A read that takes longer no longer counts among the readers, so that it holds up no other.
+/// A read that takes longer releases its reader permit, so that it does not block other reads.
 const QUICK: Duration = Duration::from_millis(10);
-/// A call waits so long for the repair of its database, and looks so often. A small one is whole again by then.
+/// The timeout and polling interval for a request that waits for a repair. Small databases are
+/// repaired within the timeout.
 const REPAIR: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(20));
 
-/// Answers many requests at once. A call without an [`Origin`] is one for stale reads.
+/// Executes a pipeline. A request without an [`Origin`] is a stale read.
 pub async fn pipeline(
     State(site): State<Arc<Site>>,
     Extension(database): Extension<Arc<Database>>,
@@ -36,7 +37,7 @@ pub async fn pipeline(
     answer(&site, &database, origin.map(|extension| extension.0), requests).await
 }
 
-/// Answers one batch in many lines.
+/// Executes a batch and returns its results as JSON lines.
 pub async fn cursor(
     State(site): State<Arc<Site>>,
     Extension(database): Extension<Arc<Database>>,
@@ -47,12 +48,12 @@ pub async fn cursor(
     answer(&site, &database, origin.map(|extension| extension.0), requests).await
 }
 
-/// Reads the body of a request.
+/// Parses a JSON request body.
 ///
 /// # Errors
-/// If it is no such JSON.
+/// If the body is not valid JSON for `T`.
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
-    let unreadable = |error| Failure::invalid(format!("the request can't be read: {error}"));
+    let unreadable = |error| Failure::invalid(format!("invalid request body: {error}"));
     // `libsql_hrana` borrows base64 strings from the input, which fails if they contain escapes.
     let retry = |error| match body.contains(&b'\\') {
         true => serde_json::from_slice(&unescape_base64(body)),
@@ -86,7 +87,7 @@ fn unescape_base64(mut json: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Returns the answer to a call that has succeeded.
+/// Returns a successful JSON response.
 pub fn json(body: Bytes) -> Response {
     ([(CONTENT_TYPE, "application/json")], body).into_response()
 }
@@ -97,7 +98,8 @@ async fn answer(
     origin: Option<Origin>,
     requests: Requests,
 ) -> Result<Response, Failure> {
-    // This future is dropped when the client hangs up, and a thread may go on. The thread notices that `waiting` is gone.
+    // If the client disconnects, this future is dropped. A thread that is still running detects
+    // that through `waiting`.
     let waiting = Arc::new(());
     let call = Arc::new(Call {
         requests,
@@ -130,7 +132,7 @@ async fn attempt(
     {
         return Ok(answer);
     }
-    // A stream that goes on has its own freshness.
+    // A continued stream keeps its own consistency setting.
     if !is_stale && call.requests.baton().is_none() {
         site.service.barrier().await?;
     }
@@ -143,7 +145,7 @@ async fn attempt(
         Way::Reader => database.traffic.readers.acquire().await.ok(),
         _ => None,
     };
-    // A stream that goes on must not wait behind those who wait for its transaction.
+    // A continued stream must not queue behind requests that are waiting for its transaction.
     let thread = match call.requests.baton() {
         None => Some(database.traffic.wait_for_thread().await),
         Some(_) => None,

@@ -1,4 +1,4 @@
-//! The connections of clients. The head of a request comes before its token is checked, so it has tight bounds.
+//! Client connections. Request headers are read before authentication, so their limits are strict.
 
 use std::time::Duration;
 
@@ -8,26 +8,27 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 
-/// A head that is unfinished after so many bytes is refused. The last read before that can bring some more.
+/// The maximum size of the request headers. The last read may overshoot it slightly.
 const HEAD_MAX: usize = 64 << 10;
-/// Time after which a connection ends on which no whole head has come.
+/// The timeout for receiving complete request headers, which also closes idle connections.
 pub const IDLE_MAX: Duration = Duration::from_secs(120);
 
-/// Answers all clients of this port, for as long as the process runs.
+/// Serves clients on `port` for the lifetime of the process.
 pub async fn serve(mut port: Port, pages: Router) -> ! {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
     http.max_buf_size(HEAD_MAX);
     loop {
         let (stream, _) = port.accept().await;
-        // An answer in parts must not wait for acknowledgements. This fails only if the client has gone.
+        // Nagle's algorithm would delay streamed responses. This fails only if the client has
+        // disconnected.
         let _ = stream.set_nodelay(true);
         let pages = TowerToHyperService::new(pages.clone());
         let stream = WatchedStream::new(stream);
         let hung_up = stream.hung_up();
         let connection = http.serve_connection(TokioIo::new(stream), pages);
         tokio::spawn(async {
-            // Clients that vanish are no failure of ours.
+            // A broken client connection is not a server error.
             tokio::select! {
                 _ = connection => {}
                 () = hung_up => {}

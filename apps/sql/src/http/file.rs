@@ -1,4 +1,4 @@
-//! A whole database as a plain SQLite file, while everything runs.
+//! Online download and upload of a database as a plain SQLite file.
 
 use std::io;
 use std::path::Path;
@@ -27,10 +27,11 @@ use crate::http::access::has_operator_token;
 use crate::http::pipes::{SILENCE, written_by};
 use crate::http::{Site, upload};
 
-/// An upload is on the disk so many times for a while: as it came, in the log, staged, in SQLite's log, and in the database.
+/// The number of temporary copies of an upload on disk: as received, in the Raft log, staged, in
+/// SQLite's WAL, and in the database.
 const COPIES: u64 = 5;
 
-/// Lets this replica apply all that was committed before a call. So it knows the newest tokens and data.
+/// Middleware that waits for a read barrier, so that the request sees the latest tokens and data.
 pub async fn catch_up(
     State(site): State<Arc<Site>>,
     request: Request,
@@ -40,7 +41,7 @@ pub async fn catch_up(
     Ok(next.run(request).await)
 }
 
-/// Sends a database as it is now.
+/// Sends the current state of a database.
 pub async fn save(
     State(site): State<Arc<Site>>,
     Extension(database): Extension<Arc<Database>>,
@@ -49,7 +50,8 @@ pub async fn save(
     let is_operator = has_operator_token(&site, &headers);
     let permit = database.traffic.start_backup(is_operator)?;
     let view = spawn_blocking(move || database.open().and_then(View::open)).await??;
-    // With the length, nobody takes an answer that ends early for the whole file. That of a damaged one does.
+    // `Content-Length` lets clients detect a truncated response, which is what a corrupt database
+    // produces.
     let length = u64::from(view.count) * PAGE_BYTES as u64;
     let headers = [
         (CONTENT_TYPE, "application/vnd.sqlite3".to_owned()),
@@ -62,20 +64,20 @@ pub async fn save(
     Ok((headers, body))
 }
 
-/// Replaces a database by a file.
+/// Replaces a database with an uploaded file.
 pub async fn load(
     State(site): State<Arc<Site>>,
     Extension(database): Extension<Arc<Database>>,
     body: Body,
 ) -> Result<StatusCode, Failure> {
     let permit = Arc::clone(&database.traffic.upload).try_acquire_owned();
-    let permit = permit.map_err(|_| Failure::busy("another file is being uploaded"))?;
+    let permit = permit.map_err(|_| Failure::busy("another upload is in progress"))?;
     let state = site.service.state();
     let directory = state.databases.directory();
     let file = create_unfinished(directory)?;
     let limit = site.service.record(&database)?.settings.bytes_max;
     receive(body, &file, |length| check_room(length, limit, directory)).await?;
-    // This future is dropped when the client hangs up. The thread notices that `call` is gone.
+    // If the client disconnects, this future is dropped. The thread detects that through `call`.
     let call = Arc::new(());
     let caller = Arc::downgrade(&call);
     let replaced = spawn_blocking(move || {
@@ -85,24 +87,25 @@ pub async fn load(
     replaced.await?.map(|()| StatusCode::NO_CONTENT)
 }
 
-/// The disk is asked for each part, because other uploads take room, too.
+/// Checks that an upload fits. Free space is queried each time, because other uploads consume it
+/// too.
 pub fn check_room(length: u64, limit: Option<u64>, directory: &Path) -> Result<(), Failure> {
     let text = match limit {
         Some(limit) if length > limit => {
-            format!("the file is larger than this database's max_db_size of {limit} bytes")
+            format!("file exceeds this database's max_db_size ({limit} bytes)")
         }
         _ if length > free_bytes(directory)? / COPIES => {
-            format!("the disk is too small: an upload needs {COPIES} times its size for a while")
+            format!("not enough disk space: an upload temporarily needs {COPIES} times its size")
         }
         _ => return Ok(()),
     };
     Err(Failure::new("SQLITE_FULL", text))
 }
 
-/// Writes a body to a file, for as long as `check` accepts its length.
+/// Writes a body to a file while `check` accepts its length.
 ///
 /// # Errors
-/// If the body is too long or stalls, and those of the disk.
+/// If the body is too large or stalls, or an I/O operation fails.
 pub async fn receive(
     body: Body,
     file: &NamedTempFile,
@@ -110,12 +113,13 @@ pub async fn receive(
 ) -> Result<(), Failure> {
     let (mut out, mut length) = (File::from_std(file.reopen()?), 0);
     let mut body = body.into_data_stream();
-    let stalled = |_| Failure::invalid("the rest of the file hasn't come");
+    let stalled = |_| Failure::invalid("timed out reading the uploaded file");
     while let Some(bytes) = timeout(SILENCE, body.next()).await.map_err(stalled)? {
         let bytes = bytes.map_err(io::Error::other)?;
         length += bytes.len() as u64;
         if let Err(failure) = check(length) {
-            // Most clients read no answer until they have sent everything.
+            // Drain the body, because most clients read the response only after they have sent
+            // everything.
             drop(
                 timeout(SILENCE, async {
                     while let Some(Ok(_)) = body.next().await {}

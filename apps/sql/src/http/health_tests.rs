@@ -1,4 +1,4 @@
-//! `/health` succeeds only if the replica can serve a request.
+//! Tests that `/health` succeeds only if the replica can serve a request.
 
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};

@@ -1,7 +1,9 @@
-//! Calls go to the leader, from whatever replica a client has asked: transactions live there, and others would only stand in its way.
+//! Forwards requests to the leader. Transactions run there, because those on other replicas would
+//! only conflict with them.
 //!
-//! If the leader dies, the log tells what became of the call ([`receipts`](crate::state::receipts)). It is then answered from there, or goes
-//! to the next leader.
+//! If the leader fails, the log shows the outcome of a request (see
+//! [`receipts`](crate::state::receipts)). The response then comes from the log, or the request is
+//! sent to the next leader.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,18 +26,18 @@ use crate::http::{READS, Site};
 use crate::state::receipts::{Awaited, Found};
 use crate::statements::call::Origin;
 
-/// A replica has sent this call on, for a term and under a number: `TERM NUMBER`.
+/// Marks a forwarded request. The value is `TERM NUMBER`.
 const PASSED: HeaderName = HeaderName::from_static("x-little-raft-passed");
-/// Time after which a call is given up for which no leader was found.
+/// The timeout for finding a leader.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Time between two attempts.
+/// The backoff between attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Marks the answer to a call that has done nothing, because this replica doesn't lead any more.
+/// Marks the response to a request that had no effect because this replica is no longer the leader.
 #[derive(Clone)]
 pub struct NothingDone;
 
-/// A call that can be tried more than once.
+/// A buffered request that can be retried.
 struct Pending {
     site: Arc<Site>,
     parts: Parts,
@@ -43,7 +45,8 @@ struct Pending {
     next: Next,
 }
 
-/// Answers a call here if this replica leads, and has the leader answer it otherwise. The call gets its [`Origin`].
+/// Middleware that runs a request locally on the leader, and forwards it otherwise. It attaches the
+/// request's [`Origin`].
 pub async fn pass(State(site): State<Arc<Site>>, request: Request, next: Next) -> Response {
     let is_statement = !request.uri().path().starts_with("/v1/");
     match is_stale_read(request.headers()) {
@@ -53,7 +56,7 @@ pub async fn pass(State(site): State<Arc<Site>>, request: Request, next: Next) -
     }
     let (parts, body) = request.into_parts();
     let body = to_bytes(body, usize::MAX).await;
-    let body = body.expect("`bodies::collect` has read it into memory");
+    let body = body.expect("`bodies::collect` should have buffered the body");
     let passed = parts.headers.get(PASSED).map(origin);
     let call = Pending {
         site,
@@ -64,7 +67,7 @@ pub async fn pass(State(site): State<Arc<Site>>, request: Request, next: Next) -
     match passed {
         None => call.find_leader().await,
         Some(origin) => {
-            let misdirected = (StatusCode::MISDIRECTED_REQUEST, "another replica leads");
+            let misdirected = (StatusCode::MISDIRECTED_REQUEST, "this replica is not the leader");
             let answer = call.answer_here(origin.unwrap_or_default()).await;
             answer.unwrap_or_else(|| misdirected.into_response())
         }
@@ -81,7 +84,8 @@ fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {
     }
 }
 
-/// Has the leader take an upload or a restore, where it waits for its turn like any other write. Its body is not kept, so there is one attempt.
+/// Middleware that forwards an upload or restore to the leader, where it queues like any other
+/// write. There is only one attempt, because the body is not buffered.
 pub async fn pass_upload(
     State(site): State<Arc<Site>>,
     request: Request,
@@ -94,18 +98,18 @@ pub async fn pass_upload(
     };
     match site.peers.send(leader, passed(request, term, 0)).await {
         Ok(answer) => Ok(answer.map(Body::new)),
-        Err(Unanswered::Refused) => Err(Failure::no_leader("the leader can't be reached")),
+        Err(Unanswered::Refused) => Err(Failure::no_leader("the leader is unreachable")),
         Err(Unanswered::Lost(reason)) => Err(Failure::unknown(reason)),
     }
 }
 
-/// Returns a call as the leader gets it.
+/// Prepares a request for forwarding to the leader.
 fn passed(mut request: Request, term: u64, number: u128) -> Request {
     let Name(name) = request
         .extensions_mut()
         .remove()
-        .expect("each call has one");
-    let header = |text: String| HeaderValue::try_from(text).expect("it is plain text");
+        .expect("request should have a database name");
+    let header = |text: String| HeaderValue::try_from(text).expect("header value should be ASCII");
     let headers = request.headers_mut();
     headers.insert(PASSED, header(format!("{term} {number}")));
     headers.insert(NAME, header(name));
@@ -121,7 +125,8 @@ fn origin(header: &HeaderValue) -> Option<Origin> {
 
 impl Pending {
     async fn find_leader(self) -> Response {
-        // The time counts from the first failure: an attempt may take long, and lose its leader at the end.
+        // The timeout starts at the first failure, because a long attempt may lose its leader just
+        // before the end.
         let mut first_failure = None;
         while first_failure.is_none_or(|at: Instant| at.elapsed() < PATIENCE) {
             if let Some(answer) = self.attempt().await {
@@ -130,7 +135,7 @@ impl Pending {
             first_failure.get_or_insert_with(Instant::now);
             sleep(PAUSE).await;
         }
-        Failure::no_leader("no majority of the replicas answers").into_response()
+        Failure::no_leader("no quorum is reachable").into_response()
     }
 
     async fn attempt(&self) -> Option<Response> {
@@ -142,13 +147,13 @@ impl Pending {
         self.answer_here(Origin { term, number }).await
     }
 
-    /// Returns `None` if this replica doesn't lead in the call's term. Nothing was done then.
+    /// Returns `None`, without any effect, if this replica is not the leader in the request's term.
     async fn answer_here(&self, origin: Origin) -> Option<Response> {
         let (site, term) = (&self.site, origin.term?);
         if *site.service.leadership.borrow() != Some((term, site.id)) {
             return None;
         }
-        // A new leader may not have applied all entries yet, such as one that takes a token away.
+        // A new leader may not have applied all entries yet, such as one that revokes a token.
         if site.caught_up_term.load(Ordering::SeqCst) < term {
             site.service.barrier().await.ok()?;
             site.caught_up_term.fetch_max(term, Ordering::SeqCst);
@@ -163,14 +168,14 @@ impl Pending {
             .then_some(answer)
     }
 
-    /// Returns `None` if the call has done nothing, and never will.
+    /// Returns `None` if the request had no effect and never will.
     async fn answer_at(&self, leader: ReplicaId, term: u64) -> Option<Response> {
         let awaited = self.site.service.local.receipts.expect();
         let sent = tokio::select! {
             biased;
             sent = self.send(leader, term, awaited.call) => sent,
-            // A leader that hangs or is cut off closes no connection.
-            () = self.later_leader(term) => Err(Unanswered::Lost("another replica leads now".to_owned())),
+            // A frozen or partitioned leader does not close its connections.
+            () = self.later_leader(term) => Err(Unanswered::Lost("the leader has changed".to_owned())),
         };
         match sent {
             Ok(answer) => Some(answer),
@@ -216,12 +221,12 @@ impl Pending {
     ) -> Result<Response, Unanswered> {
         let request = passed(self.request(), term, number);
         let (parts, body) = self.site.peers.send(leader, request).await?.into_parts();
-        // The leader may die in the middle of its answer.
+        // The leader may fail in the middle of its response.
         let body = to_bytes(Body::new(body), usize::MAX).await;
         let body = body.map_err(|error| Unanswered::Lost(error.to_string()))?;
         match parts.status {
             StatusCode::MISDIRECTED_REQUEST => Err(Unanswered::Refused),
-            StatusCode::BAD_GATEWAY => Err(Unanswered::Lost("the leader can't tell".to_owned())),
+            StatusCode::BAD_GATEWAY => Err(Unanswered::Lost("the leader could not determine the outcome".to_owned())),
             _ => Ok(Response::from_parts(parts, body.into())),
         }
     }

@@ -1,4 +1,4 @@
-//! Numbers for Prometheus: those of this replica, and of each database on it.
+//! Prometheus metrics for this replica and each of its databases.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::http::Site;
 use crate::http::namespaces::{Description, describe_all};
 
-/// A number of each database: its name, its type, what it counts, and its value. Idle databases have only their size.
+/// A per-database metric: name, type, description and value. Idle databases report only their size.
 type Series = (
     &'static str,
     &'static str,
@@ -22,30 +22,30 @@ type Series = (
 );
 
 const SERIES: [Series; 4] = [
-    ("bytes", "gauge", "The size of the database", |database| {
+    ("bytes", "gauge", "Size of the database in bytes", |database| {
         Some(database.bytes as f64)
     }),
     (
         "statements_total",
         "counter",
-        "Statements that have run in it here",
+        "Total number of statements executed in the database on this replica",
         |database| (database.statements > 0).then_some(database.statements as f64),
     ),
     (
         "slowest_statement_seconds",
         "gauge",
-        "The longest of them",
+        "Duration of the slowest statement in the database on this replica",
         |database| database.slowest.first().map(|slow| slow.seconds),
     ),
     (
         "damaged",
         "gauge",
-        "It is there while the file here is damaged",
+        "1 while the database file on this replica is corrupt, and absent otherwise",
         |database| database.damage.as_ref().map(|_| 1.0),
     ),
 ];
 
-/// Answers with all numbers.
+/// Returns all metrics.
 pub async fn metrics(State(site): State<Arc<Site>>) -> Result<impl IntoResponse, Failure> {
     let page = spawn_blocking(move || page(&site)).await?;
     Ok(([(CONTENT_TYPE, METRICS_TYPE)], page))
@@ -57,22 +57,23 @@ fn page(site: &Site) -> String {
     let own = [
         (
             "commits_total",
-            "Changes that were committed here, each with the transactions of one or more clients",
+            "Total number of changes committed through this replica, each with one or more \
+             transactions",
             count(&service.commits),
         ),
         (
             "conflicts_total",
-            "Changes that were refused, as another one came first",
+            "Total number of changes rejected because another change committed first",
             count(&service.conflicts),
         ),
         (
             "streams",
-            "Sessions that wait for their client's next call",
+            "Number of idle streams that are waiting for their client's next request",
             site.streams.count() as u64,
         ),
         (
             "databases",
-            "The number of databases",
+            "Number of databases",
             databases.len() as u64,
         ),
     ];

@@ -1,7 +1,8 @@
-//! The pages of the server.
+//! The HTTP API.
 //!
-//! A call of a client passes these steps: its database is [named](names), its token is [checked](access), its body is
-//! [collected](bodies), and it goes to the [leader]. There its token is checked again, and its [statements](calls) run.
+//! A client request passes through these steps: its database is [identified](names), its token is
+//! [checked](access), its body is [buffered](bodies), and it is forwarded to the [leader]. The
+//! leader checks the token again and runs the [statements](calls).
 
 mod access;
 mod bodies;
@@ -50,35 +51,38 @@ use crate::service::Service;
 use crate::statements::hrana::error;
 use crate::statements::streams::Streams;
 
-/// The most sessions that may wait for their clients. Each has files open.
+/// The maximum number of idle streams, each of which holds files open.
 const STREAMS_MAX: usize = 4_000;
-/// With `stale` in this header, any replica answers reads from what it has.
+/// With the value `stale`, this header lets any replica serve reads from its local state.
 const READS: HeaderName = HeaderName::from_static("x-little-raft-reads");
 
-/// The settings of the pages.
+/// The settings of the HTTP API.
 #[derive(Default)]
 pub struct SiteOptions {
-    /// The token that opens all databases, and the calls that manage them. Without it, anybody may do all that.
+    /// The operator token, which grants access to all databases and to the management API. Without
+    /// it, no authentication is required.
     pub token: Option<String>,
-    /// The domain whose hosts are named after databases.
+    /// The domain whose subdomains select databases.
     pub domain: Option<String>,
 }
 
-/// The state that all calls share.
+/// The state that all requests share.
 pub struct Site {
     service: Arc<Service>,
     id: ReplicaId,
     options: SiteOptions,
     peers: Peers,
     streams: Arc<Streams>,
-    /// The last term in which this replica, as the leader, has applied all entries of earlier terms.
+    /// The last term in which this replica, as the leader, had applied all entries of earlier
+    /// terms.
     caught_up_term: AtomicU64,
-    /// It has one permit, because each replay of the archive takes the room of all databases.
+    /// Allows one restore at a time, because each archive replay needs disk space for all
+    /// databases.
     restoring: Arc<Semaphore>,
 }
 
 impl Site {
-    /// Creates the state for all pages.
+    /// Creates the shared state.
     pub fn new(service: Arc<Service>, options: SiteOptions) -> Arc<Self> {
         let streams = Arc::new(Streams::new(STREAMS_MAX));
         tokio::spawn(Arc::clone(&streams).watch());
@@ -93,13 +97,13 @@ impl Site {
         })
     }
 
-    /// Tells the other replicas that this one answers at `port`, and begins to get from them what it needs.
+    /// Announces this replica's client port to the others, and starts repairing corrupt databases.
     pub fn meet_peers(self: &Arc<Self>, port: u16) {
         tokio::spawn(peers::announce(Arc::clone(&self.service), port));
         repair::start(self);
     }
 
-    /// Returns all pages.
+    /// Returns the router for all endpoints.
     pub fn pages(self: Arc<Self>) -> Router {
         let budget = MemoryBudget::default();
         let at_leader = |pages: Router<Arc<Self>>| {
@@ -118,7 +122,7 @@ impl Site {
         let of_database = at_leader(calls)
             .route_layer(for_database)
             .route("/file", files);
-        // A second attempt could undo what clients have written after the first.
+        // A restore is never retried, because that could undo writes made after the first attempt.
         let restore = post(restore::restore)
             .route_layer(from_fn_with_state(budget.clone(), collect))
             .route_layer(from_fn_with_state(Arc::clone(&self), pass_upload));
@@ -134,9 +138,9 @@ impl Site {
             .route_layer(from_fn_with_state(Arc::clone(&self), for_operator));
         let pages = of_database
             .merge(of_operator)
-            // `collect` and `file::load` have bounds of their own.
+            // `collect` and `file::load` enforce their own limits.
             .layer(DefaultBodyLimit::disable())
-            // With these, clients find out which versions of the protocol there are.
+            // Clients probe these to detect the supported protocol versions.
             .route("/v2", get(|| async {}))
             .route("/v3", get(|| async {}))
             .route("/health", get(health::health))
@@ -144,7 +148,7 @@ impl Site {
             .fallback(names::not_found)
             .method_not_allowed_fallback(names::wrong_method)
             .with_state(Arc::clone(&self));
-        // The name leaves the path before a page is chosen.
+        // The database name must be removed from the path before routing.
         let named = Router::new().fallback_service(pages);
         named.layer(from_fn_with_state(self, names::take_name))
     }
@@ -160,12 +164,12 @@ fn namespaces() -> Router<Arc<Site>> {
         .route("/v1/namespaces/{name}/config", get(show).post(configure))
 }
 
-/// An error outside of a request's own answer.
+/// Returns an HTTP-level error, as opposed to the error of one statement.
 fn refuse(status: StatusCode, failure: Failure) -> Response {
     (status, Json(error(failure))).into_response()
 }
 
-/// The failure of a whole call.
+/// Converts the failure of a whole request.
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let status = match self.code {
@@ -186,7 +190,7 @@ impl IntoResponse for Failure {
     }
 }
 
-/// The page for a browser has no data. It asks for them with the token that its user gives.
+/// Serves the dashboard. It contains no data, and fetches it with the token that the user enters.
 async fn overview() -> impl IntoResponse {
     let policy = "default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; frame-ancestors 'none'";
     let page = Html(include_str!("overview.html"));

@@ -1,4 +1,4 @@
-//! The name of the database that a call is for: from its path, a header, or its host, in that order.
+//! Determines a request's database from its path, a header or its host, in that order.
 
 use std::sync::Arc;
 
@@ -14,16 +14,16 @@ use crate::failure::Failure;
 use crate::http::{Site, refuse};
 use crate::state::catalog::{DEFAULT, is_name};
 
-/// The header with the name as it is. A replica passes the name on in it.
+/// The header with the plain database name. Replicas also use it when they forward a request.
 pub const NAME: HeaderName = HeaderName::from_static("x-namespace");
-/// The header with the name in Base64, as libSQL's server has it.
+/// The header with the Base64-encoded database name, as in sqld.
 pub const ENCODED_NAME: HeaderName = HeaderName::from_static("x-namespace-bin");
 
-/// The name of a call's database. It is valid, but there may be no such database.
+/// The name of a request's database. It is well-formed, but the database may not exist.
 #[derive(Clone)]
 pub struct Name(pub String);
 
-/// Gives a call its [`Name`], and takes `/dev/NAME` out of its path.
+/// Middleware that attaches the request's [`Name`], and removes `/dev/NAME` from its path.
 pub async fn take_name(
     State(site): State<Arc<Site>>,
     mut request: Request,
@@ -59,26 +59,28 @@ fn from_headers(headers: &HeaderMap, domain: Option<&str>) -> Result<String, Fai
     Ok(name.unwrap_or_else(|| DEFAULT.to_owned()))
 }
 
-/// Checks a name from outside.
+/// Validates a database name from a client.
 ///
 /// # Errors
-/// If no database can have it.
+/// If the name is invalid.
 pub fn check(name: &str) -> Result<(), Failure> {
-    let text = "the name of a database has 1 to 63 letters, digits, `-` and `_`";
+    let text = "invalid database name; use 1 to 63 letters, digits, `-` and `_`";
     is_name(name)
         .then_some(())
         .ok_or_else(|| Failure::invalid(text))
 }
 
-/// Answers a call for an unknown page. Some clients drop the last part of a URL that doesn't end with a slash.
+/// Responds to an unknown path. The hint helps with clients that drop the last segment of a URL
+/// without a trailing slash.
 pub async fn not_found() -> Response {
-    let text = "there is no such page. Clients connect to http://HOST:PORT/dev/NAME/, with the slash at the end. Other pages are \
-                /dev/NAME/file, /v1/namespaces, and below /v1/namespaces/NAME: /create, /fork/TO, /restore and /config";
+    let text = "unknown endpoint; clients connect to http://HOST:PORT/dev/NAME/, including the \
+         trailing slash. Other endpoints: /dev/NAME/file, /v1/namespaces, and /create, \
+         /fork/TO, /restore and /config under /v1/namespaces/NAME";
     refuse(StatusCode::NOT_FOUND, Failure::invalid(text))
 }
 
-/// Answers a call with a method that its page doesn't have.
+/// Responds to a method that the endpoint does not support.
 pub async fn wrong_method(method: Method) -> Response {
-    let text = format!("this page takes no {method}; the header `Allow` has its methods");
+    let text = format!("method {method} is not allowed; see the `Allow` header");
     refuse(StatusCode::METHOD_NOT_ALLOWED, Failure::invalid(text))
 }

@@ -1,4 +1,4 @@
-//! The calls that manage databases. They have the paths of libSQL's server, which calls a database a *namespace*.
+//! The management API. It uses the paths of sqld, which calls a database a *namespace*.
 
 use std::sync::Arc;
 
@@ -24,10 +24,11 @@ use crate::statements::statistics::Slow;
 
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
-/// The room that a fork leaves on the leader's disk, for the log.
+/// The disk space that a fork must leave free on the leader, for the log.
 pub const SPARE_BYTES: u64 = 256 << 20;
 
-/// New settings. One that is `null` gets its default. Unknown ones are refused, because they might be meant to protect the database.
+/// A settings update, in which `null` restores the default. Unknown fields are rejected, because
+/// they might be meant to protect the database.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Config {
@@ -37,7 +38,7 @@ struct Config {
     statement_timeout_ms: Option<Option<u32>>,
     #[serde(deserialize_with = "given")]
     token: Option<Option<String>>,
-    /// Only a fork takes it.
+    /// Only valid for a fork.
     timestamp: Option<Timestamp>,
 }
 
@@ -45,25 +46,25 @@ fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(from: D) -> Result<Opti
     T::deserialize(from).map(Some)
 }
 
-/// The description of a database, as this replica knows it.
+/// The description of a database on this replica.
 #[derive(Serialize)]
 pub struct Description {
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// Its size.
+    /// The size in bytes.
     pub bytes: u64,
     max_db_size: Option<u64>,
     statement_timeout_ms: u64,
     has_token: bool,
-    /// The statements that have run on this replica since its start.
+    /// The number of statements executed on this replica since startup.
     pub statements: u64,
-    /// The slowest of them.
+    /// The slowest of those statements.
     pub slowest: Vec<Slow>,
-    /// The damage of its file here, until that is repaired.
+    /// The corruption of the local file, until it is repaired.
     pub damage: Option<String>,
 }
 
-/// Describes all databases, by their names.
+/// Describes all databases, sorted by name.
 pub fn describe_all(service: &Service) -> Vec<Description> {
     let records = lock(&service.state().catalog).databases.clone();
     let describe = |(name, record)| describe(service, name, &record);
@@ -85,7 +86,7 @@ fn describe(service: &Service, name: String, record: &Record) -> Option<Descript
     })
 }
 
-/// The answer with all databases.
+/// The response that lists all databases.
 #[derive(Serialize)]
 pub struct List {
     namespaces: Vec<Description>,
@@ -93,7 +94,7 @@ pub struct List {
     archive: Option<ArchiveStatus>,
 }
 
-/// The state of the archive. Both are `null` while it is up to date.
+/// The status of the archive. Both fields are `null` while it is up to date.
 #[derive(Serialize)]
 struct ArchiveStatus {
     behind_since: Option<String>,
@@ -138,7 +139,7 @@ pub async fn create(
     spawn_blocking(move || carry_out(&site.service, action, origin)).await?
 }
 
-/// Changes the settings that the body names.
+/// Updates the settings that the body contains.
 pub async fn configure(
     State(site): State<Arc<Site>>,
     Extension(origin): Extension<Origin>,
@@ -160,7 +161,7 @@ pub async fn remove(
     spawn_blocking(move || carry_out(&site.service, Action::Delete(name), origin)).await?
 }
 
-/// Copies a database as it is at one moment of this call, or as it was at the body's `timestamp`.
+/// Copies a database as of some point during this request, or as of the `timestamp` in the body.
 pub async fn fork(
     State(site): State<Arc<Site>>,
     Extension(origin): Extension<Origin>,
@@ -182,7 +183,7 @@ pub async fn fork(
         .find(&name)
         .ok_or_else(|| Failure::missing(&name))?;
     if free_bytes(site.service.state().databases.directory())? < record.bytes() + SPARE_BYTES {
-        let text = "the leader's disk has no room for a copy of the database";
+        let text = "not enough disk space on the leader to copy the database";
         return Err(Failure::new("SQLITE_FULL", text));
     }
     let fork = move || carry_out(&site.service, Action::Fork(name, to, settings), origin);
@@ -204,7 +205,7 @@ fn config(body: &[u8]) -> Result<Config, Failure> {
 fn settings(site: &Site, config: Config) -> Result<NewSettings, Failure> {
     if config.timestamp.is_some() {
         return Err(Failure::invalid(
-            "only /fork/TO and /restore take a timestamp",
+            "only /fork/TO and /restore accept a timestamp",
         ));
     }
     if let Some(Some(token)) = &config.token {
@@ -222,15 +223,15 @@ fn settings(site: &Site, config: Config) -> Result<NewSettings, Failure> {
 
 fn check_token(site: &Site, token: &str) -> Result<(), Failure> {
     if site.options.token.is_none() {
-        let text = "start the replicas with --token-file first: without it, anybody can change a database's token";
+        let text = "database tokens require --token-file, because without it anyone could change them";
         return Err(Failure::invalid(text));
     }
     if site.options.token.as_deref().map(access::hash) == Some(access::hash(token)) {
         return Err(Failure::invalid(
-            "this token opens all databases: take another one",
+            "a database token must differ from the operator token",
         ));
     }
     let is_fit = token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|byte| byte.is_ascii_graphic());
-    let text = format!("a token has at least {TOKEN_BYTES_MIN} signs of ASCII, and no space");
+    let text = format!("a token must have at least {TOKEN_BYTES_MIN} printable ASCII characters and no spaces");
     is_fit.then_some(()).ok_or_else(|| Failure::invalid(text))
 }

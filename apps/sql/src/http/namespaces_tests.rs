@@ -1,4 +1,4 @@
-//! Many databases, each with a name, limits and a token of its own.
+//! Tests of multiple databases, each with its own name, limits and token.
 
 use axum::extract::Request;
 use serde_json::{Value, json};
@@ -24,19 +24,19 @@ impl Database {
     }
 
     fn with_header(&self, call: &str, (name, value): (&str, &str), body: String) -> (u16, Value) {
-        let (method, path) = call.split_once(' ').expect("it has both");
+        let (method, path) = call.split_once(' ').expect("request should have a method and a path");
         let request = Request::builder()
             .method(method)
             .uri(path)
             .header(name, value);
-        let (status, body) = self.answer(request.body(body.into()).expect("it is a request"));
+        let (status, body) = self.answer(request.body(body.into()).expect("request should be valid"));
         (status, serde_json::from_slice(&body).unwrap_or_default())
     }
 
     fn names(&self) -> Vec<String> {
         let (_, list) = self.with_header("GET /v1/namespaces", ("accept", "*/*"), String::new());
-        let all = list["namespaces"].as_array().expect("it is a list").iter();
-        all.map(|database| database["name"].as_str().expect("a name").to_owned())
+        let all = list["namespaces"].as_array().expect("namespaces should be an array").iter();
+        all.map(|database| database["name"].as_str().expect("name should be a string").to_owned())
             .collect()
     }
 }
@@ -100,7 +100,7 @@ fn databases_are_created_copied_and_deleted() {
         ("copy/create", json!({}), 400),
         ("a.b/create", json!({}), 400),
         ("other/create", json!({ "jwt_key": "x" }), 400),
-        // Without a login, anybody could change it.
+        // Without an operator token, anyone could change a database's token.
         ("other/create", json!({ "token": ADA }), 400),
         ("other/config", json!({}), 404),
     ] {
@@ -202,7 +202,7 @@ fn the_metrics_and_the_list_show_each_database() {
     let database = Database::new();
     let slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 900000) SELECT count(*) FROM n";
     database.call(&["SELECT 1", slow, "SELECT 2"]);
-    let page = String::from_utf8(database.send("GET", "/metrics", ()).1.into()).expect("a text");
+    let page = String::from_utf8(database.send("GET", "/metrics", ()).1.into()).expect("metrics should be UTF-8");
     for line in [
         "bytes{database=\"default\"} 8192\n",
         "statements_total{database=\"default\"} 3\n",

@@ -1,4 +1,4 @@
-//! The ports at which the other replicas answer clients.
+//! HTTP requests to the client ports of other replicas.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::http::connections::IDLE_MAX;
 use crate::service::Service;
 use crate::state::command::{Action, Command};
 
-/// Time between two attempts to tell the port.
+/// The backoff between attempts to announce the port.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Sends requests to other replicas.
@@ -31,18 +31,18 @@ pub struct Peers {
     token: Option<HeaderValue>,
 }
 
-/// The reason why a request has no answer.
+/// The reason why a request got no response.
 #[derive(Debug, Error)]
 pub enum Unanswered {
-    /// It was not carried out.
-    #[error("it can't be reached")]
+    /// The request was not executed.
+    #[error("replica is unreachable")]
     Refused,
-    /// Perhaps it was carried out.
+    /// The request may have been executed.
     #[error("{0}")]
     Lost(String),
 }
 
-/// Tells all replicas the port of this one.
+/// Announces this replica's client port through the log.
 pub async fn announce(service: Arc<Service>, port: u16) {
     let replica = &service.replica;
     let command = Command::from(Action::Listen(replica.id().0, port));
@@ -56,12 +56,12 @@ pub async fn announce(service: Arc<Service>, port: u16) {
 }
 
 impl Peers {
-    /// All replicas have the same token.
+    /// Creates the client. All replicas share the same operator token.
     pub fn new(service: Arc<Service>, token: Option<&str>) -> Self {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
         let mut client = Client::builder(TokioExecutor::new());
-        // A call must not be sent on a connection that the other replica is about to close.
+        // Avoid sending a request on a connection that the peer is about to close.
         client.pool_idle_timeout(IDLE_MAX / 2);
         Self {
             service,
@@ -70,7 +70,7 @@ impl Peers {
         }
     }
 
-    /// The host is the one at which the replicas reach each other.
+    /// Combines the host of the peer address with the announced client port.
     fn address(&self, id: ReplicaId) -> Option<String> {
         let port = *lock(&self.service.state().catalog).ports.get(&id.0)?;
         let members = self.service.replica.status().members;
@@ -78,10 +78,10 @@ impl Peers {
         Some(format!("{}:{port}", member.address.rsplit_once(':')?.0))
     }
 
-    /// Sends a request to another replica, with the same path.
+    /// Sends a request to another replica, keeping its path.
     ///
     /// # Errors
-    /// If no answer begins.
+    /// If no response headers arrive.
     pub async fn send(
         &self,
         to: ReplicaId,
@@ -90,7 +90,8 @@ impl Peers {
         let address = self.address(to).ok_or(Unanswered::Refused)?;
         let uri = format!("http://{address}{}", request.uri().path()).parse();
         *request.uri_mut() = uri.map_err(|_| Unanswered::Refused)?;
-        // This replica has checked both headers. The other one may not know the name under which it is reached here.
+        // This replica has already checked both headers, and the peer may not accept the host name
+        // used here.
         let headers = request.headers_mut();
         headers.insert(HOST, HeaderValue::from_static("localhost"));
         headers.remove(ORIGIN);
@@ -103,10 +104,11 @@ impl Peers {
             })
     }
 
-    /// Gets a page that replicas have for each other. The path has the group's id, so a replica of another group never answers.
+    /// Fetches an internal endpoint. The path includes the cluster ID, so that a replica of another
+    /// cluster never responds.
     ///
     /// # Errors
-    /// If the answer is not the page.
+    /// If the request fails or the status is not a success.
     pub async fn get(&self, from: ReplicaId, path: &str) -> Result<Body, Unanswered> {
         let path = format!(
             "/replica/{}/{path}",
@@ -114,14 +116,14 @@ impl Peers {
         );
         let mut request = Request::get(path)
             .body(Body::empty())
-            .expect("it is a path");
+            .expect("path should be valid");
         request
             .headers_mut()
             .extend(self.token.clone().map(|token| (AUTHORIZATION, token)));
         let answer = self.send(from, request).await?;
         match answer.status().is_success() {
             true => Ok(Body::new(answer.into_body())),
-            false => Err(Unanswered::Lost(format!("it answers {}", answer.status()))),
+            false => Err(Unanswered::Lost(format!("unexpected status {}", answer.status()))),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Long bodies, for threads that may wait.
+//! Adapters between streaming HTTP bodies and blocking I/O.
 
 use std::io::{self, BufWriter, Read, Write};
 use std::time::Duration;
@@ -10,12 +10,13 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// Time after which a transfer ends if the other side sends or reads nothing.
+/// The timeout after which a stalled transfer is aborted.
 pub const SILENCE: Duration = Duration::from_secs(60);
-/// The bytes that go out at once.
+/// The size of each body chunk.
 const PART_BYTES: usize = 128 << 10;
 
-/// Returns a body that a thread writes. If that fails, the body breaks off.
+/// Returns a body that `write` produces on a blocking thread. If `write` fails, the body is
+/// aborted.
 pub fn written_by(write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> Body {
     let (sender, parts) = mpsc::channel(2);
     spawn_blocking(move || {
@@ -49,7 +50,7 @@ impl Write for BodyWriter {
     }
 }
 
-/// Reads a body, on a thread of the runtime that may wait.
+/// A blocking reader for a body. It must be used on one of the runtime's blocking threads.
 pub struct BodyReader {
     parts: BodyDataStream,
     part: Bytes,

@@ -1,4 +1,5 @@
-//! Replicas ask each other for databases: which ones they have, and for the file of one that is damaged here.
+//! Fetches corrupt databases from other replicas, and exchanges lists of the databases that each
+//! replica has.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -22,15 +23,15 @@ use crate::http::Site;
 use crate::http::pipes::{BodyReader, written_by};
 use crate::state::snapshot::{self, Inventory};
 
-/// Time in which another replica must begin to answer.
+/// The timeout for another replica to start responding.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Time between two attempts to repair.
+/// The backoff between repair attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 static FAILURES: Seldom = Seldom::every(Duration::from_secs(60));
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
-/// Begins to repair damaged databases, and to ask the recipients of snapshots what they have.
+/// Starts the repair task, and installs the callback that queries a snapshot recipient's inventory.
 pub fn start(site: &Arc<Site>) {
     tokio::spawn(keep_repairing(Arc::clone(site)));
     let (asking, runtime) = (Arc::downgrade(site), Handle::current());
@@ -42,7 +43,7 @@ pub fn start(site: &Arc<Site>) {
                 .ok()?
         })
     };
-    // A replica that doesn't answer gets everything.
+    // A replica that does not respond gets all databases.
     let ask = Box::new(move |recipient| ask(recipient).unwrap_or_default());
     site.service.local.ask_inventory.get_or_init(|| ask);
 }
@@ -52,7 +53,7 @@ async fn ask_inventory(site: &Site, replica: ReplicaId) -> Option<Inventory> {
     serde_json::from_slice(&to_bytes(body, usize::MAX).await.ok()?).ok()
 }
 
-/// Says which databases this replica has.
+/// Returns the databases that this replica has.
 pub async fn inventory(
     State(site): State<Arc<Site>>,
     Path(cluster): Path<u64>,
@@ -61,13 +62,14 @@ pub async fn inventory(
     Ok(Json(snapshot::inventory(&site.service.state().databases)))
 }
 
-/// Sends a database, if this replica has it whole, and with all changes up to `index`.
+/// Sends a database if the local copy is intact and has all changes up to `index`.
 pub async fn send(
     State(site): State<Arc<Site>>,
     Path((cluster, id, index)): Path<(u64, u64, u64)>,
 ) -> Result<Body, StatusCode> {
     check_group(&site, cluster)?;
-    // The replica that asks may have applied an entry before this one. Without a leader, what is here may still be enough.
+    // The requester may be ahead of this replica. If there is no leader, the local state may still
+    // suffice.
     drop(timeout(PATIENCE / 2, site.service.barrier()).await);
     let database = site.service.state().databases.get(id);
     let database = database.filter(|candidate| candidate.expected().index >= index);
@@ -100,7 +102,7 @@ async fn keep_repairing(site: Arc<Site>) {
     }
 }
 
-/// Returns whether another replica had the database.
+/// Returns whether the database was fetched from another replica.
 async fn repair(site: &Arc<Site>, database: &Arc<Database>) -> bool {
     let mut others = Vec::from_iter(site.service.replica.status().members.iter().map(|member| member.id));
     others.retain(|id| *id != site.id);
@@ -115,14 +117,14 @@ async fn repair(site: &Arc<Site>, database: &Arc<Database>) -> bool {
         });
         match outcome.await.unwrap_or_else(|panic| Err(panic.into())) {
             Ok(()) => {
-                apps_group::log!("the database {name} is whole again, from replica {other}");
+                apps_group::log!("repaired database {name} from replica {other}");
                 return true;
             }
             Err(error) => reasons += &format!("; replica {other}: {error}"),
         }
     }
     FAILURES.say(format_args!(
-        "no other replica gives the database {name}{reasons}"
+        "cannot fetch database {name} from any replica{reasons}"
     ));
     false
 }

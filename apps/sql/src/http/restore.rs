@@ -1,6 +1,7 @@
-//! One database goes back to a moment of the archive, while the others go on.
+//! Point-in-time recovery of one database while the others stay online.
 //!
-//! The leader replays the archive beside its own state. The database that it finds there then takes the way of an [upload](upload).
+//! The leader replays the archive in a temporary directory, and then installs the database like an
+//! [upload](upload).
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -25,13 +26,13 @@ use crate::state::command::{Action, Command};
 use crate::statements::call::Origin;
 use crate::statements::client::Caller;
 
-/// A moment, written as for the flag `--at`.
+/// A point in time, in the format of `--at`.
 pub struct Timestamp(SystemTime);
 
 impl<'de> Deserialize<'de> for Timestamp {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let time = time::parse(&String::deserialize(from)?);
-        let wrong = |advice| de::Error::custom(format!("the timestamp is no moment; {advice}"));
+        let wrong = |advice| de::Error::custom(format!("invalid timestamp; {advice}"));
         time.map(Self).map_err(wrong)
     }
 }
@@ -42,7 +43,8 @@ struct Wanted {
     timestamp: Timestamp,
 }
 
-/// Puts an earlier state back under the same name. A database that exists keeps its settings. One that was deleted is created again.
+/// Restores an earlier state under the same name. An existing database keeps its settings, and a
+/// deleted one is recreated.
 pub async fn restore(
     State(site): State<Arc<Site>>,
     Path(name): Path<String>,
@@ -63,7 +65,7 @@ pub async fn restore(
     .await
 }
 
-/// Creates the database `target` with the state that `source` had at a moment.
+/// Creates the database `target` with the state of `source` at a point in time.
 pub async fn fork(
     site: Arc<Site>,
     (source, at): (String, Timestamp),
@@ -76,7 +78,8 @@ pub async fn fork(
     .await
 }
 
-/// Fetches a database from the archive, and lets `then` use it. Both happen on a thread of their own, for one call at a time.
+/// Fetches a database from the archive and passes it to `then`, on a blocking thread. Only one such
+/// request runs at a time.
 async fn with_past(
     site: Arc<Site>,
     name: String,
@@ -84,8 +87,8 @@ async fn with_past(
     then: impl FnOnce(&Service, PastDatabase, Caller) -> Result<(), Failure> + Send + 'static,
 ) -> Result<(), Failure> {
     let permit = Arc::clone(&site.restoring).try_acquire_owned();
-    let permit = permit.map_err(|_| Failure::busy("another database is being restored"))?;
-    // This future is dropped when the client hangs up. The thread notices that `call` is gone.
+    let permit = permit.map_err(|_| Failure::busy("another restore is in progress"))?;
+    // If the client disconnects, this future is dropped. The thread detects that through `call`.
     let call = Arc::new(());
     let caller = Arc::downgrade(&call);
     let done = spawn_blocking(move || {
@@ -96,16 +99,17 @@ async fn with_past(
 }
 
 fn fetch(service: &Service, name: &str, at: SystemTime) -> Result<PastDatabase, Failure> {
-    let text = "this group has no archive, so it has no earlier moments; start its replicas with --archive-url";
+    let text = "point-in-time recovery requires an archive; start the replicas with --archive-url";
     let archive = service.archiving.flushed();
     let archive = archive.ok_or_else(|| Failure::new("NO_ARCHIVE", text))?;
     let state = service.state();
     let directory = state.databases.directory();
     if free_bytes(directory)? < bytes_of_all(service) + SPARE_BYTES {
-        let text = "the leader's disk has no room to replay all databases; use `sql export` on another machine, and upload its file";
+        let text = "not enough disk space on the leader to replay all databases; run `sql export` on \
+             another host and upload the file";
         return Err(Failure::new("SQLITE_FULL", text));
     }
-    apps_group::log!("the archive is replayed to {} for {name}", time::Utc(at));
+    apps_group::log!("replaying the archive up to {} for database {name}", time::Utc(at));
     let past = PastDatabase::fetch(&archive, name, Moment::At(at), directory)?;
     check_room(past.record.bytes(), None, directory)?;
     Ok(past)
@@ -117,7 +121,8 @@ fn bytes_of_all(service: &Service) -> u64 {
     catalog.databases.values().map(Record::bytes).sum()
 }
 
-/// Creates a database, and fills it. As with any fork, it gets the limits of its source, but not its token.
+/// Creates and populates a database. Like any fork, it inherits the source's limits but not its
+/// token.
 fn create(
     service: &Service,
     past: PastDatabase,
@@ -131,7 +136,8 @@ fn create(
         statement_ms_max: Some(limits.statement_ms_max),
         token: given.token,
     };
-    // The receipt has no answer. So a replica that has passed the call on neither repeats it, nor takes the empty database for a success.
+    // The receipt has no response, so that a forwarding replica neither retries the request nor
+    // reports the empty database as a success.
     let receipts = Vec::from_iter(origin.receipt(None));
     let action = Action::Create(name.clone(), settings);
     service.carry_out(Command { action, receipts }, origin.term)?;
@@ -140,7 +146,7 @@ fn create(
     filled.map_err(|failure| take_back(service, name, failure))
 }
 
-/// Deletes a database that could not be filled. Returns the failure for the client.
+/// Deletes a database that could not be populated. Returns the failure for the client.
 fn take_back(service: &Service, name: String, failure: Failure) -> Failure {
     // A client may have written to it already.
     let is_empty = (service.find(&name)).is_some_and(|(_, record)| record.stamp.index == 0);
@@ -149,7 +155,7 @@ fn take_back(service: &Service, name: String, failure: Failure) -> Failure {
         return failure;
     }
     let text = format!(
-        "the database `{name}` was created, but may lack its data; delete it, and try again: {}",
+        "database `{name}` was created, but may be missing its data; delete it and retry: {}",
         failure.message
     );
     Failure::new("OUTCOME_UNKNOWN", text)

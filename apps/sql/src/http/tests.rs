@@ -1,4 +1,4 @@
-//! No client takes more than its share of the replica's time and memory.
+//! Tests that no client can use more than its share of the replica's time and memory.
 
 use std::io::{self, Write};
 use std::net::TcpStream;
@@ -24,8 +24,8 @@ use crate::statements::streams::Streams;
 fn an_endless_statement_ends_with_its_caller() {
     let database = Database::new();
     let address = database.runtime.block_on(async {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("it is free");
-        let address = listener.local_addr().expect("it is bound");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind should succeed");
+        let address = listener.local_addr().expect("listener should be bound");
         let pages = database.pages.clone();
         tokio::spawn(axum::serve(listener, pages).into_future());
         address
@@ -40,15 +40,15 @@ fn an_endless_statement_ends_with_its_caller() {
         "POST /v2/pipeline HTTP/1.1\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
-    let mut caller = TcpStream::connect(address).expect("it listens");
+    let mut caller = TcpStream::connect(address).expect("server should be listening");
     caller
         .write_all((head + &body).as_bytes())
-        .expect("it is sent");
+        .expect("request should be sent");
     while database.rows().is_empty() {
         thread::yield_now();
     }
     drop(caller);
-    // The endless statement has the turn to write for as long as it runs.
+    // The infinite statement blocks other writers for as long as it runs.
     assert_eq!(
         code(&mut database.session(), "INSERT INTO t VALUES (3)"),
         None
@@ -56,13 +56,13 @@ fn an_endless_statement_ends_with_its_caller() {
     assert_eq!(database.rows(), [1, 3]);
 }
 
-/// Each step can be a slow function.
+/// Few steps may run after a disconnect, because each can be a slow function.
 #[test]
 fn a_statement_makes_few_steps_after_its_caller_has_left() {
     let database = Database::new();
     let client = database.client();
     let (connection, watched) = (
-        client.connection.lock().expect("it is ours"),
+        client.connection.lock().expect("lock should not be poisoned"),
         &client.watched,
     );
     watched.work_for(Some(Caller::new()), Duration::from_secs(60));
@@ -75,7 +75,7 @@ fn a_statement_makes_few_steps_after_its_caller_has_left() {
 #[test]
 fn unfinished_bodies_share_a_bound_and_keep_no_small_call_out() {
     let database = Database::new();
-    let post = |path, body| Request::post(path).body(body).expect("it is a request");
+    let post = |path, body| Request::post(path).body(body).expect("request should be valid");
     let megabyte = Bytes::from(vec![b' '; 1 << 20]);
     database.runtime.block_on(async {
         let pages = database.pages.clone();
@@ -89,7 +89,7 @@ fn unfinished_bodies_share_a_bound_and_keep_no_small_call_out() {
         }
         let first = timeout(Duration::from_secs(30), calls.join_next()).await;
         let Ok(Some(Ok(Ok(refused)))) = first else {
-            panic!("all five bodies are in memory");
+            panic!("one of the five bodies should be rejected");
         };
         assert_eq!(refused.status(), 503);
         let small = post("/v2/pipeline", pipeline(&["SELECT 1"]).into());
@@ -101,7 +101,7 @@ fn unfinished_bodies_share_a_bound_and_keep_no_small_call_out() {
 #[test]
 fn all_statements_of_a_call_share_the_bound_of_its_answer() {
     let database = Database::new();
-    // The first result is small enough to be read quickly. The second is below the bound by itself.
+    // The first result is small enough to read quickly. The second is below the limit on its own.
     let results = database.call(&[
         "SELECT zeroblob(200000)",
         "SELECT zeroblob(67000000)",
@@ -117,7 +117,7 @@ fn a_transaction_without_room_to_wait_expires() {
     let batons = [(); 2].map(|()| {
         let mut session = database.session();
         assert_eq!(code(&mut session, "BEGIN"), None);
-        streams.put(session).expect("it has a transaction")
+        streams.put(session).expect("session with a transaction should get a baton")
     });
     let codes = batons.map(|baton| streams.take(&baton, 0).err().map(|failure| failure.code));
     assert_eq!(codes, [None, Some("STREAM_EXPIRED")]);
@@ -138,8 +138,8 @@ fn a_stream_keeps_its_settings_between_calls() {
         let mut session = database.session();
         assert_eq!(code(&mut session, &format!("PRAGMA {name} = {own}")), None);
         let baton = streams.put(session).expect(name);
-        let mut session = streams.take(&baton, 0).expect("it waits");
-        // A stream with the usual settings is not kept, so it can't expire.
+        let mut session = streams.take(&baton, 0).expect("stream should be stored");
+        // A stream with default settings is not stored, so it cannot expire.
         let reset = code(&mut session, &format!("PRAGMA {name} = {usual}"));
         assert_eq!((reset, streams.put(session)), (None, None), "{name}");
     }
@@ -176,7 +176,7 @@ fn slow_backups_make_further_ones_fail_but_do_not_block_the_operator() {
         let response = database.pages.clone().oneshot(request);
         let response = async { timeout(Duration::from_secs(30), response).await };
         let response = database.runtime.block_on(response);
-        response.expect("the request hangs").unwrap()
+        response.expect("request should not hang").unwrap()
     };
     let configure = Request::post("/v1/namespaces/default/config");
     let config = format!(r#"{{"token":"{tenant}"}}"#);

@@ -1,4 +1,5 @@
-//! A plain SQLite file becomes the database. All that can be wrong with it is found before anything changes.
+//! Replaces a database with a plain SQLite file. The file is fully validated before anything
+//! changes.
 
 use std::iter::once;
 use std::os::unix::fs::FileExt;
@@ -21,13 +22,13 @@ use crate::service::Service;
 use crate::statements::client::{Caller, STEPS};
 use crate::statements::sandbox::{self, is_refused_call};
 
-/// Time in which all replicas should have written a new database.
+/// The timeout for the replicas to write a new database.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Replaces a database on all replicas by this file. The check of the file ends when the caller leaves.
+/// Replaces a database with `file` on all replicas. Validation stops if the caller disconnects.
 ///
 /// # Errors
-/// If the file is damaged or can't be used, and those of a commit.
+/// If the file is corrupt or unusable, or the commit fails.
 pub fn replace(
     service: &Service,
     database: &Arc<Database>,
@@ -39,12 +40,12 @@ pub fn replace(
     let directory = state.databases.directory();
     let (file, count) = with_our_pages(file, directory, caller.clone())?;
     if count > service.record(database)?.settings.count_max() {
-        let text = "the file is larger than this database may be";
+        let text = "file exceeds this database's size limit";
         return Err(Failure::new("SQLITE_FULL", text));
     }
     if caller.strong_count() == 0 {
-        // SQLite may call a file intact whose check was interrupted.
-        return Err(Failure::new("SQLITE_INTERRUPT", "the client has left"));
+        // SQLite may report a file as intact if its check was interrupted.
+        return Err(Failure::new("SQLITE_INTERRUPT", "client disconnected"));
     }
     let mut first = read(&file, 1)?.content.to_vec();
     header::for_replicas(&mut first, count);
@@ -59,14 +60,15 @@ pub fn replace(
     let _turn = service.wait_for_turn(&open)?;
     service.catch_up()?;
     let (base, cookie) = base_and_cookie(View::open(Arc::clone(&open))?)?;
-    // The file may have the same cookie by chance. Open connections would then use their old schema on its pages.
+    // The file may have the same cookie by chance, and open connections would then apply their old
+    // schema to its pages.
     Field::SchemaCookie.set(&mut first, cookie.wrapping_add(1));
     let first = Page::new(1, first);
     let checksum = checksum.wrapping_add(first.hash());
     let pages = once(Ok(first)).chain(others());
     match service.replace(database, (base, checksum), pages, None, Vec::new()) {
         Err(failure) if failure.code == "OUTCOME_UNKNOWN" => {
-            // The replicas may still be writing. The checksum says whether they did.
+            // The replicas may still be writing. The checksum shows whether the upload was applied.
             let begun = Instant::now();
             while service.catch_up().is_err() && begun.elapsed() < PATIENCE {}
             let record = service.record(database);
@@ -85,7 +87,7 @@ fn base_and_cookie(view: View) -> Result<(u64, u32), Failure> {
     Ok((view.stamp.index, cookie))
 }
 
-/// Checks a file. Returns it, or a copy if its pages have another size than ours, and the number of pages.
+/// Validates a file. Returns it, or a converted copy if its page size differs, and its page count.
 fn with_our_pages(
     file: NamedTempFile,
     directory: &Path,
@@ -97,7 +99,7 @@ fn with_our_pages(
     if size as usize == PAGE_BYTES {
         return Ok((file, count(&connection)?));
     }
-    // `VACUUM INTO` keeps all row ids. A plain `VACUUM` doesn't.
+    // Unlike plain `VACUUM`, `VACUUM INTO` preserves all row IDs.
     let copy = create_unfinished(directory)?;
     connection.execute_batch(&format!("PRAGMA page_size = {PAGE_BYTES}"))?;
     connection.execute("VACUUM INTO ?", [copy.path().to_string_lossy()])?;
@@ -105,10 +107,12 @@ fn with_our_pages(
     Ok((copy, count))
 }
 
-/// SQLite runs SQL from the schema of a file while it checks the file: constraints, and the views that virtual tables read.
+/// Opens a file in a sandbox, because checking it runs SQL from its schema: constraints, and views
+/// that virtual tables read.
 fn open(path: &Path, caller: Caller) -> rusqlite::Result<Connection> {
     let mut connection = sandbox::open(path)?;
-    // The authorizer doesn't see the functions in constraints. With this, SQLite accepts only harmless ones there.
+    // The authorizer does not see functions in constraints. With this setting, SQLite allows only
+    // innocuous ones there.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
     connection.authorizer(Some(|context: AuthContext<'_>| {
         match is_refused_call(&context) {
@@ -122,26 +126,26 @@ fn open(path: &Path, caller: Caller) -> rusqlite::Result<Connection> {
 
 fn check(file: &Connection) -> Result<(), Failure> {
     if !has_unicode_schema(file)? {
-        return Err(unusable("its schema has a text that is not valid Unicode"));
+        return Err(unusable("its schema contains invalid Unicode"));
     }
     let state: String = file.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
     if state != "ok" {
-        let text = format!("the file is damaged: {state}");
+        let text = format!("the file is corrupt: {state}");
         return Err(Failure::new("SQLITE_CORRUPT", text));
     }
     if count(file)? == 0 {
-        // SQLite takes it for a database without tables.
+        // SQLite would treat the file as a database without tables.
         return Err(unusable("it is empty"));
     }
-    // Such a table would hide the pages from the replicas.
+    // Such a table would shadow the virtual table that replicas use for page access.
     let hides = file.query_row("PRAGMA table_list(sqlite_dbpage)", [], |_| Ok(()));
     match hides.optional()? {
-        Some(()) => Err(unusable("it has a table of the name `sqlite_dbpage`")),
+        Some(()) => Err(unusable("it has a table named `sqlite_dbpage`")),
         None => Ok(()),
     }
 }
 
-/// `rusqlite` panics at a name or a type that is not UTF-8.
+/// `rusqlite` panics on names and types that are not UTF-8.
 fn has_unicode_schema(file: &Connection) -> rusqlite::Result<bool> {
     let mut texts =
         file.prepare("SELECT concat_ws(' ', name, tbl_name, sql) FROM sqlite_schema")?;
@@ -155,7 +159,7 @@ fn has_unicode_schema(file: &Connection) -> rusqlite::Result<bool> {
 }
 
 fn unusable(reason: &str) -> Failure {
-    let text = format!("the file can't become the database: {reason}");
+    let text = format!("cannot import the file: {reason}");
     Failure::invalid(text)
 }
 

@@ -1,4 +1,4 @@
-//! Plain SQLite files of all kinds become the database, and come back as backups.
+//! Tests that all kinds of SQLite files can be uploaded and downloaded again.
 
 use std::fs;
 
@@ -17,7 +17,7 @@ use crate::statements::client::Caller;
 use crate::statements::hrana::Statements;
 use crate::statements::session_tests::{Database, ask, code};
 
-/// A plain file, which is open.
+/// An open plain SQLite file.
 struct Plain {
     connection: Connection,
     file: NamedTempFile,
@@ -25,9 +25,9 @@ struct Plain {
 
 impl Plain {
     fn from_bytes(bytes: &[u8]) -> Self {
-        let file = NamedTempFile::new().expect("a file");
-        fs::write(&file, bytes).expect("it is written");
-        let connection = Connection::open(&file).expect("it opens");
+        let file = NamedTempFile::new().expect("temp file should be created");
+        fs::write(&file, bytes).expect("temp file should be writable");
+        let connection = Connection::open(&file).expect("file should open");
         Self { connection, file }
     }
 
@@ -45,12 +45,12 @@ impl Plain {
     }
 
     fn bytes(self) -> Vec<u8> {
-        // This moves a write-ahead log into the file.
+        // Closing checkpoints the WAL into the file.
         drop(self.connection);
-        fs::read(self.file).expect("it is there")
+        fs::read(self.file).expect("file should be readable")
     }
 
-    /// Returns all rows, and the fields of the header that belong to the user.
+    /// Returns all rows and the user-defined header fields.
     fn content(&self) -> (Vec<String>, String) {
         let text = |sql| {
             self.connection
@@ -59,7 +59,7 @@ impl Plain {
         assert_eq!(text("PRAGMA integrity_check").as_deref(), Ok("ok"));
         let fields = "SELECT json_array(user_version, application_id, encoding)
              FROM pragma_user_version, pragma_application_id, pragma_encoding";
-        (dump(&self.connection), text(fields).expect("they are read"))
+        (dump(&self.connection), text(fields).expect("header fields should be readable"))
     }
 }
 
@@ -113,13 +113,13 @@ fn the_encoding_of_texts_can_change() {
 #[test]
 fn an_open_connection_sees_the_schema_of_a_new_file() {
     let database = Database::new();
-    // Both files have the same schema cookie, and `t` is at another page.
+    // Both files have the same schema cookie, but `t` has a different root page.
     database.upload(Plain::with("CREATE TABLE t (x); CREATE TABLE u (x)").bytes());
     let client = database.client();
-    let client = client.connection.lock().expect("it is ours");
+    let client = client.connection.lock().expect("lock should not be poisoned");
     let mut prepared = client
         .prepare("SELECT count(*) FROM t")
-        .expect("it is right");
+        .expect("statement should be valid");
     let other = "CREATE TABLE u (x); CREATE TABLE t (x); INSERT INTO t VALUES (1)";
     database.upload(Plain::with(other).bytes());
     assert_eq!(prepared.query_row([], |row| row.get(0)), Ok(1));
@@ -138,7 +138,7 @@ fn a_file_that_cannot_be_used_changes_nothing() {
     let hides_pages = "PRAGMA writable_schema = ON; CREATE TABLE sqlite_dbpage (pgno, data);
          INSERT INTO sqlite_dbpage VALUES (1, x'00')";
     let mut files = vec![vec![], vec![1], vec![1; 8192], right[..9000].to_vec()];
-    // The versions for writing and reading, the schema format, and a page of the table.
+    // Corrupt the write and read versions, the schema format, and a table page.
     files.extend([with(18, 3), with(19, 3), with(47, 5), with(4096, 99)]);
     files.push(Plain::with(hides_pages).bytes());
     for (number, file) in files.into_iter().enumerate() {
@@ -208,7 +208,8 @@ fn random_file(chance: &mut StdRng) -> Vec<u8> {
          PRAGMA user_version = {user}; PRAGMA application_id = {application}; CREATE TABLE t (x); DROP TABLE t; VACUUM"
     ))
     .bytes();
-    // No statement sets the reserved bytes or the schema format. The page of the empty schema says where its usable part ends.
+    // No statement sets the reserved bytes or the schema format. The empty schema page also records
+    // the usable size.
     empty[20] = *[0, 0, 8, 32].choose(chance).expect("one");
     let usable = (page_bytes - u32::from(empty[20])) as u16;
     empty[105..107].copy_from_slice(&usable.to_be_bytes());
@@ -223,12 +224,13 @@ fn random_file(chance: &mut StdRng) -> Vec<u8> {
         plain.run(&random_write(chance));
     }
     let mut file = plain.bytes();
-    // The schema cookie, the size of the cache, the bytes for future use, and the version of SQLite.
+    // Randomize the schema cookie, the cache size, the reserved area and the SQLite version.
     for field in [40..44, 50..52, 72..92, 96..100] {
         chance.fill(&mut file[field]);
     }
     if chance.random_bool(0.3) {
-        // Old versions of SQLite leave the number of pages wrong. The next field then differs from the change counter.
+        // Old SQLite versions leave a stale page count. The version-valid-for field then differs
+        // from the change counter.
         chance.fill(&mut file[28..32]);
         file[95] ^= 1;
     }
@@ -253,11 +255,11 @@ fn random_write(chance: &mut StdRng) -> String {
     }
 }
 
-/// `SEEDS=1000 cargo test random_files` tries more.
+/// Run more seeds with `SEEDS=1000 cargo test random_files`.
 #[test]
 fn random_files_are_uploaded_written_and_restored() {
-    let seeds = std::env::var("SEEDS").map_or(25, |count| count.parse().expect("a number"));
-    // Each file replaces one of another kind.
+    let seeds = std::env::var("SEEDS").map_or(25, |count| count.parse().expect("SEEDS should be a number"));
+    // Reuse the database, so that each file replaces one of a different kind.
     let database = Database::new();
     for seed in 0..seeds {
         let chance = &mut StdRng::seed_from_u64(seed);
@@ -293,7 +295,7 @@ fn a_backup_of_more_than_a_gibibyte_has_each_page_in_its_place() {
 
 #[tokio::test]
 async fn an_upload_ends_before_it_fills_the_disk() {
-    let file = NamedTempFile::new().expect("a file");
+    let file = NamedTempFile::new().expect("temp file should be created");
     let check = |length| check_room(length, Some(100), file.path());
     let refused = receive(vec![0; 101].into(), &file, check).await;
     assert_eq!(refused.map_err(|failure| failure.code), Err("SQLITE_FULL"));

@@ -1,6 +1,6 @@
-//! The databases at a moment of the archive.
+//! Recovers databases from the archive at a point in time.
 //!
-//! A replay has no other replica from which it could fetch a damaged database. A snapshot omits a
+//! A replay has no other replica from which it could fetch a corrupt database. A snapshot omits a
 //! database whose file was corrupt on the leader, so each database is checked before it is used,
 //! and the previous snapshot is tried if the check fails.
 
@@ -27,21 +27,23 @@ use crate::files::view::View;
 use crate::state::catalog::Record;
 use crate::state::machine::Machine;
 
-/// One database at a moment.
+/// A database at a point in time.
 pub struct PastDatabase {
-    /// Its content, as a plain SQLite file.
+    /// The content, as a plain SQLite file.
     pub file: NamedTempFile,
-    /// Its size and its settings.
+    /// The size and settings.
     pub record: Record,
-    /// The moment, in words.
+    /// The point in time, formatted for display.
     pub moment: String,
 }
 
 impl PastDatabase {
-    /// Replays all databases in a temporary directory within `dir`, and keeps a copy of one in `dir`.
+    /// Replays all databases in a temporary directory under `dir`, and keeps a copy of one of them
+    /// in `dir`.
     ///
     /// # Errors
-    /// If the archive doesn't have this database undamaged at this moment, and those of the store and the disk.
+    /// If the archive has no intact copy of the database at `moment`, or an object store or file
+    /// operation fails.
     pub fn fetch(
         archive: &Archive,
         name: &str,
@@ -104,20 +106,20 @@ fn find(machine: &Machine, name: &str) -> Option<Record> {
 fn check(machine: &Machine, name: &str, record: &Record) -> io::Result<()> {
     match view(machine, name, record) {
         Err(error) if error.is_damage() => {
-            let text = format!("the database `{name}` is damaged ({error})");
+            let text = format!("database `{name}` is corrupt ({error})");
             Err(io::Error::new(InvalidData, text))
         }
         result => Ok(result.map(drop)?),
     }
 }
 
-/// Opens a database whose pages are exactly those that the catalog names.
+/// Opens a database and checks that it is exactly at the state in the catalog.
 fn view(machine: &Machine, name: &str, record: &Record) -> Result<View, PagesError> {
     let database = machine.shared.databases.get_or_add(record.id, name);
     let view = View::open(database.open_verified()?)?;
     match view.stamp == record.stamp {
         true => Ok(view),
-        false => Err(PagesError::damaged("its file has later changes")),
+        false => Err(PagesError::damaged("the file is ahead of the catalog")),
     }
 }
 
@@ -128,6 +130,6 @@ fn copy(view: &View, file: &NamedTempFile) -> io::Result<()> {
 }
 
 fn missing(name: &str, time: SystemTime) -> Failure {
-    let text = format!("there was no database `{name}` at {}", Utc(time));
+    let text = format!("database `{name}` did not exist at {}", Utc(time));
     Failure::new("NAMESPACE_NOT_FOUND", text)
 }

@@ -1,4 +1,4 @@
-//! A snapshot in the archive from which a database can't be replayed.
+//! Tests archived snapshots from which a database cannot be replayed.
 
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex, mpsc};
@@ -25,7 +25,8 @@ use crate::statements::session_tests::{options_in, parse};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A machine whose snapshots wait between their catalog and their files. Each sends a sender, and goes on when that is dropped.
+/// A state machine whose snapshots pause between the catalog and the files. Each snapshot sends a
+/// sender, and resumes when that sender is dropped.
 struct Held(Arc<Mutex<Replica>>, mpsc::Sender<mpsc::Sender<()>>);
 
 impl RawStateMachine for Held {
@@ -47,7 +48,7 @@ impl RawStateMachine for Held {
         snapshot.inventory = Box::new(move || {
             let (hold, held) = mpsc::channel();
             drop(waiting.send(hold));
-            held.recv().expect_err("nothing is sent");
+            held.recv().expect_err("sender should only be dropped");
             Inventory::new()
         });
         Ok(snapshot)
@@ -58,7 +59,7 @@ impl RawStateMachine for Held {
     }
 }
 
-/// A group of one replica. One of its snapshots is always held.
+/// A single-replica cluster that always has one paused snapshot.
 struct Group {
     hold: Option<mpsc::Sender<()>>,
     waiting: mpsc::Receiver<mpsc::Sender<()>>,
@@ -70,9 +71,9 @@ struct Group {
 }
 
 impl Group {
-    /// The default database has the row `old`. The first snapshot is held.
+    /// Creates a cluster whose default database has the row `old`, and pauses the first snapshot.
     fn new() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("temp dir should be created");
         let (files, (sender, waiting)) = (Arc::new(Mutex::new(Replica::new())), mpsc::channel());
         let shared = Arc::clone(&files);
         let factory = move || Held(Arc::clone(&shared), sender.clone());
@@ -82,8 +83,8 @@ impl Group {
             hold: None,
             waiting,
             archiver: None,
-            archive: archive.expect("it is a directory"),
-            replica: started.expect("it starts").0,
+            archive: archive.expect("archive should open"),
+            replica: started.expect("replica should start").0,
             files,
             dir,
         };
@@ -98,16 +99,17 @@ impl Group {
         group
     }
 
-    /// The next snapshot begins only when this one is in the archive.
+    /// Resumes the paused snapshot and waits for the next one, which starts only after this one is
+    /// archived.
     fn finish_snapshot(&mut self) {
         self.hold = None;
-        self.hold = Some(self.waiting.recv_timeout(PATIENCE).expect("it begins"));
+        self.hold = Some(self.waiting.recv_timeout(PATIENCE).expect("next snapshot should start"));
     }
 
     fn apply(&self, action: Action) {
         let command = Command::from(action);
         let proposed = self.replica.propose_with(command, patiently());
-        assert!(proposed.wait().expect("it is committed").response);
+        assert!(proposed.wait().expect("proposal should commit").response);
     }
 
     fn write(&self, sql: &str) {
@@ -151,7 +153,7 @@ fn a_database_that_a_snapshot_has_left_out_is_replayed_from_the_snapshot_before(
     group.finish_snapshot();
     group.write("UPDATE t SET x = 'new'");
     let stored = lock(&group.files).database(DEFAULT).stored();
-    drop(stored.watch::<()>(Err(PagesError::damaged("it has rotted"))));
+    drop(stored.watch::<()>(Err(PagesError::damaged("injected corruption"))));
     group.finish_snapshot();
     assert_eq!(group.row(DEFAULT).as_deref(), Ok("new"));
 }
@@ -169,11 +171,11 @@ fn a_damaged_database_is_refused_until_the_next_snapshot() {
     drop(stored.watch::<()>(Err(PagesError::damaged("checksum mismatch"))));
     group.finish_snapshot();
     let refusals = [
-        group.row(DEFAULT).expect_err("it is damaged").message,
-        group.restore_all(&[]).expect_err("it is damaged"),
+        group.row(DEFAULT).expect_err("database should be corrupt").message,
+        group.restore_all(&[]).expect_err("database should be corrupt"),
     ];
     for text in refusals {
-        assert!(text.contains("`default` is damaged"), "{text}");
+        assert!(text.contains("`default` is corrupt"), "{text}");
         assert!(text.contains("after the next snapshot"), "{text}");
     }
     assert_eq!(group.row("other").as_deref(), Ok("other"));

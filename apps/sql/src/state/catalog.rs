@@ -1,4 +1,4 @@
-//! The names of all databases, with the state and the settings that each has.
+//! The catalog, which holds the name, state and settings of each database.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,49 +8,49 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::files::pages::{PAGE_BYTES, Stamp};
 
-/// The database of a call that names none.
+/// The database for requests that do not name one.
 pub const DEFAULT: &str = "default";
-/// The longest name. It is that of a label in a host's name.
+/// The maximum length of a name, which is that of a DNS label.
 const NAME_BYTES_MAX: usize = 63;
-/// The longest time that a statement may take, if its database has no limit of its own.
+/// The default statement timeout.
 const STATEMENT_MAX: Duration = Duration::from_secs(30);
 
-/// The replicated state, without the pages.
+/// The replicated state, excluding page contents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Catalog {
-    /// The databases, by their names.
+    /// The databases, by name.
     pub databases: BTreeMap<String, Record>,
-    /// The port at which each replica answers clients.
+    /// The client port of each replica.
     pub ports: BTreeMap<u64, u16>,
-    /// The time of the last entry with staged pages, in nanoseconds since 1970.
+    /// The time of the last entry that staged pages, in nanoseconds since the Unix epoch.
     pub staged_at: u64,
 }
 
-/// One database.
+/// The catalog entry of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// The index of the entry that has created it.
+    /// The index of the log entry that created the database.
     pub id: u64,
-    /// Its last change. A fork begins with that of its source.
+    /// The stamp of the last change. A fork starts with its source's stamp.
     pub stamp: Stamp,
-    /// The number of its pages.
+    /// The page count.
     pub count: u32,
-    /// Its limits and its token.
+    /// The limits and the token.
     pub settings: Settings,
 }
 
-/// The settings of one database. `None` stands for the default.
+/// The settings of a database. `None` means the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
-    /// Its largest size, in bytes.
+    /// The maximum size in bytes.
     pub bytes_max: Option<u64>,
-    /// The longest time that a statement may take, in milliseconds.
+    /// The statement timeout in milliseconds.
     pub statement_ms_max: Option<u32>,
-    /// The SHA-256 of a token that opens only this database.
+    /// The SHA-256 hash of the token that grants access to this database only.
     pub token: Option<[u8; 32]>,
 }
 
-/// New values for some [`Settings`]. `None` leaves a setting as it is.
+/// A partial update of [`Settings`]. `None` leaves a setting unchanged.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct NewSettings {
@@ -70,12 +70,13 @@ impl Default for Catalog {
 }
 
 impl Catalog {
-    /// Returns a database, unless it was deleted. Another one may have its name by now.
+    /// Returns a database's record, unless it was deleted. The ID guards against a new database
+    /// with the same name.
     pub fn get(&self, name: &str, id: u64) -> Option<Record> {
         self.databases.get(name).copied().filter(|record| record.id == id)
     }
 
-    /// Returns a hash of the databases and their tokens, which decide who has access.
+    /// Returns a hash of the databases and their tokens, which determine access.
     pub fn access_digest(&self) -> u64 {
         let hash = |record: &Record| xxh3_64_with_seed(&record.settings.token.unwrap_or_default(), record.id);
         self.databases.values().map(hash).fold(0, u64::wrapping_add)
@@ -83,7 +84,7 @@ impl Catalog {
 }
 
 impl Record {
-    /// Creates the record of a database in which nothing was ever written.
+    /// Creates the record of a new database.
     pub fn empty(id: u64) -> Self {
         Self {
             id,
@@ -93,14 +94,14 @@ impl Record {
         }
     }
 
-    /// Returns the size of the database.
+    /// Returns the size of the database in bytes.
     pub fn bytes(&self) -> u64 {
         u64::from(self.count) * PAGE_BYTES as u64
     }
 }
 
 impl Settings {
-    /// Returns these settings with some new values.
+    /// Returns these settings with an update applied.
     pub fn with(self, new: NewSettings) -> Self {
         Self {
             bytes_max: new.bytes_max.unwrap_or(self.bytes_max),
@@ -109,20 +110,21 @@ impl Settings {
         }
     }
 
-    /// Returns the most pages that the database may have.
+    /// Returns the maximum page count.
     pub fn count_max(&self) -> u32 {
         let count = self.bytes_max.unwrap_or(u64::MAX) / PAGE_BYTES as u64;
         count.clamp(1, (u32::MAX - 1).into()) as u32
     }
 
-    /// Returns the longest time that a statement may take.
+    /// Returns the statement timeout.
     pub fn statement_max(&self) -> Duration {
         let own = self.statement_ms_max.map(u64::from);
         own.map_or(STATEMENT_MAX, Duration::from_millis)
     }
 }
 
-/// Returns whether a database may have this name. It becomes a part of paths, hosts and the names of files.
+/// Returns whether `name` is a valid database name. Names are used in URL paths, host names and
+/// file names.
 pub fn is_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)

@@ -1,4 +1,4 @@
-//! The commands of the log.
+//! The replicated commands.
 
 use std::io;
 
@@ -13,63 +13,66 @@ use crate::state::staged::Progress;
 /// The first byte of each command, which identifies its format.
 const FORMAT: u8 = 2;
 
-/// A command of the log.
+/// A replicated command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Command {
-    /// Its effect on the state.
+    /// The effect on the state.
     pub action: Action,
-    /// The passed calls that are committed with it.
+    /// The receipts of the forwarded requests that this command commits.
     pub receipts: Vec<Receipt>,
 }
 
 /// The effect of a command on the state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Action {
-    /// Keeps pages of a change that is too large for one entry. It says how many there were before.
+    /// Stages pages of a change that is too large for one entry. [`Progress`] counts the pages
+    /// staged before these.
     Stage(Progress, Vec<Page>),
     /// Replaces pages.
     Change(NewPages),
     /// Creates an empty database.
     Create(String, NewSettings),
-    /// Creates a copy of the first database under the second name. It has the limits of the first, but not its token.
+    /// Copies the first database to the second name. The copy inherits the limits, but not the
+    /// token.
     Fork(String, String, NewSettings),
     /// Changes the settings of a database.
     Configure(String, NewSettings),
     /// Deletes a database.
     Delete(String),
-    /// Notes the port at which a replica answers clients.
+    /// Records a replica's client port.
     Listen(u64, u16),
 }
 
-/// The last part of a change.
+/// The final part of a change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NewPages {
     /// The name of the database.
     pub name: String,
-    /// Its id.
+    /// The ID of the database.
     pub id: u64,
-    /// The index of the change before. If another one came between, this one is refused.
+    /// The index of the preceding change. If another change has committed since, this one is
+    /// rejected.
     pub base: u64,
-    /// The checksum of all pages after it.
+    /// The database checksum after the change.
     pub checksum: u64,
-    /// The pages that came before.
+    /// The pages that earlier entries have staged.
     pub staged: Progress,
-    /// The others.
+    /// The remaining pages.
     pub pages: Vec<Page>,
 }
 
-/// The response to a command. It is the same on all replicas. Only the first one has changed anything.
+/// The response to a command, which is the same on all replicas. Only `Made` changes the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The command was carried out.
+    /// The command took effect.
     Made,
-    /// Another change came first.
+    /// Another change committed first.
     Conflict,
-    /// There is no database of this name.
+    /// The named database does not exist.
     Missing(String),
-    /// There is a database of this name already.
+    /// The named database already exists.
     Exists(String),
-    /// The command is wrong for this reason.
+    /// The command is invalid for the given reason.
     Invalid(&'static str),
 }
 
@@ -93,7 +96,7 @@ impl Command {
         },
     };
 
-    /// Returns the size of its pages and responses, which is nearly its size in the log.
+    /// Returns the size of the pages and responses, which approximates the encoded size.
     pub fn payload_bytes(&self) -> usize {
         let pages = match &self.action {
             Action::Stage(_, pages) | Action::Change(NewPages { pages, .. }) => &pages[..],

@@ -1,4 +1,4 @@
-//! Many databases on one replica: their forks, their damage, and their way to other replicas.
+//! Tests of multiple databases on one replica: forks, corruption and snapshot transfer.
 
 use std::fs;
 use std::io;
@@ -32,11 +32,11 @@ fn insert(rows: u32) -> String {
     )
 }
 
-/// A leader, and its log.
+/// A leader and its log.
 struct Leader(Replica, Vec<Action>);
 
 impl Leader {
-    /// Each of the databases has the table.
+    /// Creates a leader with these databases, each of which has the table `t`.
     fn with(names: &[&str]) -> Self {
         let mut leader = Self(Replica::new(), Vec::new());
         for name in names {
@@ -55,7 +55,7 @@ impl Leader {
         self.apply(self.0.write_to(name, sql));
     }
 
-    /// Gives a replica the entries that it lacks.
+    /// Applies the entries that a replica is missing.
     fn feed(&self, mut replica: Replica) -> Replica {
         for action in &self.1[replica.index as usize..] {
             assert!(replica.apply(action));
@@ -63,18 +63,18 @@ impl Leader {
         replica
     }
 
-    /// Returns a snapshot at the present entry, of which nothing is read yet.
+    /// Returns an unread snapshot at the current index.
     fn snapshot(&self, recipient: Inventory) -> (u64, impl Snapshot + use<>) {
         let ask = Box::new(move |_| recipient.clone());
         assert!(self.0.machine.local.ask_inventory.set(ask).is_ok());
         (
             self.0.index,
-            self.0.machine.snapshot_for(ReplicaId(2)).expect("a view"),
+            self.0.machine.snapshot_for(ReplicaId(2)).expect("snapshot should succeed"),
         )
     }
 }
 
-/// Returns how many bytes were sent.
+/// Transfers a snapshot and returns its size in bytes.
 fn send((index, mut snapshot): (u64, impl Snapshot), to: &mut Replica) -> io::Result<usize> {
     let mut bytes = Vec::new();
     snapshot.write_to(&mut bytes)?;
@@ -83,30 +83,30 @@ fn send((index, mut snapshot): (u64, impl Snapshot), to: &mut Replica) -> io::Re
 
 fn install(index: u64, mut bytes: &[u8], to: &mut Replica) -> io::Result<()> {
     let (position, stager) = (Position::new(index, 1), to.machine.stager());
-    let head = stager.expect("it has one").stage(position, &mut bytes)?;
+    let head = stager.expect("state machine should have a stager").stage(position, &mut bytes)?;
     to.machine.restore(&mut head.as_slice())?;
     to.index = index;
     to.machine.commit(position, &LibraryState::default())
 }
 
 fn rot(path: &Path) {
-    let mut bytes = fs::read(path).expect("it is there");
+    let mut bytes = fs::read(path).expect("file should exist");
     let at = bytes.windows(9).position(|window| window == b"first row");
-    bytes[at.expect("it has the row")] ^= 1;
-    fs::write(path, bytes).expect("it is written");
+    bytes[at.expect("file should contain the row")] ^= 1;
+    fs::write(path, bytes).expect("file should be writable");
 }
 
 fn copy_of(replica: &Replica, name: &str, for_replica: &Replica) -> NewFile {
     let (view, mut bytes) = (View::open(replica.file(name)), Vec::new());
-    view.expect("it opens")
+    view.expect("view should open")
         .write_to(&mut bytes)
-        .expect("it is whole");
-    NewFile::receive(for_replica.dir.path(), &mut bytes.as_slice()).expect("it is whole")
+        .expect("database should be intact");
+    NewFile::receive(for_replica.dir.path(), &mut bytes.as_slice()).expect("database should be intact")
 }
 
 fn files(replica: &Replica) -> usize {
     fs::read_dir(replica.dir.path().join("databases"))
-        .expect("it is there")
+        .expect("directory should exist")
         .count()
 }
 
@@ -136,7 +136,7 @@ fn the_file_of_a_deleted_database_goes_and_those_of_later_ones_stay() {
 #[test]
 fn a_fork_has_what_its_source_had_at_its_entry() {
     let mut leader = Leader::with(&["a"]);
-    // The first change reaches the plain file, and the second one stays in SQLite's log.
+    // The first change is checkpointed to the main file, and the second stays in the WAL.
     leader.write("a", &insert(1_500));
     leader.write("a", "UPDATE t SET x = 'second' WHERE rowid = 2");
     let expected = leader.0.database("a").with_copy(|| {
@@ -145,9 +145,9 @@ fn a_fork_has_what_its_source_had_at_its_entry() {
         leader.apply(fork("a", "b"));
         leader.0.dump_of("a")
     });
-    let mut expected = expected.expect("it is copied");
+    let mut expected = expected.expect("copy should succeed");
     leader.write("a", "DELETE FROM t");
-    // The follower has prepared no copy. After its restart, the source is ahead of the fork.
+    // The follower has no prepared copy. After its restart, the source is ahead of the fork.
     let follower = leader.feed(leader.feed(Replica::new()).restart(|_| {}));
     assert!(leader.0.dump_of("b") == expected && follower.dump_of("b") == expected);
 
@@ -178,25 +178,25 @@ fn a_damaged_database_stops_only_itself_and_is_repaired_while_it_changes() {
     let (database, old) = (follower.database("a"), copy_of(&leader.0, "a", &follower));
     leader.write("a", &insert(3));
     let follower = leader.feed(follower);
-    assert!(database.install(old).is_err(), "it lacks a change");
+    assert!(database.install(old).is_err(), "an outdated copy should be rejected");
 
     database.begin_repair();
     leader.write("a", &insert(3));
     let copy = copy_of(&leader.0, "a", &follower);
     leader.write("a", "DELETE FROM t WHERE rowid > 1");
     let follower = leader.feed(follower);
-    database.install(copy).expect("it has kept the changes");
+    database.install(copy).expect("buffered changes should complete the copy");
     assert_eq!(follower.dump_of("a"), leader.0.dump_of("a"));
     assert!(!path.exists());
 }
 
 #[test]
 fn damage_is_found_before_a_client_reads_it() {
-    let remove = |path: &Path| fs::remove_file(path).expect("it is there");
-    let empty = |path: &Path| fs::write(path, "").expect("it is written");
+    let remove = |path: &Path| fs::remove_file(path).expect("file should exist");
+    let empty = |path: &Path| fs::write(path, "").expect("file should be writable");
     for damage in [rot, remove, empty] {
         let mut leader = Leader::with(&["a", "b"]);
-        // This makes it flush.
+        // A deletion forces a sync.
         leader.apply(Action::Delete("b".to_owned()));
         let path = leader.0.path("a");
         let replica = leader.0.restart(|_| damage(&path));
@@ -213,7 +213,7 @@ fn a_leader_proposes_no_change_of_a_page_that_has_rotted() {
     leader
         .client_of("a")
         .execute_batch(checkpoint)
-        .expect("it is written");
+        .expect("checkpoint should succeed");
     rot(&leader.path("a"));
     let change = leader.take("a", "INSERT INTO t VALUES (2)", &file.frames);
     assert!(change.is_err_and(|error| error.is_damage()));
@@ -230,7 +230,7 @@ fn a_snapshot_has_only_the_databases_that_its_recipient_lacks() {
     leader.apply(fork("changed", "new"));
     leader.apply(create("empty"));
     let snapshot = leader.snapshot(inventory(&follower.machine.shared.databases));
-    let bytes = send(snapshot, &mut follower).expect("it arrives");
+    let bytes = send(snapshot, &mut follower).expect("transfer should succeed");
     assert!(bytes < 10 * PAGE_BYTES, "{bytes}");
     let follower = follower.restart(|_| {});
     assert_eq!((follower.index, files(&follower)), (leader.0.index, 3));
@@ -249,7 +249,7 @@ fn a_snapshot_that_leaves_out_too_much_is_refused() {
 #[test]
 fn the_log_goes_on_after_a_snapshot_whose_files_are_newer_or_deleted() {
     let mut leader = Leader::with(&["a", "b"]);
-    // The half of a large change is there, too.
+    // The snapshot also contains half of a staged change.
     let [first, last] = staged(leader.0.write(TABLE));
     leader.apply(first);
     let snapshot = leader.snapshot(Inventory::new());
@@ -258,7 +258,7 @@ fn the_log_goes_on_after_a_snapshot_whose_files_are_newer_or_deleted() {
     leader.apply(fork("b", "c"));
     leader.apply(Action::Delete("b".to_owned()));
     let mut follower = Replica::new();
-    send(snapshot, &mut follower).expect("it arrives");
+    send(snapshot, &mut follower).expect("transfer should succeed");
     leader.write("a", &insert(2));
     let follower = leader.feed(follower.restart(|_| {}));
     for name in [DEFAULT, "a", "c"] {
@@ -270,7 +270,7 @@ fn the_log_goes_on_after_a_snapshot_whose_files_are_newer_or_deleted() {
 fn a_damaged_snapshot_changes_nothing() {
     let (leader, mut follower, mut bytes) = (Leader::with(&["a"]), Replica::new(), Vec::new());
     let (index, mut snapshot) = leader.snapshot(Inventory::new());
-    snapshot.write_to(&mut bytes).expect("it is written");
+    snapshot.write_to(&mut bytes).expect("snapshot should be written");
     let at = bytes.len() - 2;
     bytes[at] ^= 1;
     assert!(install(index, &bytes, &mut follower).is_err());
@@ -290,11 +290,11 @@ fn a_receipt_counts_only_if_its_change_is_made() {
     }
     assert_eq!(calls[0].found(), Found::Answer("done".into()));
     assert_eq!(calls[1].found(), Found::Nothing);
-    // A snapshot doesn't tell which receipts it stands for.
+    // A snapshot does not list the receipts that it covers.
     send(
         Leader::with(&["a"]).snapshot(Inventory::new()),
         &mut replica,
     )
-    .expect("it arrives");
+    .expect("transfer should succeed");
     assert_eq!(calls[2].found(), Found::NoAnswer);
 }

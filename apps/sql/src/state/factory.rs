@@ -12,9 +12,9 @@ use crate::state::machine::{Local, Machine, Shared};
 /// Opens state machines, and connects each one to the service.
 #[derive(Default)]
 pub struct Factory {
-    /// The state that all of them share.
+    /// The state that all state machines share.
     pub local: Arc<Local>,
-    /// The state of the one that was opened last.
+    /// The state of the most recently opened state machine.
     pub current: watch::Sender<Option<Arc<Shared>>>,
 }
 

@@ -1,4 +1,4 @@
-//! Reopening the state machine while requests still hold the previous one.
+//! Tests reopening the state machine while requests still hold the previous one.
 
 use std::sync::Arc;
 use std::{fs, thread};

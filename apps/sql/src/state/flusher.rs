@@ -1,6 +1,7 @@
-//! Makes the state durable, beside the state machine. Until then, the log has what a power cut would take.
+//! Syncs the state in the background. Until then, the Raft log protects it against power loss.
 //!
-//! One flush of the file system covers all databases. They may be ahead of the catalog that is written after it, but never behind.
+//! One sync of the file system covers all databases. The catalog is written afterwards, so
+//! databases may be ahead of it, but never behind it.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -21,10 +22,11 @@ use crate::files::turns::lock;
 use crate::state::catalog::Catalog;
 use crate::state::staged::Progress;
 
-/// The time between two attempts to write the catalog to a full disk.
+/// The backoff between attempts to write the catalog to a full disk.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The content of the catalog's file: the place in the log where a restart begins, and the state there.
+/// The contents of the catalog file: the log position at which a restart resumes, and the state at
+/// that position.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Flushed {
     /// The index and the term.
@@ -38,10 +40,10 @@ pub struct Flushed {
 }
 
 impl Flushed {
-    /// Reads the file. Returns `None` if there is none.
+    /// Reads the catalog file, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// If it is damaged, and those of the disk.
+    /// If the file is corrupt, or an I/O operation fails.
     pub fn read(directory: &Path) -> Result<Option<Self>, PagesError> {
         let bytes = match fs::read(directory.join(CATALOG)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -50,14 +52,14 @@ impl Flushed {
         let is_whole = |(rest, sum): &(&[u8], &[u8; 8])| xxh3_64(rest).to_le_bytes() == **sum;
         let whole = bytes.split_last_chunk().filter(is_whole);
         let (rest, _) =
-            whole.ok_or_else(|| PagesError::damaged("the file `catalog` is damaged"))?;
+            whole.ok_or_else(|| PagesError::damaged("the file `catalog` is corrupt"))?;
         Ok(Some(postcard::from_bytes(rest).map_err(io::Error::other)?))
     }
 
-    /// Writes the file durably.
+    /// Writes the catalog file durably.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If an I/O operation fails.
     pub fn write(&self, directory: &Path) -> io::Result<()> {
         let mut bytes = postcard::to_stdvec(self).map_err(io::Error::other)?;
         bytes.extend(xxh3_64(&bytes).to_le_bytes());
@@ -71,10 +73,10 @@ impl Flushed {
     }
 }
 
-/// A state to flush, and the files that nobody needs after that.
+/// A state to sync, and the files that are obsolete afterwards.
 type Job = (Flushed, Vec<PathBuf>);
 
-/// The thread that flushes. It finishes its work when this is dropped.
+/// A handle to the sync thread. Dropping it waits for pending work.
 pub struct Flusher {
     shared: Arc<(Mutex<Shared>, Condvar)>,
     thread: Option<JoinHandle<()>>,
@@ -84,15 +86,15 @@ struct Shared {
     next: Option<Job>,
     is_closed: bool,
     durable: (Position, LibraryState),
-    /// A failed flush is never repeated: the system may have dropped the data.
+    /// A failed sync is never retried, because the OS may have dropped the dirty pages.
     failure: Option<String>,
 }
 
 impl Flusher {
-    /// Starts the thread. `flushed` is durable already.
+    /// Starts the thread. `flushed` must already be durable.
     ///
     /// # Errors
-    /// If the directory can't be opened, or the thread can't be started.
+    /// If the directory cannot be opened, or the thread cannot be started.
     pub fn start(databases: Arc<Databases>, flushed: &Flushed) -> io::Result<Self> {
         let shared = Shared {
             next: None,
@@ -107,22 +109,22 @@ impl Flusher {
         Ok(Self { shared, thread })
     }
 
-    /// Lets this state be flushed, in the place of an earlier one that still waits.
+    /// Schedules a sync of `state`, replacing any earlier one that has not started.
     pub fn flush(&self, state: Flushed, obsolete: Vec<PathBuf>) {
         lock(&self.shared.0).next = Some((state, obsolete));
         self.shared.1.notify_all();
     }
 
-    /// Checks that no flush has failed.
+    /// Checks that no sync has failed.
     ///
     /// # Errors
-    /// That of the flush.
+    /// Returns the error of the failed sync.
     pub fn check(&self) -> io::Result<()> {
         let failure = lock(&self.shared.0).failure.clone();
         failure.map(io::Error::other).map_or(Ok(()), Err)
     }
 
-    /// Returns where a restart would begin.
+    /// Returns the position at which a restart would resume.
     pub fn durable(&self) -> (Position, LibraryState) {
         lock(&self.shared.0).durable.clone()
     }
@@ -132,7 +134,7 @@ impl Drop for Flusher {
     fn drop(&mut self) {
         lock(&self.shared.0).is_closed = true;
         self.shared.1.notify_all();
-        // A panic has been printed.
+        // The panic hook has already reported any panic.
         drop(self.thread.take().map(JoinHandle::join));
     }
 }
@@ -153,7 +155,7 @@ fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &
                     shared.next.get_or_insert(job);
                 }
             }
-            Err(error) => lock(shared).failure = Some(format!("a flush has failed: {error}")),
+            Err(error) => lock(shared).failure = Some(format!("sync failed: {error}")),
         }
     }
 }
@@ -167,12 +169,13 @@ fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::R
         Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => return Ok(false),
         written => written?,
     }
-    // Only now no restart can need a deleted database. One with a later id comes with a later entry.
+    // From now on, no restart can need a deleted database. Higher IDs belong to later entries, so
+    // they are kept.
     let kept: HashSet<u64> = state.catalog.databases.values().map(|record| record.id).collect();
     databases.remove(|id| id <= state.position.0 && !kept.contains(&id));
     for path in obsolete {
         match fs::remove_file(path) {
-            // The flush before may have had it, too.
+            // The previous sync may have removed it already.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             removed => removed?,
         }

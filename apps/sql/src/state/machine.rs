@@ -1,4 +1,4 @@
-//! The state machine. It is durable by itself: its catalog says where a restart begins.
+//! The durable state machine. Its catalog file records the position at which a restart resumes.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -27,12 +27,13 @@ use crate::state::receipts::Receipts;
 use crate::state::snapshot::{Head, Inventory, Receiver, Snapshot};
 use crate::state::staged::{Progress, Staged};
 
-/// The state is flushed after so many entries, or bytes of them.
+/// The number of entries, or of payload bytes, after which the state is synced.
 const FLUSH_EVERY: (u64, usize) = (5_000, 64 << 20);
-/// Staged pages are forgotten if their change doesn't go on for so many nanoseconds: ten minutes.
+/// Staged pages are discarded if their change makes no progress for this long (ten minutes, in
+/// nanoseconds).
 const STAGED_FOR: u64 = 600_000_000_000;
 
-/// The parts of the state machine that its replica's clients look at.
+/// The parts of the state machine that request handlers read.
 pub struct Shared {
     /// The replicated state.
     pub catalog: Mutex<Catalog>,
@@ -46,25 +47,25 @@ pub struct Shared {
 pub struct Local {
     /// Answers the other replicas' queries about disk space.
     pub disk: DiskSpace,
-    /// The calls that were passed to a leader.
+    /// The requests that this replica has forwarded to a leader.
     pub receipts: Receipts,
-    /// Asks another replica what it has. Until this is set, snapshots have all databases.
+    /// Queries another replica's inventory. Until this is set, snapshots contain all databases.
     pub ask_inventory: OnceLock<Box<dyn Fn(ReplicaId) -> Inventory + Send + Sync>>,
 }
 
 /// The state machine.
 pub struct Machine {
-    /// The parts that clients look at.
+    /// The parts that request handlers read.
     pub shared: Arc<Shared>,
-    /// The parts that outlive it.
+    /// The parts that outlive this state machine.
     pub local: Arc<Local>,
     staged: Staged,
     flusher: Flusher,
     /// Declared after `flusher`, whose last flush may still remove files.
     _gate: CloseOnDrop,
-    /// The index at which the last flush began, and the bytes of the commands since.
+    /// The index at which the last sync began, and the command bytes applied since.
     unflushed: (u64, usize),
-    /// Files or a received snapshot are removed after the next flush.
+    /// Whether a sync is needed so that obsolete files or a received snapshot can be removed.
     is_flush_due: bool,
 }
 
@@ -77,10 +78,10 @@ impl Drop for CloseOnDrop {
 }
 
 impl Machine {
-    /// Opens the state in this directory. It reads no database.
+    /// Opens the state in `directory` without reading any database.
     ///
     /// # Errors
-    /// If the catalog can't be read, is damaged, or is missing beside databases.
+    /// If the catalog cannot be read, is corrupt, or is missing although databases exist.
     pub fn open(directory: &Path) -> Result<Self, PagesError> {
         pages::check_build()?;
         directory::prepare(directory)?;
@@ -94,7 +95,7 @@ impl Machine {
             None => return Err(PagesError::damaged("the file `catalog` is missing")),
         };
         for record in flushed.catalog.databases.values() {
-            // The file is believed until it is opened.
+            // Assume that the file is up to date until it is opened.
             if let Some(found) = databases.get(record.id) {
                 let index = record.stamp.index;
                 found.stored().index.store(index, Ordering::SeqCst);
@@ -115,7 +116,7 @@ impl Machine {
         })
     }
 
-    /// After an error, the same action can be carried out again.
+    /// After an error, the same action can be applied again.
     fn carry_out(&mut self, index: u64, now: u64, action: Action) -> Result<Outcome, PagesError> {
         Ok(match action {
             Action::Stage(progress, pages) => self.stage(now, progress, &pages)?,
@@ -136,7 +137,7 @@ impl Machine {
     fn stage(&mut self, time: u64, progress: Progress, pages: &[Page]) -> io::Result<Outcome> {
         let is_wrong = |page: &Page| page.check().is_err();
         if progress.change == 0 || pages.is_empty() || pages.iter().any(is_wrong) {
-            return Ok(Outcome::Invalid("its staged pages are wrong"));
+            return Ok(Outcome::Invalid("invalid staged pages"));
         }
         self.staged.add(progress, pages)?;
         lock(&self.shared.catalog).staged_at = time;
@@ -160,7 +161,7 @@ impl Machine {
         Ok(outcome)
     }
 
-    /// Replaces the staged pages, and those of the change itself.
+    /// Applies the staged pages and those of the change itself.
     fn replace(
         &self,
         index: u64,
@@ -203,7 +204,7 @@ impl Machine {
         self.add(name, record, settings, Some(source))
     }
 
-    /// Adds a database. `source` has the id and the name of the one whose pages it gets.
+    /// Adds a database. For a fork, `source` is the ID and name of the database to copy.
     fn add(
         &self,
         name: String,
@@ -212,7 +213,7 @@ impl Machine {
         source: Option<(u64, &str)>,
     ) -> Result<Outcome, PagesError> {
         if !is_name(&name) {
-            return Ok(Outcome::Invalid("the name is invalid"));
+            return Ok(Outcome::Invalid("invalid database name"));
         }
         if lock(&self.shared.catalog).databases.contains_key(&name) {
             return Ok(Outcome::Exists(name));
@@ -261,7 +262,8 @@ impl Machine {
     }
 }
 
-/// Checks the pages of a change, as far as that needs no file. Returns the number of all pages after it, or what is wrong.
+/// Validates the pages of a change without reading the file. Returns the new page count, or the
+/// reason why the change is invalid.
 fn count_after(
     before: u32,
     pages: impl Iterator<Item = Result<Page, PagesError>>,
@@ -273,12 +275,12 @@ fn count_after(
             return Ok(Err(reason));
         }
         if !new.insert(page.number) {
-            return Ok(Err("a page comes twice"));
+            return Ok(Err("duplicate page"));
         }
         count = page.count().unwrap_or(count);
     }
     if new.last().is_some_and(|number| *number > count) {
-        return Ok(Err("a page is behind the end"));
+        return Ok(Err("page number exceeds the page count"));
     }
     let is_whole = numbers(before.saturating_add(1)..=count).all(|number| new.contains(&number));
     Ok(is_whole.then_some(count).ok_or("a new page is missing"))
@@ -315,7 +317,7 @@ impl RawStateMachine for Machine {
         Ok(self.snapshot_with(Box::new(Inventory::new)))
     }
 
-    /// The files are compared with the catalog, so this covers them, too.
+    /// Files are verified against the catalog, so this digest also covers them.
     fn digest(&self) -> Option<u64> {
         let catalog = lock(&self.shared.catalog);
         let part = |record: &Record| record.stamp.checksum.wrapping_mul(2 * record.id + 1);
@@ -327,7 +329,8 @@ impl RawStateMachine for Machine {
         self.local.disk.answer(question)
     }
 
-    /// The files have arrived before. A database whose file is gone by now is found damaged, and is fetched again.
+    /// The files were already installed by the stager. If one has been lost since, its database is
+    /// detected as corrupt and fetched again.
     fn restore(&mut self, head: &mut dyn Read) -> io::Result<()> {
         let head = Head::read(head)?;
         self.staged = Staged::open(self.shared.databases.directory(), head.staged)?;

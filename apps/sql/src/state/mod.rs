@@ -1,7 +1,8 @@
-//! The replicated state, and the commands that change it.
+//! The replicated state and the commands that change it.
 //!
-//! The state is the [`Catalog`](catalog::Catalog), which depends on nothing but the log. No file of a database decides the outcome of a
-//! command. So a replica can go on while some of its files are damaged.
+//! The state is the [`Catalog`](catalog::Catalog), which depends only on the log. Database files
+//! never determine the outcome of a command, so a replica can keep applying while some of its files
+//! are corrupt.
 
 pub mod catalog;
 pub mod command;

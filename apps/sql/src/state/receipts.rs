@@ -1,8 +1,9 @@
-//! Receipts tell a replica what became of a call that it has passed to a leader, if that leader dies.
+//! Receipts let a replica determine the outcome of a forwarded request after the leader fails.
 //!
-//! The replica draws a number for the call. The leader puts that number and the answer into the entry that commits the call, and proposes
-//! the entry only in its own term. So once the replica has applied an entry of a later term, it has either seen the receipt, or the call
-//! will never be committed. Only the waiting replica keeps a receipt.
+//! The replica assigns a random ID to the request. The leader includes that ID and the response in
+//! the entry that commits the request, and proposes the entry only in its own term. Once the
+//! replica has applied an entry of a later term, it has either seen the receipt, or the request
+//! will never be committed. Only the waiting replica keeps the receipt.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -12,46 +13,46 @@ use serde::{Deserialize, Serialize};
 
 use crate::files::turns::lock;
 
-/// The proof that a call has committed something.
+/// Proof that a request has committed changes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Receipt {
-    /// The number of the call.
+    /// The request ID.
     pub call: u128,
-    /// Its answer, unless that is very large, or was not complete at the commit.
+    /// The response, unless it is too large or was incomplete at commit time.
     pub answer: Option<Bytes>,
 }
 
-/// The outcome of a call, as far as the log has shown it.
+/// The outcome of a request according to the entries applied so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// It has committed nothing so far.
+    /// The request has committed nothing so far.
     Nothing,
-    /// It is committed, and this is its answer.
+    /// The request was committed with this response.
     Answer(Bytes),
-    /// It may have committed something.
+    /// The request may have committed changes, but its response is unavailable.
     NoAnswer,
 }
 
-/// The calls for which this replica waits.
+/// The forwarded requests for which this replica is waiting.
 #[derive(Default)]
 pub struct Receipts(Mutex<HashMap<u128, Found>>);
 
-/// A call for which this replica waits, until this is dropped.
+/// A registered request, which is unregistered on drop.
 pub struct Awaited<'a> {
     receipts: &'a Receipts,
-    /// The number of the call.
+    /// The request ID.
     pub call: u128,
 }
 
 impl Receipts {
-    /// Begins to wait for a new call.
+    /// Registers a new request.
     pub fn expect(&self) -> Awaited<'_> {
         let (receipts, call) = (self, rand::random());
         lock(&self.0).insert(call, Found::Nothing);
         Awaited { receipts, call }
     }
 
-    /// Notes the receipts of a command that was carried out.
+    /// Records the receipts of a command that took effect.
     pub fn note(&self, receipts: Vec<Receipt>) {
         let mut awaited = lock(&self.0);
         for receipt in receipts {
@@ -61,7 +62,7 @@ impl Receipts {
         }
     }
 
-    /// Notes that a snapshot has taken the place of entries. Any receipt may have been among them.
+    /// Records that a snapshot has replaced entries, which may have contained any receipt.
     pub fn note_gap(&self) {
         let mut awaited = lock(&self.0);
         let open = awaited.values_mut().filter(|found| **found == Found::Nothing);
@@ -70,7 +71,7 @@ impl Receipts {
 }
 
 impl Awaited<'_> {
-    /// Returns what the log has shown of the call so far.
+    /// Returns the request's outcome according to the entries applied so far.
     pub fn found(&self) -> Found {
         lock(&self.receipts.0)[&self.call].clone()
     }

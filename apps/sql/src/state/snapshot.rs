@@ -1,8 +1,10 @@
-//! A snapshot is the catalog, and the databases that its recipient lacks or has in an older state.
+//! Incremental snapshots: the catalog, plus the databases that the recipient lacks or has in an
+//! older state.
 //!
-//! Each database is read when its turn comes, so it may be ahead of the catalog. The recipient then leaves out the changes that the file has
-//! already, as after a restart. For the same reason, it can use each file as soon as that has arrived.
-//! A [`Reservation`] keeps the source of a later fork from getting ahead of that fork.
+//! Each database is read only when it is sent, so it may be ahead of the catalog. The recipient
+//! skips the changes that a file already has, as it does after a restart, and can therefore use
+//! each file as soon as it arrives. A [`Reservation`] keeps the source of a later fork from getting
+//! ahead of that fork.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -20,29 +22,30 @@ use crate::files::pages::PagesError;
 use crate::state::catalog::{Catalog, Record, is_name};
 use crate::state::staged::{Progress, Staged};
 
-/// For the id of each sound database of a replica, the index up to which it has all changes.
+/// Maps the ID of each intact database of a replica to the index up to which it has all changes.
 pub type Inventory = HashMap<u64, u64>;
 
-/// One of these bytes follows for each database of the catalog.
+/// The tags, one of which is written for each database in the catalog.
 const LEFT_OUT: u8 = 0;
 const FOLLOWS: u8 = 1;
-/// The recipient fetches such a database from another replica. One damaged database must not stop all snapshots.
+/// The recipient fetches this database from another replica, so that one corrupt database does not
+/// block all snapshots.
 const DAMAGED: u8 = 2;
 
-/// The beginning of a snapshot. It also stands for the snapshot once the files have arrived.
+/// The header of a snapshot. Once the files have been installed, it represents the whole snapshot.
 #[derive(Serialize, Deserialize)]
 pub struct Head {
     /// The databases.
     pub catalog: Catalog,
-    /// The staged pages, which follow the head.
+    /// The staged pages, which follow the header.
     pub staged: Progress,
 }
 
 impl Head {
-    /// Reads it, behind its length.
+    /// Reads a length-prefixed header.
     ///
     /// # Errors
-    /// Those of the source, and if this is no head.
+    /// If reading fails, or the header is invalid.
     pub fn read(from: &mut dyn Read) -> io::Result<Self> {
         let (mut length, mut bytes) = ([0; 8], Vec::new());
         from.read_exact(&mut length)?;
@@ -51,25 +54,26 @@ impl Head {
         let head: Self = postcard::from_bytes(&bytes).map_err(io::Error::other)?;
         match head.catalog.databases.keys().all(|name| is_name(name)) {
             true => Ok(head),
-            false => Err(io::Error::other("a database has an invalid name")),
+            false => Err(io::Error::other("invalid database name in snapshot")),
         }
     }
 
     fn to_bytes(&self) -> Vec<u8> {
-        let bytes = postcard::to_stdvec(self).expect("every head can be written");
+        let bytes = postcard::to_stdvec(self).expect("header should serialize");
         [&(bytes.len() as u64).to_le_bytes()[..], &bytes].concat()
     }
 }
 
 /// A snapshot that is about to be sent.
 pub struct Snapshot {
-    /// Its beginning.
+    /// The header.
     pub head: Head,
     /// The staged pages.
     pub staged: Staged,
-    /// The databases, in the catalog's order. They keep their files, also if they are deleted meanwhile.
+    /// The databases in catalog order. They keep their files even if they are deleted in the
+    /// meantime.
     pub databases: Vec<Reservation>,
-    /// Asks the recipient what it has.
+    /// Queries the recipient's inventory.
     pub inventory: Box<dyn Fn() -> Inventory + Send>,
 }
 
@@ -104,13 +108,13 @@ fn is_enough(index: Option<u64>, record: &Record) -> bool {
     index.unwrap_or(0) >= record.stamp.index
 }
 
-/// Returns what this replica has.
+/// Returns this replica's inventory.
 pub fn inventory(databases: &Databases) -> Inventory {
     let entry = |database: &Arc<Database>| Some((database.id, database.index()?));
     databases.all().iter().filter_map(entry).collect()
 }
 
-/// Takes a snapshot while it arrives.
+/// Installs the files of a snapshot while it is being received.
 pub struct Receiver(pub Arc<Databases>);
 
 impl Stager for Receiver {
@@ -122,7 +126,7 @@ impl Stager for Receiver {
         for (name, record) in &head.catalog.databases {
             self.receive(&self.0.get_or_add(record.id, name), record, snapshot)?;
         }
-        // The log will no longer have the changes of the files that were left out.
+        // Sync the omitted files too, because the log will no longer contain their changes.
         flush_file_system(&folder)?;
         Ok(head.to_bytes())
     }
@@ -139,12 +143,12 @@ impl Receiver {
                 database.install(new).map_err(io::Error::other)?;
             }
             DAMAGED => return Ok(()),
-            _ => return Err(io::Error::other("the snapshot is damaged")),
+            _ => return Err(io::Error::other("snapshot is corrupt")),
         }
-        // This replica may have lost its files since it was asked.
+        // This replica may have lost files since it reported its inventory.
         match is_enough(database.index(), record) {
             true => Ok(()),
-            false => Err(io::Error::other(format!("{} is missing", database.name))),
+            false => Err(io::Error::other(format!("database {} is missing from the snapshot", database.name))),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The first pages of a change that is too large for one entry of the log. They wait in a file until the change ends.
+//! Staging for changes that are too large for one log entry. Their pages are kept in a file until
+//! the final entry applies them.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -11,32 +12,33 @@ use serde::{Deserialize, Serialize};
 use crate::files::directory::{STAGED, create, files_that_begin};
 use crate::files::pages::{PAGE_BYTES, Page, PagesError};
 
-/// A page in the file, behind its number and its hash.
+/// The size of a record in the file: page number, hash and content.
 const RECORD_BYTES: usize = 4 + 8 + PAGE_BYTES;
 
-/// How far a large change has come.
+/// The progress of a large change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// The name of the change. Small ones have none, and nothing is staged for them.
+    /// The ID of the change, or 0 for a small change that stages nothing.
     pub change: u64,
-    /// The number of its pages that are here.
+    /// The number of pages staged so far.
     pub pages: u32,
 }
 
 /// The staged pages of one change.
 #[derive(Clone)]
 pub struct Staged {
-    /// The change to which the pages belong, and how many there are.
+    /// The change to which the pages belong, and their number.
     pub progress: Progress,
     directory: PathBuf,
     file: Option<Arc<File>>,
 }
 
 impl Staged {
-    /// Goes on where a replica stopped. What was added later comes again.
+    /// Resumes at `progress` after a restart. Pages that were staged later are replayed from the
+    /// log.
     ///
     /// # Errors
-    /// If the file can't be opened.
+    /// If the file cannot be opened.
     pub fn open(directory: &Path, progress: Progress) -> io::Result<Self> {
         let mut staged = Self {
             progress,
@@ -55,17 +57,18 @@ impl Staged {
             .join(format!("{STAGED}{:016x}", self.progress.change))
     }
 
-    /// Adds pages of the change that has come so far. Those of another change are forgotten with its first ones.
+    /// Appends pages at `progress`. The first pages of a change discard any other staged change.
     ///
     /// # Errors
-    /// If they can't be written.
+    /// If the pages cannot be written.
     pub fn add(&mut self, progress: Progress, pages: &[Page]) -> io::Result<()> {
         if progress.pages == 0 {
             self.progress = progress;
-            // The file is not emptied: a snapshot may have brought it, and it has the same pages then.
+            // The file is not truncated, because a snapshot may have delivered it with the same
+            // pages.
             self.file = Some(Arc::new(create(&self.path())?));
         }
-        // After a change that has begun anew, late parts can come.
+        // Ignore late parts of a change that has been superseded.
         if let Some(file) = self.file.as_ref().filter(|_| self.progress == progress) {
             let records: Vec<u8> = pages.iter().flat_map(record).collect();
             file.write_all_at(&records, u64::from(progress.pages) * RECORD_BYTES as u64)?;
@@ -74,13 +77,13 @@ impl Staged {
         Ok(())
     }
 
-    /// Forgets the pages. The file stays until the next flush: after a restart it may be needed again.
+    /// Discards the pages. The file is kept until the next sync, because a restart may need it.
     pub fn clear(&mut self) {
         self.progress = Progress::default();
         self.file = None;
     }
 
-    /// Returns the pages.
+    /// Iterates over the staged pages.
     pub fn pages(&self) -> impl Iterator<Item = Result<Page, PagesError>> + '_ {
         self.file.iter().flat_map(|file| {
             (0..u64::from(self.progress.pages)).map(move |at| {
@@ -94,17 +97,17 @@ impl Staged {
     /// Returns the files of earlier changes.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If the directory cannot be read.
     pub fn earlier_files(&self) -> io::Result<Vec<PathBuf>> {
         let mut paths = files_that_begin(&self.directory, STAGED)?;
         paths.retain(|path| *path != self.path());
         Ok(paths)
     }
 
-    /// Writes all pages, for [`receive`](Self::receive).
+    /// Writes all pages for [`receive`](Self::receive).
     ///
     /// # Errors
-    /// Those of both sides.
+    /// If reading a page or writing to `out` fails.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         for page in self.pages() {
             out.write_all(&record(&page.map_err(io::Error::other)?))?;
@@ -112,10 +115,10 @@ impl Staged {
         Ok(())
     }
 
-    /// Stores the pages that another replica had staged. [`open`](Self::open) finds them.
+    /// Stores the pages that another replica had staged, so that [`open`](Self::open) finds them.
     ///
     /// # Errors
-    /// Those of both sides.
+    /// If reading from `from` or writing the file fails.
     pub fn receive(directory: &Path, progress: Progress, from: &mut dyn Read) -> io::Result<()> {
         let mut staged = Self::open(directory, Progress::default())?;
         let mut next = Progress {
@@ -137,14 +140,15 @@ fn record(page: &Page) -> Vec<u8> {
     [&number[..], &hash, &page.content].concat()
 }
 
-/// Without the hash, damage to this file could change the outcome of a command on this replica alone.
+/// Without the hash, corruption in this file could make a command's outcome diverge on this
+/// replica.
 fn page(record: &[u8]) -> Result<Page, PagesError> {
     let (number, rest) = record.split_at(4);
     let (hash, content) = rest.split_at(8);
-    let number = u32::from_le_bytes(number.try_into().expect("four bytes"));
+    let number = u32::from_le_bytes(number.try_into().expect("slice should have four bytes"));
     let page = Page::new(number, content.to_vec());
     match page.hash().to_le_bytes() == hash {
         true => Ok(page),
-        false => Err(PagesError::damaged("the staged pages are damaged")),
+        false => Err(PagesError::damaged("staged pages are corrupt")),
     }
 }

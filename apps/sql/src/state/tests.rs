@@ -1,4 +1,4 @@
-//! All replicas have the changes that a client makes at one of them.
+//! Tests that a change made on one replica is applied identically on all.
 
 use std::fs;
 use std::io;
@@ -26,7 +26,7 @@ use crate::state::staged::Progress;
 use crate::statements::change::{begin, take};
 use crate::statements::client::Client;
 
-/// A replica's machine, with its directory. Methods without a name are for the default database.
+/// A state machine and its directory. Methods without a `name` parameter use the default database.
 pub struct Replica {
     pub machine: Machine,
     pub dir: TempDir,
@@ -35,11 +35,11 @@ pub struct Replica {
 
 impl Replica {
     pub fn new() -> Self {
-        Self::open(tempfile::tempdir().expect("a directory"))
+        Self::open(tempfile::tempdir().expect("temp dir should be created"))
     }
 
     pub fn open(dir: TempDir) -> Self {
-        let machine = Machine::open(dir.path()).expect("it opens");
+        let machine = Machine::open(dir.path()).expect("state machine should open");
         let index = machine.durable().0.index;
         Self {
             machine,
@@ -56,15 +56,15 @@ impl Replica {
         let outcome = self.try_apply(command);
         self.index += 1;
         let position = Position::new(self.index, 1);
-        let is_made = outcome.expect("it is applied") == Outcome::Made;
+        let is_made = outcome.expect("command should apply") == Outcome::Made;
         let committed = self.machine.commit(position, &LibraryState::default());
-        committed.expect("it is written");
+        committed.expect("commit should succeed");
         is_made
     }
 
-    /// Returns the error of an action that must fail as the next entry.
+    /// Applies an action as the next entry and returns its error.
     fn apply_error(&mut self, action: &Action) -> io::Error {
-        self.try_apply(action.clone().into()).expect_err("it fails")
+        self.try_apply(action.clone().into()).expect_err("apply should fail")
     }
 
     fn try_apply(&mut self, command: Command) -> io::Result<Outcome> {
@@ -76,11 +76,11 @@ impl Replica {
 
     pub fn database(&self, name: &str) -> Arc<Database> {
         let id = lock(&self.machine.shared.catalog).databases[name].id;
-        self.machine.shared.databases.get(id).expect("it is known")
+        self.machine.shared.databases.get(id).expect("database should exist")
     }
 
     pub fn file(&self, name: &str) -> Arc<OpenFile> {
-        self.database(name).open_verified().expect("it is whole")
+        self.database(name).open_verified().expect("database should be intact")
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -88,25 +88,25 @@ impl Replica {
     }
 
     pub fn client_of(&self, name: &str) -> Connection {
-        let client = Client::open(&self.file(name).stored.path, 0).expect("it opens");
-        let connection = Arc::into_inner(client.connection).expect("it is ours");
-        connection.into_inner().expect("nobody panics")
+        let client = Client::open(&self.file(name).stored.path, 0).expect("connection should open");
+        let connection = Arc::into_inner(client.connection).expect("connection should have no other owner");
+        connection.into_inner().expect("lock should not be poisoned")
     }
 
     fn turn(&self) -> Turn {
-        let runtime = tokio::runtime::Runtime::new().expect("it starts");
+        let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
         let turn = runtime.block_on(Arc::clone(&self.file(DEFAULT).turns).wait());
-        turn.expect("it is free")
+        turn.expect("turn should be available")
     }
 
     fn client(&self) -> Connection {
         self.client_of(DEFAULT)
     }
 
-    /// Carries out statements in a transaction here, and returns the command for what it has changed.
+    /// Runs statements in a local transaction and returns the action that replicates its changes.
     pub fn write_to(&self, name: &str, statements: &str) -> Action {
         let change = self.take(name, statements, &self.file(name).frames);
-        let change = change.expect(statements).expect("something has changed");
+        let change = change.expect(statements).expect("statements should change a page");
         let (name, id) = (name.to_owned(), self.database(name).id);
         Action::Change(NewPages {
             name,
@@ -117,7 +117,7 @@ impl Replica {
 
     pub fn write(&self, statements: &str) -> Change {
         let change = self.take(DEFAULT, statements, &self.file(DEFAULT).frames);
-        change.expect(statements).expect("something has changed")
+        change.expect(statements).expect("statements should change a page")
     }
 
     pub fn take(
@@ -127,13 +127,13 @@ impl Replica {
         frames: &Frames,
     ) -> Result<Option<Change>, PagesError> {
         let client = self.client_of(name);
-        let pages = begin(&client, u32::MAX - 1).expect("nobody else writes");
+        let pages = begin(&client, u32::MAX - 1).expect("write transaction should begin");
         client.execute_batch(sql).expect(sql);
         let (base, pages) = take(&client, frames, pages)?;
         self.file(name).compare(base, pages)
     }
 
-    /// Stops the replica, has something done with its directory, and starts it again at its last flush.
+    /// Stops the replica, calls `meanwhile` with its directory, and restarts it from its last sync.
     pub fn restart(self, meanwhile: impl FnOnce(&Path)) -> Self {
         let Self { machine, dir, .. } = self;
         drop(machine);
@@ -168,7 +168,7 @@ pub fn small(change: Change) -> Action {
     Action::Change(new_pages(change))
 }
 
-/// Returns the two commands of a change whose pages are all staged.
+/// Splits a change into two commands, the first of which stages all pages.
 pub fn staged(change: Change) -> [Action; 2] {
     let mut last = new_pages(change);
     let pages = std::mem::take(&mut last.pages);
@@ -188,14 +188,14 @@ pub fn dump(connection: &Connection) -> Vec<String> {
     let tables = rows("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name");
     let dump = tables.iter().map(|table| {
         let Value::Text(name) = &table[0] else {
-            panic!("a name is a text")
+            panic!("table name should be text")
         };
         format!("{name}: {:?}", rows(&format!("SELECT * FROM \"{name}\"")))
     });
     dump.collect()
 }
 
-/// They use what stores its data in SQLite's own ways: triggers, texts to search in, and shapes.
+/// These cover features with their own storage logic: triggers, full-text search and R-trees.
 const TRANSACTIONS: &[&str] = &[
     "CREATE TABLE a (id INTEGER PRIMARY KEY, x TEXT, y BLOB)",
     "INSERT INTO a (x) VALUES ('one'), ('two')",
@@ -220,10 +220,10 @@ const TRANSACTIONS: &[&str] = &[
 #[test]
 fn all_replicas_have_what_a_transaction_has_changed() {
     let (mut here, mut there) = (Replica::new(), Replica::new());
-    let plain = Connection::open_in_memory().expect("there is memory");
+    let plain = Connection::open_in_memory().expect("in-memory database should open");
     for statements in TRANSACTIONS {
         plain.execute_batch(statements).expect(statements);
-        // A transaction that is taken back leaves pages in the write-ahead log.
+        // A rolled-back transaction leaves pages in the WAL.
         here.write(
             "CREATE TABLE junk AS SELECT * FROM sqlite_schema; CREATE INDEX k ON junk (sql)",
         );
@@ -241,7 +241,8 @@ fn no_change_is_missed_when_the_log_begins_anew() {
     let mut replica = Replica::new();
     let tables = "CREATE TABLE a (x UNIQUE); CREATE TABLE b (x REFERENCES a (x) DEFERRABLE INITIALLY DEFERRED)";
     assert!(replica.apply(&small(replica.write(tables))));
-    // All is in the database now, so the next transaction begins a new log. It is refused, and the one after it begins that log again.
+    // After a full checkpoint, the next transaction restarts the WAL. That transaction fails, so
+    // the following one restarts it again.
     let checkpoint = "PRAGMA wal_checkpoint";
     let busy = replica.client().query_row(checkpoint, [], |row| row.get(0));
     assert_eq!(busy, Ok(0));
@@ -258,7 +259,7 @@ fn no_change_is_missed_when_the_log_begins_anew() {
 #[test]
 fn no_change_is_missed_in_a_log_of_many_pages() {
     let mut replica = Replica::new();
-    // SQLite's index has room for 4,096 pages in each of its blocks.
+    // Each block of the WAL index holds 4,096 page numbers.
     let fill = "CREATE TABLE a (x);
          WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5000) INSERT INTO a SELECT zeroblob(3000) FROM n";
     assert!(replica.apply(&small(replica.write(fill))));
@@ -277,10 +278,10 @@ fn no_change_is_missed_after_another_program_has_opened_the_file() {
     assert!(replica.apply(&create));
     let path = replica.path(DEFAULT);
     let mut replica = replica.restart(|_| {
-        let other = Connection::open(path).expect("it is a file of SQLite");
+        let other = Connection::open(path).expect("connection should open");
         assert_eq!(dump(&other), ["a: []"]);
     });
-    // It hears of its whole log again.
+    // The whole log is replayed.
     assert!(replica.apply(&create));
     assert!(replica.apply(&small(replica.write("INSERT INTO a VALUES (1)"))));
     assert!(replica.dump()[0].contains("Integer(1)"));
@@ -295,7 +296,7 @@ fn a_transaction_whose_changes_cannot_be_found_is_not_taken_for_an_empty_one() {
     let missed = replica.take(DEFAULT, "UPDATE a SET x = 2", &other.file(DEFAULT).frames);
     assert!(missed.is_err(), "{missed:?}");
     let empty = replica.take(DEFAULT, "UPDATE a SET x = x", &replica.file(DEFAULT).frames);
-    assert_eq!(empty.expect("it can be committed"), None);
+    assert_eq!(empty.expect("no-op transaction should succeed"), None);
 }
 
 #[test]
@@ -306,7 +307,7 @@ fn of_two_changes_to_the_same_state_one_is_made() {
     let [one, other] = [1, 2].map(|x| small(replica.write(&format!("INSERT INTO a VALUES ({x})"))));
     assert!(replica.apply(&one));
     assert!(!replica.apply(&other));
-    // It also counts once if it comes again.
+    // A duplicate is also rejected.
     assert!(!replica.apply(&one));
     assert!(replica.dump()[0].contains("Integer(1)"));
 }
@@ -319,15 +320,15 @@ fn a_replica_never_waits_for_a_client() {
     let turn = replica.turn();
     let interrupt;
     {
-        let client = client.lock().expect("nobody panics");
+        let client = client.lock().expect("lock should not be poisoned");
         client
             .execute_batch("BEGIN IMMEDIATE; CREATE TABLE b (x)")
-            .expect("it writes");
+            .expect("write transaction should begin");
         interrupt = client.get_interrupt_handle();
     }
     turn.begins(&client, interrupt);
     assert!(replica.apply(&change));
-    assert!(client.lock().expect("nobody panics").is_autocommit());
+    assert!(client.lock().expect("lock should not be poisoned").is_autocommit());
 }
 
 #[test]
@@ -337,17 +338,18 @@ fn who_has_lost_its_turn_at_the_end_proposes_nothing() {
     let client = Arc::new(std::sync::Mutex::new(replica.client()));
     let turn = replica.turn();
     std::thread::scope(|scope| {
-        let writes = client.lock().expect("nobody panics");
-        writes.execute_batch("BEGIN IMMEDIATE").expect("it writes");
+        let writes = client.lock().expect("lock should not be poisoned");
+        writes.execute_batch("BEGIN IMMEDIATE").expect("write transaction should begin");
         turn.begins(&client, writes.get_interrupt_handle());
         let applied = scope.spawn(|| replica.apply(&change));
         let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
         let ended = writes.query_row(endless, [], |row| row.get::<_, i64>(0));
-        assert!(ended.is_err(), "the replica has ended it");
-        // To wait now until the change is applied would take for ever, because the replica waits for this connection.
+        assert!(ended.is_err(), "the state machine should interrupt the statement");
+        // Waiting for the change here would deadlock, because the state machine is waiting for this
+        // connection.
         assert!(!turn.end_writing());
         drop(writes);
-        assert!(applied.join().expect("nobody panics"));
+        assert!(applied.join().expect("thread should not panic"));
     });
 }
 
@@ -356,15 +358,15 @@ fn databases_without_a_whole_catalog_are_damage() {
     let mut replica = Replica::new();
     assert!(replica.apply(&small(replica.write("CREATE TABLE a (x)"))));
     let (directory, catalog) = (replica.dir.path(), replica.dir.path().join("catalog"));
-    let mut bytes = fs::read(&catalog).expect("it is there");
+    let mut bytes = fs::read(&catalog).expect("file should exist");
     bytes[0] ^= 1;
-    fs::write(&catalog, bytes).expect("it is written");
+    fs::write(&catalog, bytes).expect("file should be writable");
     assert!(Machine::open(directory).is_err_and(|error| error.is_damage()));
-    fs::remove_file(catalog).expect("it is there");
+    fs::remove_file(catalog).expect("file should exist");
     assert!(Machine::open(directory).is_err_and(|error| error.is_damage()));
 }
 
-/// Returns commands that differ from a right change in one thing each.
+/// Returns commands that each differ from a valid change in one way.
 fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
     let page = |number, bytes| Page {
         number,
@@ -388,10 +390,10 @@ fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
         let mut change = right.clone();
         change.pages.retain(|other| other.number != page.number);
         change.pages.push(page.clone());
-        // The checksum fits wherever it can, so that it isn't the reason for the refusal.
+        // Fix the checksum where possible, so that it is not the reason for the rejection.
         if page.content.len() == PAGE_BYTES {
             let pages = change.pages.iter().cloned().map(Ok);
-            change.checksum = checksum_with(&replica.client(), pages).expect("it is read");
+            change.checksum = checksum_with(&replica.client(), pages).expect("pages should be readable");
         }
         commands.push(small(change));
     }
@@ -438,14 +440,14 @@ fn pages_that_sqlite_cannot_parse_stop_no_replica() {
     first[100..].fill(7);
     garbage.pages[0].content = first.into();
     let pages = garbage.pages.iter().cloned().map(Ok);
-    garbage.checksum = checksum_with(&replica.client(), pages).expect("it is read");
+    garbage.checksum = checksum_with(&replica.client(), pages).expect("pages should be readable");
     let garbage = small(garbage);
     assert!(replica.apply(&garbage));
 
     let mut replica = replica.restart(|_| {});
     assert!(replica.apply(&garbage));
     assert!(replica.database(DEFAULT).open_verified().is_ok());
-    // A backup can take their place.
+    // A backup can replace the unparsable pages.
     assert!(replica.apply(&small(Change { base: 1, ..right })));
     assert_eq!(replica.dump(), ["a: []"]);
 }
@@ -456,9 +458,9 @@ fn a_replica_with_damaged_staged_pages_stops_instead_of_refusing() {
     let [first, last] = staged(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&first));
     let path = replica.dir.path().join("staged-0000000000000001");
-    let mut bytes = fs::read(&path).expect("it is there");
+    let mut bytes = fs::read(&path).expect("file should exist");
     bytes[5_000] ^= 1;
-    fs::write(path, bytes).expect("it is written");
+    fs::write(path, bytes).expect("file should be writable");
     let error = replica.apply_error(&last);
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
 }
@@ -522,23 +524,23 @@ fn fork_can_be_retried_after_an_io_error() {
 fn only_the_owner_can_read_the_files() {
     let files = |directory: &Path| {
         let folders = [directory.to_owned(), directory.join("databases")];
-        let files = folders.map(|folder| fs::read_dir(folder).expect("it is there"));
+        let files = folders.map(|folder| fs::read_dir(folder).expect("directory should be readable"));
         Vec::from_iter(
             files
                 .into_iter()
                 .flatten()
-                .map(|entry| entry.expect("it is there").path()),
+                .map(|entry| entry.expect("directory should be readable").path()),
         )
     };
     let mut replica = Replica::new().restart(|directory| {
-        fs::write(directory.join("upload-unfinished"), "").expect("it is written");
+        fs::write(directory.join("upload-unfinished"), "").expect("file should be writable");
     });
     let [first, _] = staged(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&first));
     let files = files(replica.dir.path());
     assert_eq!(files.len(), 6, "{files:?}");
     for file in files {
-        let mode = file.metadata().expect("it is there").permissions().mode();
+        let mode = file.metadata().expect("file should exist").permissions().mode();
         assert_eq!(mode & 0o077, 0, "{}", file.display());
     }
 }

@@ -1,4 +1,4 @@
-//! One call over HTTP: its requests, and the bytes of its answer.
+//! A call: one HTTP request with its Hrana requests, and the encoding of its response.
 
 use bytes::Bytes;
 use libsql_hrana::proto::{
@@ -14,27 +14,27 @@ use crate::statements::hrana::{Statements, answer, batch};
 use crate::statements::value;
 use crate::statements::words::Verb;
 
-/// A call of a client.
+/// One HTTP request to a Hrana endpoint.
 pub struct Call {
-    /// Its requests.
+    /// The Hrana requests.
     pub requests: Requests,
-    /// The client that waits for it.
+    /// The client that is waiting for the response.
     pub caller: Caller,
-    /// Its term and its number.
+    /// The term and request ID.
     pub origin: Origin,
 }
 
-/// The term for which a call has come to a leader, and its number if another replica has passed it on.
+/// The term in which a call reached the leader, and its request ID if it was forwarded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Origin {
-    /// Its changes may be appended only in this term.
+    /// The only term in which the call's changes may be appended.
     pub term: Option<u64>,
-    /// The number under which another replica waits for its [`Receipt`].
+    /// The ID under which the forwarding replica waits for the [`Receipt`].
     pub number: Option<u128>,
 }
 
 impl Origin {
-    /// Returns the receipt for the replica that waits, if one does.
+    /// Returns the receipt for the forwarding replica, if there is one.
     pub fn receipt(&self, answer: Option<Bytes>) -> Option<Receipt> {
         self.number.map(|call| Receipt { call, answer })
     }
@@ -42,33 +42,34 @@ impl Origin {
 
 /// The body of a call.
 pub enum Requests {
-    /// Many requests, with one answer.
+    /// A list of requests with a single JSON response.
     Pipeline(PipelineReqBody),
-    /// One batch, with an answer of many lines.
+    /// One batch, with a response in JSON lines.
     Cursor(CursorReqBody),
 }
 
-/// The best way for a call, as far as its words tell. Each way gives the right answer to any call.
+/// The execution path for a call, guessed from its keywords. It only affects performance, because
+/// every path handles every call correctly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// It reads, and leaves nothing open.
+    /// The call only reads, and leaves no transaction open.
     Reader,
-    /// It writes, and leaves nothing open.
+    /// The call writes, and leaves no transaction open.
     Writer,
-    /// It needs a connection of its own.
+    /// The call needs its own connection.
     Session,
 }
 
 /// The results of a call's requests.
 pub enum Results {
-    /// Those of a pipeline.
+    /// The results of a pipeline.
     Pipeline(Vec<StreamResult>),
-    /// Those of a cursor.
+    /// The results of a cursor.
     Cursor(BatchResult),
 }
 
 impl Requests {
-    /// Returns the name of the stream that the call continues.
+    /// Returns the baton of the stream that the call continues, if any.
     pub fn baton(&self) -> Option<&str> {
         match self {
             Self::Pipeline(body) => body.baton.as_deref(),
@@ -76,7 +77,7 @@ impl Requests {
         }
     }
 
-    /// Returns the best way for the call.
+    /// Returns the preferred execution path.
     pub fn way(&self) -> Way {
         let verbs = match self {
             Self::Pipeline(body) => body.requests.iter().flat_map(verbs).collect(),
@@ -92,7 +93,7 @@ impl Requests {
         }
     }
 
-    /// Carries out all requests.
+    /// Executes all requests.
     pub fn carry_out(&self, session: &mut impl Statements) -> Results {
         match self {
             Self::Pipeline(body) => {
@@ -106,9 +107,9 @@ impl Requests {
 
 fn verbs(request: &StreamRequest) -> Vec<Verb> {
     match request {
-        StreamRequest::Execute(it) => Vec::from_iter(it.stmt.sql.as_deref().map(Verb::of)),
-        StreamRequest::Batch(it) => verbs_of_batch(&it.batch),
-        StreamRequest::StoreSql(it) => vec![Verb::of(&it.sql)],
+        StreamRequest::Execute(execute) => Vec::from_iter(execute.stmt.sql.as_deref().map(Verb::of)),
+        StreamRequest::Batch(batch) => verbs_of_batch(&batch.batch),
+        StreamRequest::StoreSql(store) => vec![Verb::of(&store.sql)],
         StreamRequest::Sequence(_) => vec![Verb::Other],
         _ => Vec::new(),
     }
@@ -120,7 +121,7 @@ fn verbs_of_batch(batch: &Batch) -> Vec<Verb> {
 }
 
 impl Results {
-    /// Returns the body of the answer. With a baton, the client can continue its stream.
+    /// Encodes the response body. A baton lets the client continue its stream.
     pub fn into_bytes(self, baton: Option<String>) -> Bytes {
         let (base_url, infinities) = (None, self.infinities());
         let body = match self {
@@ -149,11 +150,11 @@ impl Results {
 fn statement_results(result: &StreamResult) -> Vec<&StmtResult> {
     match result {
         StreamResult::Ok {
-            response: StreamResponse::Execute(it),
-        } => vec![&it.result],
+            response: StreamResponse::Execute(execute),
+        } => vec![&execute.result],
         StreamResult::Ok {
-            response: StreamResponse::Batch(it),
-        } => it.result.step_results.iter().flatten().collect(),
+            response: StreamResponse::Batch(batch),
+        } => batch.result.step_results.iter().flatten().collect(),
         _ => Vec::new(),
     }
 }
@@ -186,5 +187,5 @@ fn lines(first: &CursorRespBody, result: BatchResult) -> Vec<u8> {
 }
 
 fn json(answer: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(answer).expect("an answer can be written")
+    serde_json::to_vec(answer).expect("response should serialize")
 }

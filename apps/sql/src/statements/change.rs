@@ -1,4 +1,4 @@
-//! The changes that a transaction has made.
+//! Captures the pages that a transaction has changed.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -9,11 +9,11 @@ use rusqlite::ffi::SQLITE_CONSTRAINT_COMMITHOOK;
 use crate::files::frames::Frames;
 use crate::files::pages::{Page, PagesError, Stamp, count, numbers};
 
-/// Lets a transaction write, and begins it if it hasn't read. The database may grow to `count_max` pages. Returns how many pages there
-/// are, for [`take`].
+/// Prepares a transaction for writing, and begins one if none is open. The database may grow to
+/// `count_max` pages. Returns the current page count, for [`take`].
 ///
 /// # Errors
-/// Those of SQLite, also if what was read has changed since.
+/// If a SQLite operation fails, including when the transaction's snapshot is outdated.
 pub fn begin(connection: &Connection, count_max: u32) -> rusqlite::Result<u32> {
     if connection.is_autocommit() {
         connection.prepare_cached("BEGIN IMMEDIATE")?.execute([])?;
@@ -27,10 +27,12 @@ fn limit(connection: &Connection, count_max: u32) -> rusqlite::Result<()> {
     connection.query_row(&limit, [], |_| Ok(()))
 }
 
-/// Takes a transaction back. Returns the index of the change before it, and the pages that it had written. Some may be as they were.
+/// Rolls back a transaction. Returns the index of the preceding change and the pages that the
+/// transaction wrote, some of which may be unchanged.
 ///
 /// # Errors
-/// Those of SQLite and its files, and if a row is missing that another one refers to. The transaction is taken back also then.
+/// If a SQLite or file operation fails, or a foreign key is violated. The transaction is still
+/// rolled back.
 pub fn take(
     connection: &Connection,
     frames: &Frames,
@@ -41,15 +43,16 @@ pub fn take(
     written
 }
 
-/// Takes a transaction back, unless SQLite has done that already.
+/// Rolls back the open transaction, if any.
 pub fn roll_back(connection: &Connection) {
     if !connection.is_autocommit() {
-        // A connection that keeps its transaction is not used again.
+        // If this fails, the connection is not reused.
         let _ = connection.execute_batch("ROLLBACK");
     }
 }
 
-/// SQLite looks only at `COMMIT` whether all rows are there that others refer to. Then the connection refuses it, and takes everything back.
+/// Attempts a `COMMIT`, because only that checks deferred foreign keys. The commit hook then turns
+/// it into a rollback.
 fn end(connection: &Connection) -> rusqlite::Result<()> {
     let Err(error) = connection.execute_batch("COMMIT") else {
         return Ok(());
@@ -63,18 +66,18 @@ fn end(connection: &Connection) -> rusqlite::Result<()> {
     }
 }
 
-/// The index of the change before, and the pages that the transaction has written.
+/// Returns the index of the preceding change and the pages that the transaction has written.
 fn written(
     connection: &Connection,
     frames: &Frames,
     before: u32,
 ) -> Result<(u64, Vec<Page>), PagesError> {
-    // Tables for the search in texts keep new words in memory until there is a savepoint.
+    // A savepoint makes full-text tables flush their pending terms.
     connection.execute_batch("SAVEPOINT written; RELEASE written")?;
     let listed = listed(connection, frames)?;
     let after = count(connection)?;
     let mut written = BTreeSet::from_iter(listed.iter().copied());
-    // SQLite writes the first page only when the transaction ends.
+    // SQLite writes page 1 only at commit.
     written.insert(1);
     written.extend(numbers(before + 1..=after));
     let pages = written.into_iter().filter(|number| *number <= after);
@@ -87,18 +90,18 @@ fn written(
     Ok((base, pages))
 }
 
-/// Has SQLite write all pages that the transaction has changed, but for the first, and returns their numbers.
+/// Flushes all dirty pages except page 1 to the WAL, and returns their numbers.
 fn listed(connection: &Connection, frames: &Frames) -> Result<Vec<u32>, PagesError> {
     if connection.is_busy() {
-        // SQLite would leave out the pages at which a statement reads.
-        return Err(io::Error::other("a statement of the transaction still runs").into());
+        // SQLite would skip the pages that a running statement is using.
+        return Err(io::Error::other("a statement of the transaction is still running").into());
     }
     connection.cache_flush()?;
     Ok(frames.uncommitted()?)
 }
 
-/// Changes something that must be listed. Otherwise, changes of the transaction could be missing in the list as well, and its client would
-/// believe them committed.
+/// Makes a test change and checks that the WAL index lists it. Otherwise, an empty list could hide
+/// real changes that the client would believe were committed.
 fn prove_that_changes_are_listed(
     connection: &Connection,
     frames: &Frames,
@@ -107,7 +110,8 @@ fn prove_that_changes_are_listed(
     connection.execute_batch("CREATE TABLE little_raft_never_committed (x)")?;
     match listed(connection, frames)?.is_empty() {
         true => {
-            let text = "SQLite doesn't say which pages have changed; nothing was committed, and this replica must be started again";
+            let text = "cannot determine which pages have changed; nothing was committed, and this \
+                 replica must be restarted";
             Err(io::Error::other(text).into())
         }
         false => Ok(()),

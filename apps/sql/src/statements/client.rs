@@ -1,4 +1,5 @@
-//! A client's connection to the database. It can't commit, and can't touch what the replica needs.
+//! A restricted SQLite connection for clients. It cannot commit, or change anything that
+//! replication depends on.
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -18,13 +19,15 @@ use crate::statements::counters::Counters;
 use crate::statements::sandbox::{self, is_refused_call, refusal};
 use crate::statements::words::{Verb, is_read_only_begin};
 
-/// The longest text, blob or row. No call or answer could carry a longer one.
+/// The maximum size of a string, blob or row. No request or response could carry a larger one.
 const VALUE_BYTES_MAX: i32 = 64 << 20;
-/// A connection keeps so many prepared statements, each with a text of at most so many bytes.
+/// The capacity of a connection's statement cache, and the maximum SQL length of a cached
+/// statement.
 const KEPT: (usize, usize) = (32, 4 << 10);
-/// SQLite asks so often, in its own steps, whether a statement should end. One step can be a slow function.
+/// The number of SQLite VM steps between interrupt checks. It is low because one step can be a slow
+/// function.
 pub const STEPS: i32 = 100;
-/// The settings that change what later statements do, each with its value on a new connection.
+/// The settings that affect later statements, each with its value on a new connection.
 const SETTINGS: &[(&str, bool)] = &[
     ("PRAGMA defer_foreign_keys", false),
     ("PRAGMA foreign_keys", true),
@@ -32,14 +35,14 @@ const SETTINGS: &[(&str, bool)] = &[
     ("PRAGMA legacy_alter_table", false),
     ("PRAGMA recursive_triggers", false),
     ("PRAGMA reverse_unordered_selects", false),
-    // `PRAGMA case_sensitive_like` can't be read.
+    // `PRAGMA case_sensitive_like` cannot be read.
     ("SELECT 'a' LIKE 'A'", true),
 ];
 
 /// The effect of a statement on the transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Kind {
-    /// It reads or changes data.
+    /// The statement reads or changes data.
     #[default]
     Plain,
     /// `BEGIN`.
@@ -48,28 +51,28 @@ pub enum Kind {
     Commit,
     /// `ROLLBACK`, but not to a savepoint.
     RollBack,
-    /// `SAVEPOINT`, and what ends one.
+    /// `SAVEPOINT`, `RELEASE` or `ROLLBACK TO`.
     Savepoint,
 }
 
-/// The facts about a statement that SQLite tells while it prepares it.
+/// The properties of a statement, as reported by SQLite's authorizer during preparation.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
-    /// Its effect on the transaction.
+    /// The effect on the transaction.
     pub kind: Kind,
-    /// It may write to the database.
+    /// Whether it may write to the database.
     pub writes: bool,
-    /// It inserts rows.
+    /// Whether it inserts rows.
     pub inserts: bool,
-    /// It changes rows.
+    /// Whether it changes rows.
     pub changes: bool,
-    /// It begins a transaction that only reads.
+    /// Whether it begins a read-only transaction.
     pub is_read_only: bool,
-    /// It changes a setting of its connection, or asks how many rows that has changed.
+    /// Whether it changes a connection setting or reads the connection's change counters.
     pub needs_own_connection: bool,
-    /// It drops a table or a view. SQLite reports that as a deletion of rows, too.
+    /// Whether it drops a table or view, which SQLite also reports as a deletion of rows.
     drops: bool,
-    /// Why it is refused.
+    /// The reason why it is denied.
     refusal: Option<String>,
 }
 
@@ -79,14 +82,15 @@ pub struct Prepared<'a> {
     pub connection: &'a Connection,
     /// The statement.
     pub statement: Held<'a>,
-    /// The facts about it.
+    /// The statement's properties.
     pub seen: Seen,
 }
 
-/// Lets all writes fail, or allows them again. The replica can take the database only from a connection that has a turn.
+/// Disables or enables writes. Only a connection that holds a turn may write, because the state
+/// machine can preempt no other.
 ///
 /// # Errors
-/// Those of SQLite.
+/// If a SQLite operation fails.
 pub fn set_read_only(connection: &Connection, is_read_only: bool) -> rusqlite::Result<()> {
     connection.pragma_update(None, "query_only", is_read_only)
 }
@@ -105,9 +109,9 @@ pub fn end_snapshot(connection: &Connection) {
 
 /// A prepared statement.
 pub enum Held<'a> {
-    /// It ends after its run.
+    /// A statement that is finalized after use.
     Once(Statement<'a>),
-    /// Its connection keeps it.
+    /// A statement from the connection's cache.
     Kept(CachedStatement<'a>),
 }
 
@@ -131,15 +135,16 @@ impl DerefMut for Held<'_> {
     }
 }
 
-/// The call for which statements run. The handler of the call owns the value, and drops it when the client hangs up.
+/// A liveness handle for a request. Its handler owns the value, and drops it when the client
+/// disconnects.
 pub type Caller = Weak<()>;
 
 /// A connection for clients.
 #[derive(Clone)]
 pub struct Client {
-    /// The replica takes its lock to end a transaction that is in its way.
+    /// The connection. The state machine locks it to roll back a transaction that blocks it.
     pub connection: Arc<Mutex<Connection>>,
-    /// The limits of its statements, and the facts about them.
+    /// The limits and properties of its statements.
     pub watched: Arc<Watched>,
     /// The values of `changes()` and `last_insert_rowid()`.
     pub counters: Counters,
@@ -159,28 +164,32 @@ struct Watch {
     snapshot_started: Instant,
     /// The snapshot must be released, because it keeps an oversized WAL from being truncated.
     is_aborted: bool,
-    /// The facts about earlier statements. SQLite doesn't tell them again for one that is kept. They end with the schema's version.
+    /// The properties of earlier statements, because the authorizer does not run for cached ones.
+    /// They are valid for one schema version.
     known: HashMap<String, Seen>,
     schema_version: u64,
-    /// The schema or a setting may have changed. The connection then keeps no statement, and gets no further client.
+    /// Whether the schema or a setting may have changed. If so, the connection caches no statements
+    /// and is not reused.
     is_unusual: bool,
 }
 
 impl Client {
-    /// Opens a database whose schema has this version, or a later one.
+    /// Opens a database whose schema is at `schema_version` or later.
     ///
     /// # Errors
-    /// Those of SQLite.
+    /// If a SQLite operation fails.
     pub fn open(path: &Path, schema_version: u64) -> rusqlite::Result<Self> {
         let mut connection = sandbox::open(path)?;
-        // `TRUSTED_SCHEMA` stays on, or views couldn't search in texts. The authorizer also sees what views and triggers do.
+        // `TRUSTED_SCHEMA` stays on, because views need it for full-text search. The authorizer
+        // also checks views and triggers.
         connection.set_limit(Limit::SQLITE_LIMIT_ATTACHED, 0)?;
         connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, VALUE_BYTES_MAX)?;
-        // The write-ahead log has each page of a transaction once, if SQLite keeps them in memory until it is told to write them.
-        // Other pages get 200 KiB, because there are more than a thousand connections. The system's cache has them, too.
+        // Disabling cache spills puts each page of a transaction in the WAL only once. The cache
+        // for clean pages is only 200 KiB, because there can be over a thousand connections and the
+        // OS caches those pages too.
         connection.execute_batch("PRAGMA cache_size = -200; PRAGMA cache_spill = 2000000000")?;
         connection.set_prepared_statement_cache_capacity(KEPT.0);
-        // The changes of a transaction go to all replicas, and come back from there.
+        // Block local commits, because changes take effect only through the Raft log.
         connection.commit_hook(Some(|| true))?;
         let watched = Arc::new(Watched(Mutex::new(Watch {
             seen: Seen::default(),
@@ -208,12 +217,12 @@ impl Client {
         })
     }
 
-    /// Returns the time since it was opened.
+    /// Returns the time since the connection was opened.
     pub fn age(&self) -> Duration {
         self.opened_at.elapsed()
     }
 
-    /// Returns whether statements do the same on this connection as on a new one.
+    /// Returns whether statements behave on this connection as on a new one.
     pub fn has_usual_settings(&self) -> bool {
         let connection = lock(&self.connection);
         let read = |sql| connection.query_row(sql, [], |row| row.get(0));
@@ -223,7 +232,7 @@ impl Client {
 }
 
 impl Watched {
-    /// Lets each of the next statements end after this time, or when this caller leaves.
+    /// Interrupts each subsequent statement after `statement_max`, or when `caller` disconnects.
     pub fn work_for(&self, caller: Option<Caller>, statement_max: Duration) {
         let mut watch = lock(&self.0);
         (watch.caller, watch.statement_max) = (caller, statement_max);
@@ -251,31 +260,33 @@ impl Watched {
         }
     }
 
-    /// Returns whether nobody waits for the answer any more.
+    /// Returns whether the client has disconnected.
     pub fn has_caller_left(&self) -> bool {
         lock(&self.0).has_caller_left()
     }
 
-    /// Returns whether the connection knows this version of the schema, and no statement has changed that or a setting.
+    /// Returns whether the connection is at this schema version, and no statement has changed the
+    /// schema or a setting.
     pub fn is_usual_at(&self, schema_version: u64) -> bool {
         let watch = lock(&self.0);
         !watch.is_unusual && watch.schema_version == schema_version
     }
 
-    /// Lets the connection forget an older schema. None of its statements may run.
+    /// Discards the connection's cached schema if it may be outdated. No statement may be running.
     ///
     /// # Errors
-    /// Those of SQLite.
+    /// If a SQLite operation fails.
     pub fn move_to(&self, connection: &Connection, schema_version: u64) -> rusqlite::Result<()> {
         if self.is_usual_at(schema_version) {
             return Ok(());
         }
         lock(&self.0).is_unusual = true;
-        // SQLite prepares statements with the schema that it has read last. This makes it forget that schema, and begins no read.
+        // SQLite prepares statements against the schema that it last read. This discards that
+        // schema without starting a read.
         connection.execute_batch("PRAGMA writable_schema = RESET")
     }
 
-    /// Does something for a client, whose statements are watched.
+    /// Runs `work` with the authorizer and the timeout for client statements enabled.
     pub fn for_client<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut watch = lock(&self.0);
         (watch.until, watch.is_client) = (Instant::now() + watch.statement_max, true);
@@ -285,7 +296,8 @@ impl Watched {
         result
     }
 
-    /// Says why a statement has failed that was interrupted: the replica needed the database, unless its time was over.
+    /// Refines an interrupt: unless the statement timed out or its client disconnected, the state
+    /// machine preempted it.
     pub fn explain(&self, failure: Failure) -> Failure {
         match failure.code {
             "SQLITE_INTERRUPT" if !lock(&self.0).is_over() => Failure::turn_lost(),
@@ -293,10 +305,10 @@ impl Watched {
         }
     }
 
-    /// Prepares one statement of a client, or finds it among those that are kept.
+    /// Prepares a single client statement, or takes it from the cache.
     ///
     /// # Errors
-    /// Those of SQLite, and if the statement is refused.
+    /// If the statement is denied, or a SQLite operation fails.
     pub fn prepare<'a>(
         &self,
         connection: &'a Connection,
@@ -306,7 +318,7 @@ impl Watched {
         let sql = if is_read_only { "BEGIN" } else { sql };
         let mut watch = lock(&self.0);
         watch.is_unusual |= !Verb::of(sql).is_plain();
-        // `rusqlite` trims a text that it keeps, also of signs that are no space for SQLite.
+        // `rusqlite` trims cached SQL, including characters that are not whitespace to SQLite.
         let may_keep = !watch.is_unusual && sql.len() <= KEPT.1 && sql.trim() == sql.trim_ascii();
         let known = watch.known.get(sql).filter(|_| may_keep).cloned();
         drop(watch);
@@ -318,7 +330,7 @@ impl Watched {
             },
             None => {
                 let prepared = self.observe(connection, || self.prepare_only(connection, sql))?;
-                let prepared = prepared.expect("there is one");
+                let prepared = prepared.expect("SQL should contain a statement");
                 if may_keep {
                     lock(&self.0).learn(sql, &prepared.seen);
                 }
@@ -329,8 +341,8 @@ impl Watched {
         Ok(prepared)
     }
 
-    /// `Connection::prepare` would prepare all further statements of the text, each deeper in the stack, and a `PRAGMA` acts when it
-    /// is prepared.
+    /// Prepares only the first statement. `Connection::prepare` would prepare all others
+    /// recursively, and a `PRAGMA` takes effect when it is prepared.
     fn prepare_only<'a>(
         &self,
         connection: &'a Connection,
@@ -350,7 +362,7 @@ impl Watched {
     /// Prepares the next statement of a client's script.
     ///
     /// # Errors
-    /// Those of SQLite, and if the statement is refused.
+    /// If the statement is denied, or a SQLite operation fails.
     pub fn prepare_next<'a>(
         &self,
         connection: &'a Connection,
@@ -375,12 +387,12 @@ impl Watched {
             return Ok(None);
         };
         if statement.is_explain() != 0 {
-            // SQLite has told the facts about the statement behind `EXPLAIN`, which doesn't run.
+            // The authorizer reported the explained statement, which does not run.
             seen = Seen::default();
         } else {
             seen.writes |= !statement.readonly();
         }
-        // A virtual table prepares writes of its own when it is first used, also for a read.
+        // A virtual table prepares its own write statements on first use, even for a read.
         seen.changes &= !seen.drops && seen.writes;
         seen.inserts &= seen.changes;
         Ok(Some(Prepared {
@@ -442,7 +454,7 @@ impl Watch {
             AuthAction::DropTable { .. }
             | AuthAction::DropView { .. }
             | AuthAction::DropVtable { .. } => seen.drops = true,
-            // SQLite takes these for reads.
+            // SQLite classifies these as reads.
             AuthAction::Function {
                 function_name: name,
             }

@@ -1,4 +1,4 @@
-//! `changes()` and `last_insert_rowid()` match an ordinary SQLite connection.
+//! Tests that `changes()` and `last_insert_rowid()` match an ordinary SQLite connection.
 
 use rusqlite::Connection;
 

@@ -1,4 +1,4 @@
-//! Functions of SQLite that `rusqlite` lacks.
+//! SQLite functions that `rusqlite` does not expose.
 #![allow(unsafe_code)]
 
 use std::sync::atomic::{AtomicPtr, Ordering};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicPtr, Ordering};
 use rusqlite::functions::FunctionFlags;
 use rusqlite::{Connection, ffi};
 
-/// Returns whether a `COMMIT` would fail now, because a row is missing that another one refers to.
+/// Returns whether a `COMMIT` would fail now because of a deferred foreign key violation.
 pub fn has_broken_foreign_keys(connection: &Connection) -> bool {
     let (mut broken, mut highest) = (0, 0);
     // SAFETY: the handle is open while the connection is borrowed, and no other thread has it. Both pointers are to live integers.

@@ -1,5 +1,6 @@
-//! Requests of libSQL's protocol *Hrana*, over HTTP: many in one call, on one session.
-//! <https://github.com/tursodatabase/libsql/blob/main/docs/HRANA_3_SPEC.md> describes it.
+//! Executes requests of Hrana, the libSQL protocol, over HTTP. All requests of a call run on one
+//! session. The protocol is specified at
+//! <https://github.com/tursodatabase/libsql/blob/main/docs/HRANA_3_SPEC.md>.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,50 +19,50 @@ use crate::statements::client::Prepared;
 use crate::statements::statistics::Statistics;
 use crate::statements::value;
 
-/// The most that the answer to one call may contain, in bytes.
+/// The maximum size of the rows in one response, in bytes.
 const ANSWER_MAX: usize = 64 << 20;
-/// The most texts that a client may store.
+/// The maximum number of SQL texts that a stream may store.
 const TEXTS_MAX: usize = 1_000;
-/// The most bytes of these texts together.
+/// The maximum total size of a stream's stored SQL texts.
 const TEXTS_BYTES_MAX: usize = 64 << 20;
 
-/// Carries out a prepared statement.
+/// A callback that runs a prepared statement.
 pub type Run<'a, T> = &'a mut dyn FnMut(&mut Prepared<'_>) -> Result<T, Failure>;
 
-/// Something that carries out the statements of one client.
+/// An executor for the statements of one client.
 pub trait Statements {
-    /// Carries out one statement. `run` binds its values and collects its rows.
+    /// Executes one statement. `run` binds its arguments and collects its rows.
     ///
     /// # Errors
-    /// Those of SQLite, and if the changes can't be committed.
+    /// If the statement fails, or its changes cannot be committed.
     fn execute<T: Default>(&mut self, sql: &str, run: Run<'_, T>) -> Result<T, Failure>;
 
-    /// Carries out many statements, and ends at the first that fails.
+    /// Executes a script, stopping at the first statement that fails.
     ///
     /// # Errors
-    /// As [`execute`](Self::execute).
+    /// See [`execute`](Self::execute).
     fn execute_all(&mut self, sql: &str) -> Result<(), Failure>;
 
-    /// Looks at a statement without carrying it out.
+    /// Inspects a statement without executing it.
     ///
     /// # Errors
-    /// Those of SQLite.
+    /// If the statement cannot be prepared.
     fn describe<T>(&mut self, sql: &str, look: fn(&Statement<'_>) -> T) -> Result<T, Failure>;
 
-    /// Returns whether the client has begun no transaction.
+    /// Returns whether the client has no open transaction.
     fn is_autocommit(&self) -> bool;
 
-    /// Returns what the protocol keeps for the client.
+    /// Returns the client's protocol state.
     fn stream(&mut self) -> &mut Stream;
 }
 
-/// The protocol's state for one client.
+/// The protocol state of one client.
 pub struct Stream {
-    /// Texts that the client has stored under a number.
+    /// The SQL texts that the client has stored, by ID.
     pub texts: HashMap<i32, String>,
-    /// The bytes of all rows in the answer to the current call.
+    /// The size of all rows in the current response.
     pub answer_bytes: usize,
-    /// The client has closed it.
+    /// Whether the client has closed the stream.
     pub is_closed: bool,
     statistics: Arc<Statistics>,
 }
@@ -78,7 +79,7 @@ impl Stream {
     }
 }
 
-/// Carries out one request.
+/// Executes one request.
 pub fn answer(session: &mut impl Statements, request: &StreamRequest) -> StreamResult {
     if matches!(request, StreamRequest::Close(_)) {
         session.stream().is_closed = true;
@@ -88,7 +89,7 @@ pub fn answer(session: &mut impl Statements, request: &StreamRequest) -> StreamR
     if session.stream().is_closed {
         let closed = Failure::new(
             "STREAM_CLOSED",
-            "the request comes after the one that has closed the stream",
+            "the stream was closed by an earlier request",
         );
         return StreamResult::Error {
             error: error(closed),
@@ -102,7 +103,7 @@ pub fn answer(session: &mut impl Statements, request: &StreamRequest) -> StreamR
     }
 }
 
-/// Returns a failure as clients get it.
+/// Converts a failure to a Hrana error.
 pub fn error(failure: Failure) -> Error {
     Error {
         message: failure.message,
@@ -139,7 +140,8 @@ fn respond(
             let bytes: usize = texts.values().map(String::len).sum();
             if texts.len() >= TEXTS_MAX || bytes + request.sql.len() > TEXTS_BYTES_MAX {
                 let text = format!(
-                    "a stream may store {TEXTS_MAX} texts of {TEXTS_BYTES_MAX} bytes together at most"
+                    "too many stored SQL texts (limit: {TEXTS_MAX} texts and {TEXTS_BYTES_MAX} \
+                     bytes per stream)"
                 );
                 return Err(Failure::new("SQL_STORE_FULL", text));
             }
@@ -161,19 +163,19 @@ fn respond(
         StreamRequest::Close(_) | StreamRequest::None => {
             return Err(Failure::new(
                 "UNKNOWN_REQUEST",
-                "this server does not know the type of the request",
+                "unknown request type",
             ));
         }
     })
 }
 
-/// A statement is sent as a text, or as the number of a stored one.
+/// Resolves a statement that is given either as SQL or as the ID of a stored text.
 fn text(stream: &Stream, sql: &Option<String>, number: Option<i32>) -> Result<String, Failure> {
     let stored = || stream.texts.get(&number?);
     sql.as_ref().or_else(stored).cloned().ok_or_else(|| {
         Failure::new(
             "SQL_NOT_FOUND",
-            "the request has neither a text nor the number of a stored one",
+            "the request has neither `sql` nor a known `sql_id`",
         )
     })
 }
@@ -205,7 +207,7 @@ fn nothing() -> StmtResult {
     }
 }
 
-/// Runs a statement, and adds the size of its rows to `bytes`.
+/// Runs a statement and adds the size of its rows to `bytes`.
 fn run(
     prepared: &mut Prepared<'_>,
     wants_rows: bool,
@@ -227,7 +229,7 @@ fn run(
             let value = value::from_sqlite(row.get_ref(column)?);
             *bytes += value::bytes(&value);
             if *bytes > ANSWER_MAX {
-                let text = format!("the answer would have more than {ANSWER_MAX} bytes");
+                let text = format!("response too large (limit: {ANSWER_MAX} bytes)");
                 return Err(Failure::new("RESPONSE_TOO_LARGE", text));
             }
             values.push(value);
@@ -235,7 +237,8 @@ fn run(
         rows.push(Row { values });
     }
     drop(found);
-    // SQLite prepares a statement again if the schema has changed before its first step. So its columns are only known now.
+    // SQLite re-prepares a statement if the schema changed before its first step, so the columns
+    // are final only now.
     let cols = statement.columns().map(|column| Col {
         name: Some(column.name().to_owned()),
         decltype: column.decl_type().map(str::to_owned),
@@ -273,7 +276,7 @@ fn describe(statement: &Statement<'_>) -> DescribeResult {
     }
 }
 
-/// Carries out statements, each under a condition on those before.
+/// Executes a batch, in which each step can depend on the results of earlier ones.
 pub fn batch(session: &mut impl Statements, batch: &Batch) -> BatchResult {
     let mut result = BatchResult::default();
     for step in &batch.steps {

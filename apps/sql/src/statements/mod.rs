@@ -1,7 +1,7 @@
-//! The statements of clients. They run in SQLite, and their changes become commands.
+//! Executes client statements in SQLite and turns their changes into commands.
 //!
-//! A call that is a whole transaction goes to its database's [`writer`], which runs many of them in one transaction of SQLite. Any other
-//! call gets a [`session`] of its own.
+//! A call that contains a whole transaction goes to its database's [`writer`], which batches many
+//! calls into one SQLite transaction. Any other call gets its own [`session`].
 
 pub mod call;
 pub mod change;
@@ -35,10 +35,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::failure::Failure;
 
-/// The number of quick reads of one database that run at a time. As many connections wait for them.
+/// The number of concurrent short reads per database, which is also the size of its connection
+/// pool.
 pub const READERS: usize = 2;
 
-/// The most threads for the new sessions of one database. The rest are for other databases.
+/// The maximum number of threads for new sessions of one database, so that others are not starved.
 const THREADS: usize = 256;
 
 /// The limit on concurrent backups of one database, separately for the operator and for other
@@ -47,16 +48,16 @@ const BACKUPS: usize = 4;
 
 /// The queues and statistics that the clients of one database share.
 pub struct Traffic {
-    /// The calls that wait for the writer.
+    /// The calls that are waiting for the writer.
     pub writes: writer::Queue,
-    /// A permit for each reader.
+    /// One permit per concurrent reader.
     pub readers: Semaphore,
     threads: Arc<Semaphore>,
     backups: Arc<Semaphore>,
     operator_backups: Arc<Semaphore>,
-    /// The permit for the one upload that may run.
+    /// A single permit, so that only one upload runs at a time.
     pub upload: Arc<Semaphore>,
-    /// The statements that have run here.
+    /// The statistics of the statements executed on this replica.
     pub statistics: Arc<statistics::Statistics>,
 }
 
@@ -75,10 +76,10 @@ impl Default for Traffic {
 }
 
 impl Traffic {
-    /// Waits until this database may take one more thread. The thread keeps the permit.
+    /// Waits until this database may use another thread. The thread must hold the permit.
     pub async fn wait_for_thread(&self) -> OwnedSemaphorePermit {
         let permit = Arc::clone(&self.threads).acquire_owned().await;
-        permit.expect("nobody closes it")
+        permit.expect("semaphore should never be closed")
     }
 
     /// Returns a permit that the backup keeps until it ends.
@@ -91,7 +92,7 @@ impl Traffic {
             false => &self.backups,
         };
         Arc::clone(backups).try_acquire_owned().map_err(|_| {
-            let text = format!("{BACKUPS} backups of this database are running; try again later");
+            let text = format!("too many concurrent backups of this database (limit: {BACKUPS}); retry later");
             Failure::new("SQLITE_BUSY", text)
         })
     }

@@ -1,4 +1,4 @@
-//! Connections that wait for their next client, with their prepared statements.
+//! A pool of idle connections with their prepared statements.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -10,13 +10,14 @@ use crate::files::turns::lock;
 use crate::statements::READERS;
 use crate::statements::client::{Client, Watched, end_snapshot, has_snapshot, set_read_only};
 
-/// No connection is used again after this time. A new one learns what `ANALYZE` has found.
+/// The maximum age for reuse, so that new connections pick up the results of `ANALYZE`.
 const AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The idle connections of one database.
 #[derive(Default)]
 pub struct Pool {
-    /// These have never written, so `changes()` and the like tell of no other client.
+    /// These have never written, so `changes()` and similar functions reveal nothing about other
+    /// clients.
     readers: Mutex<Vec<Client>>,
     writer: Mutex<Vec<Client>>,
     /// Every connection that can hold a read snapshot, whether it is idle or in use.
@@ -25,20 +26,20 @@ pub struct Pool {
 
 type WeakClient = (Weak<Mutex<Connection>>, Weak<Watched>);
 
-/// The kinds of connections.
+/// The role of a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It can't write until that is allowed.
+    /// A session's connection, which is read-only until writes are enabled.
     Reader,
-    /// It is for the database's writer.
+    /// The connection of the database's writer.
     Writer,
 }
 
 impl Pool {
-    /// Returns a connection that knows the newest schema, or a new one.
+    /// Returns an idle connection with the latest schema, or opens a new one.
     ///
     /// # Errors
-    /// Those of SQLite.
+    /// If a SQLite operation fails.
     pub fn take(&self, file: &OpenFile, role: Role) -> rusqlite::Result<Client> {
         let version = file.schema_version();
         let is_fit = |client: &Client| client.watched.is_usual_at(version) && client.age() < AGE_MAX;
@@ -84,7 +85,7 @@ impl Pool {
         }
     }
 
-    /// Keeps a connection, if it has no transaction and there is room.
+    /// Returns a connection to the pool, unless it has an open transaction or the pool is full.
     pub fn put(&self, client: Client, role: Role) {
         let is_idle = lock(&client.connection).is_autocommit();
         let mut idle = lock(self.of(role));

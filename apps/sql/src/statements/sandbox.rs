@@ -1,4 +1,5 @@
-//! The limits for SQL from outside, in a statement or in the schema of a file. It may reach the database, and no other file or memory.
+//! Restrictions on untrusted SQL, in statements or in the schema of an uploaded file. It may access
+//! its database, but no other files or memory.
 
 use std::path::Path;
 
@@ -9,19 +10,20 @@ use rusqlite::limits::Limit;
 
 use crate::files::pages;
 
-/// The longest pattern of `LIKE` and `GLOB`, in bytes. SQLite calls itself for each wildcard, and its own limit overflows the stack.
+/// The maximum length of a `LIKE` or `GLOB` pattern in bytes. SQLite recurses for each wildcard,
+/// and its default limit can overflow the stack.
 const PATTERN_BYTES_MAX: i32 = 5_000;
-/// These functions are refused. SQLite itself refuses `load_extension`, with the error that clients know from libSQL.
+/// The denied functions. SQLite itself rejects `load_extension`, with the same error as sqld.
 const FUNCTIONS_REFUSED: &[&str] = &[
-    // It tells and sets addresses of code. No setting turns that off for bound values.
+    // Reads and sets function pointers. No setting disables that for bound parameters.
     "fts3_tokenizer",
     "sqlite_log",
-    // These are for debugging. A view can make the first call itself until the stack overflows.
+    // Debugging functions. A view can make the first one recurse until the stack overflows.
     "rtreecheck",
     "rtreedepth",
     "rtreenode",
 ];
-/// Clients may create virtual tables of these modules.
+/// The virtual table modules that clients may use.
 const MODULES: &[&str] = &[
     "dbstat",
     "fts3",
@@ -33,7 +35,8 @@ const MODULES: &[&str] = &[
     "rtree",
     "rtree_i32",
 ];
-/// These read, or count only for the connection. Others could change what the replica relies on.
+/// The allowed pragmas, which only read or affect just the connection. Others could break
+/// replication.
 const PRAGMAS: &[&str] = &[
     "analysis_limit",
     "application_id",
@@ -70,13 +73,13 @@ const PRAGMAS: &[&str] = &[
     "table_xinfo",
     "user_version",
 ];
-/// These only read without a value.
+/// The pragmas that are allowed only without a value.
 const PRAGMAS_TO_READ: &[&str] = &["auto_vacuum", "journal_mode", "page_size", "synchronous"];
 
-/// Opens a database on which no statement can write pages, the schema, or the inner tables of a virtual table.
+/// Opens a connection on which no statement can directly write pages, the schema, or shadow tables.
 ///
 /// # Errors
-/// Those of SQLite.
+/// If a SQLite operation fails.
 pub fn open(path: &Path) -> rusqlite::Result<Connection> {
     let connection = pages::connect(path)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
@@ -85,15 +88,17 @@ pub fn open(path: &Path) -> rusqlite::Result<Connection> {
     Ok(connection)
 }
 
-/// Returns whether this is the call of a refused function. The replica's own statements can cause one, through a trigger or a virtual table.
+/// Returns whether the action calls a denied function. The replica's own statements can cause such
+/// a call through a trigger or a virtual table.
 pub fn is_refused_call(context: &AuthContext<'_>) -> bool {
     matches!(context.action, AuthAction::Function { function_name } if has(FUNCTIONS_REFUSED, function_name))
 }
 
-/// Returns why a client may not do this, or `None` if it may. An action that is not listed here is refused.
+/// Returns the reason why a client's action is denied, or `None` if it is allowed. Unlisted actions
+/// are denied.
 pub fn refusal(context: &AuthContext<'_>) -> Option<String> {
     let what = match context.action {
-        // Each way to create something temporary inserts it into the schema of `temp`.
+        // Creating any temporary object inserts it into the `temp` schema.
         AuthAction::Insert { .. } if context.database_name == Some("temp") => {
             "a temporary table, view or trigger".to_owned()
         }
@@ -132,15 +137,16 @@ pub fn refusal(context: &AuthContext<'_>) -> Option<String> {
         | AuthAction::Select
         | AuthAction::Transaction { .. }
         | AuthAction::Update { .. } => return None,
-        // `ATTACH` is an unknown action if its file is not a literal. `VACUUM` attaches a file, too.
+        // `ATTACH` is reported as an unknown action if its file name is not a literal. `VACUUM`
+        // also attaches a file.
         _ => "ATTACH, VACUUM and temporary objects".to_owned(),
     };
-    Some(format!("{what} can't be used on a replicated database"))
+    Some(format!("{what} cannot be used on a replicated database"))
 }
 
 fn is_allowed_pragma(name: &str, value: Option<&str>) -> bool {
     let reads = value.is_none() && has(PRAGMAS_TO_READ, name);
-    // Programs for SQLite often ask for what is the case here anyway.
+    // Applications often request WAL mode, which is already enabled.
     let is_so = name.eq_ignore_ascii_case("journal_mode")
         && value.is_some_and(|value| value.eq_ignore_ascii_case("wal"));
     reads || is_so || has(PRAGMAS, name)

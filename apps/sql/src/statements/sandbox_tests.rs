@@ -1,4 +1,4 @@
-//! Statements reach nothing but the database.
+//! Tests that statements can access nothing but their database.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use crate::statements::hrana::Statements;
 use crate::statements::session_tests::{Database, ask, code};
 
 impl Database {
-    /// Returns the code with which a statement with one bound text fails.
+    /// Runs a statement with one bound string, and returns its error code.
     fn code_with(&self, sql: &str, text: &str) -> Value {
         let statement = json!({ "sql": sql, "args": [{ "type": "text", "value": text }] });
         let call = json!({ "requests": [{ "type": "execute", "stmt": statement }] });
         let (_, answer) = self.send("POST", "/v2/pipeline", call.to_string());
-        let answer: Value = serde_json::from_slice(&answer).expect("it is JSON");
+        let answer: Value = serde_json::from_slice(&answer).expect("response should be JSON");
         answer["results"][0]["error"]["code"].clone()
     }
 }
@@ -28,28 +28,28 @@ fn no_statement_reads_or_sets_an_address_in_memory() {
     ] {
         assert_eq!(database.code_with(sql, text), "SQLITE_AUTH", "{sql}");
     }
-    // This table binds each new value, and passes it to the function.
+    // This table passes each new value to the function as a bound parameter.
     let table = "CREATE VIRTUAL TABLE f USING fts4(x, compress=fts3_tokenizer, uncompress=hex)";
     let mut client = database.session();
     assert_eq!(code(&mut client, table), None);
     assert!(code(&mut client, "INSERT INTO f VALUES ('simple')").is_some());
 }
 
-/// A new version of SQLite may bring more of them.
+/// A new SQLite version may add more such functions.
 #[test]
 fn all_functions_that_sqlite_marks_as_dangerous_are_refused() {
     const DIRECT_ONLY: u32 = 0x8_0000;
-    let plain = Connection::open_in_memory().expect("there is memory");
+    let plain = Connection::open_in_memory().expect("in-memory database should open");
     let list = "SELECT name, abs(narg) FROM pragma_function_list WHERE flags & ?";
-    let mut list = plain.prepare(list).expect("it is right");
+    let mut list = plain.prepare(list).expect("statement should be valid");
     let functions = list.query_map([DIRECT_ONLY], |row| <(String, u8)>::try_from(row));
-    let functions = Vec::from_iter(functions.expect("they are read").flatten());
+    let functions = Vec::from_iter(functions.expect("query should succeed").flatten());
     assert!(!functions.is_empty());
     let database = Database::new();
     for (name, count) in functions {
         let sql = format!("SELECT {name}({})", vec!["1"; count.into()].join(", "));
         let refused = code(&mut database.session(), &sql);
-        // `compat/beside.py` compares the reason for this one with libSQL's.
+        // `compat/beside.py` compares this function's error with that of sqld.
         let by_sqlite = (name == "load_extension").then_some("SQLITE_UNKNOWN");
         assert_eq!(refused, by_sqlite.or(Some("SQLITE_AUTH")), "{sql}");
     }
@@ -57,13 +57,13 @@ fn all_functions_that_sqlite_marks_as_dangerous_are_refused() {
 
 #[test]
 fn no_statement_opens_another_file() {
-    let (database, dir) = (Database::new(), tempfile::tempdir().expect("a directory"));
+    let (database, dir) = (Database::new(), tempfile::tempdir().expect("temp dir should be created"));
     let file = format!("file:{}/other?mode=rwc", dir.path().display());
     for sql in ["ATTACH ? AS other", "ATTACH ? || '' AS other", "DETACH ?"] {
         assert_eq!(database.code_with(sql, &file), "SQLITE_AUTH", "{sql}");
     }
     assert!(database.code_with("VACUUM INTO ?", &file).is_string());
-    assert_eq!(dir.path().read_dir().expect("it is there").count(), 0);
+    assert_eq!(dir.path().read_dir().expect("directory should exist").count(), 0);
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn only_the_first_statement_of_a_text_is_prepared() {
     assert_eq!(inserted[0]["code"], "SQLITE_CONSTRAINT");
 }
 
-/// The replica would wait for such a lock, and so would all other databases.
+/// Such a lock would block the state machine, and with it all other databases.
 #[test]
 fn no_statement_takes_the_lock_for_writes_without_a_turn() {
     let database = Database::new();
@@ -148,8 +148,8 @@ fn no_statement_takes_the_lock_for_writes_without_a_turn() {
     let fill = "CREATE VIRTUAL TABLE f USING fts4(x); INSERT INTO f VALUES ('a'); INSERT INTO f VALUES ('b');
          CREATE INDEX i ON t (x); INSERT INTO t VALUES (1)";
     assert_eq!(client.execute_all(fill), Ok(()));
-    let other = Connection::open(&database.file().stored.path).expect("it opens");
-    other.busy_timeout(Duration::ZERO).expect("it is set");
+    let other = Connection::open(&database.file().stored.path).expect("connection should open");
+    other.busy_timeout(Duration::ZERO).expect("timeout should be set");
     for sql in [
         "SELECT optimize(f) FROM f",
         "SELECT * FROM pragma_optimize(65538)",

@@ -1,4 +1,4 @@
-//! One client's statements, and its transactions, whose changes go to all replicas.
+//! A client's session, which runs its statements and replicates its transactions.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::pool::Role;
 use crate::statements::words::is_deletion;
 
-/// A client's connection, and its transaction.
+/// A client's connection and transaction state.
 pub struct Session {
     service: Arc<Service>,
     client: Client,
     file: Arc<OpenFile>,
-    /// Its database.
+    /// The session's database.
     pub database: Arc<Database>,
     stream: Stream,
     origin: Origin,
@@ -30,14 +30,14 @@ pub struct Session {
     has_written: bool,
 }
 
-/// The step that a session needs to see all that was committed before its call.
+/// Whether a session needs a read barrier to see everything that was committed before its call.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Freshness {
-    /// It must ask the group.
+    /// A read barrier is needed.
     Unknown,
-    /// Nothing: the replica has asked the group since the call came.
+    /// The replica has passed a read barrier since the call arrived.
     CaughtUp,
-    /// Nothing: its client is content with what this replica has, and only reads.
+    /// The client accepts stale data and only reads.
     Stale,
 }
 
@@ -48,18 +48,18 @@ struct Transaction {
     writes: Option<Writes>,
 }
 
-/// A transaction that writes.
+/// The state of a write transaction.
 struct Writes {
     turn: Turn,
-    /// How many pages there were.
+    /// The page count before the first write.
     pages: u32,
 }
 
 impl Session {
-    /// Opens a database for a client.
+    /// Opens a session on a database.
     ///
     /// # Errors
-    /// If the database is deleted or damaged, and those of SQLite.
+    /// If the database is deleted or corrupt, or a SQLite operation fails.
     pub fn new(
         service: Arc<Service>,
         database: Arc<Database>,
@@ -82,7 +82,7 @@ impl Session {
         })
     }
 
-    /// Begins a call. Its statements end when its caller leaves.
+    /// Begins a call, whose statements are interrupted if `caller` disconnects.
     ///
     /// # Errors
     /// If the database is deleted.
@@ -97,30 +97,31 @@ impl Session {
         Ok(())
     }
 
-    /// Ends a call. Others may commit before the next one.
+    /// Ends a call. Other clients may commit before the next one.
     pub fn end_call(&mut self) {
         if self.freshness == Freshness::CaughtUp {
             self.freshness = Freshness::Unknown;
         }
     }
 
-    /// Returns whether nobody waits for the answer to the current call.
+    /// Returns whether the client of the current call has disconnected.
     pub fn has_caller_left(&self) -> bool {
         self.client.watched.has_caller_left()
     }
 
-    /// Returns whether a new session would do as well: there is no transaction, no stored text, and no changed setting.
+    /// Returns whether the session has no state worth keeping: no transaction, stored SQL or
+    /// changed setting.
     pub fn is_like_new(&self) -> bool {
         self.is_autocommit() && self.stream.texts.is_empty() && self.client.has_usual_settings()
     }
 
-    /// Returns whether a transaction writes.
+    /// Returns whether a write transaction is open.
     pub fn writes(&self) -> bool {
         let transaction = self.transaction.as_ref();
         transaction.is_some_and(|transaction| transaction.writes.is_some())
     }
 
-    /// Takes back a transaction that is open. If the client comes again, it hears of it.
+    /// Rolls back the open transaction, if any. The client's next statement then fails.
     pub fn give_up(&mut self) {
         roll_back(&lock(&self.client.connection));
         if let Some(transaction) = &mut self.transaction {
@@ -128,28 +129,28 @@ impl Session {
         }
     }
 
-    /// Returns whether the client's transaction was taken back, and the client hasn't ended it yet.
+    /// Returns whether the server has rolled back a transaction that the client has not ended yet.
     fn is_lost(&self, connection: &Connection) -> bool {
         self.transaction.is_some() && connection.is_autocommit()
     }
 
-    /// Prepares a statement for the state that it will see.
+    /// Prepares a statement against the state that it will see.
     fn prepare<'a>(
         &self,
         connection: &'a Connection,
         prepare: impl FnOnce() -> Result<Option<Prepared<'a>>, Failure>,
     ) -> Result<Option<Prepared<'a>>, Failure> {
         if self.has_caller_left() {
-            return Err(Failure::new("SQLITE_INTERRUPT", "the client has left"));
+            return Err(Failure::new("SQLITE_INTERRUPT", "client disconnected"));
         }
         self.client.watched.complete_abort(connection);
         if self.is_lost(connection) {
-            // The statement may name a table that was taken back with the transaction.
+            // The statement may refer to a table that was rolled back with the transaction.
             return prepare().map_err(|_| Failure::turn_lost());
         }
         let caught_up = self.catch_up(connection);
         match prepare() {
-            // The end of a text and the end of a transaction need no leader.
+            // The end of a script or of a transaction needs no leader.
             Ok(None) => Ok(None),
             Ok(Some(prepared)) if matches!(prepared.seen.kind, Kind::Commit | Kind::RollBack) => {
                 Ok(Some(prepared))
@@ -158,7 +159,8 @@ impl Session {
         }
     }
 
-    /// Lets the connection see all that was committed before, unless its transaction has read already.
+    /// Makes all earlier commits visible to the connection, unless its transaction already has a
+    /// snapshot.
     fn catch_up(&self, connection: &Connection) -> Result<(), Failure> {
         if has_snapshot(connection) {
             return Ok(());
@@ -166,9 +168,9 @@ impl Session {
         if self.freshness == Freshness::Unknown {
             self.service.catch_up()?;
         }
-        // A file gets no more changes once it is damaged or replaced.
+        // A corrupt or replaced file receives no further changes.
         if !Arc::ptr_eq(&self.database.open()?, &self.file) {
-            let text = "the database was repaired meanwhile: begin a new stream";
+            let text = "the database was repaired in the meantime; open a new stream";
             return Err(Failure::new("STREAM_EXPIRED", text));
         }
         if self.has_written && !self.writes() {
@@ -188,10 +190,10 @@ impl Session {
         let prepared = self.prepare(connection, prepare);
         Ok(prepared
             .map_err(|failure| failure.suspect(&self.file))?
-            .expect("there is one"))
+            .expect("SQL should contain a statement"))
     }
 
-    /// Carries out a statement, and says why if it fails.
+    /// Executes a statement, and refines its error if it fails.
     fn run<T: Default>(&mut self, prepared: Prepared<'_>, run: Run<'_, T>) -> Result<T, Failure> {
         self.admit(&prepared)?;
         let result = self.carry_out(prepared, run);
@@ -257,7 +259,8 @@ impl Session {
                 };
                 let result = self.commit(connection, writes);
                 if result.as_ref().is_err_and(|failure| failure.is_constraint) {
-                    // SQLite keeps a transaction open that breaks a foreign key. So the client's next statements must not run by themselves.
+                    // SQLite keeps the transaction open after a foreign key violation, so the
+                    // client's next statements must not autocommit.
                     self.transaction = Some(Transaction::default());
                 }
                 result.map(|()| T::default())
@@ -268,7 +271,7 @@ impl Session {
                 result
             }
             Kind::Savepoint if self.transaction.is_none() => {
-                let text = "begin a transaction before you set a savepoint";
+                let text = "SAVEPOINT requires an open transaction";
                 Err(Failure::new("SQLITE_UNKNOWN", text))
             }
             _ => self.read_or_write(connection, writes, &mut run),
@@ -288,7 +291,7 @@ impl Session {
             };
         };
         if writes && transaction.is_read_only {
-            let text = "the transaction was begun as READONLY";
+            let text = "cannot write in a READONLY transaction";
             return Err(Failure::new("SQLITE_READONLY", text));
         }
         if writes && transaction.writes.is_none() {
@@ -301,16 +304,18 @@ impl Session {
         if !connection.is_autocommit() {
             return result;
         }
-        // Some errors take the whole transaction back, and so does the replica when it needs the database.
+        // Some errors roll back the whole transaction, and so does the state machine when it
+        // preempts a writer.
         let failure = result.err().unwrap_or_else(Failure::turn_lost);
         if failure.is_constraint {
-            // The client has asked for it with `OR ROLLBACK`, and goes on without a transaction, as in SQLite.
+            // The client requested this with `OR ROLLBACK`, and continues in autocommit mode as in
+            // SQLite.
             self.transaction = None;
         }
         Err(failure)
     }
 
-    /// A statement without a transaction is one by itself.
+    /// Runs a write in autocommit mode, as its own transaction.
     fn write_alone<T>(
         &mut self,
         connection: &Connection,
@@ -336,7 +341,7 @@ impl Session {
 
     fn begin_to_write(&mut self, connection: &Connection) -> Result<Writes, Failure> {
         if self.freshness == Freshness::Stale {
-            let text = "a request for stale reads can't write";
+            let text = "cannot write in a request for stale reads";
             return Err(Failure::new("SQLITE_READONLY", text));
         }
         let turn = self.service.wait_for_turn(&self.file)?;
@@ -351,7 +356,7 @@ impl Session {
         Ok(Writes { turn, pages })
     }
 
-    /// Ends the transaction here, and makes its changes on all replicas.
+    /// Ends the local transaction and replicates its changes.
     fn commit(&self, connection: &Connection, writes: Writes) -> Result<(), Failure> {
         let take = || take(connection, &self.file.frames, writes.pages);
         let written = self.client.counters.preserve(connection, take);

@@ -1,4 +1,4 @@
-//! Transactions that end badly, and their clients, at a group of one replica.
+//! Tests of sessions and failed transactions on a single-replica cluster.
 
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -32,7 +32,7 @@ use crate::statements::hrana::Statements;
 use crate::statements::session::{Freshness, Session};
 use crate::statements::streams::Streams;
 
-/// A group of one replica. It has the table `t (x)`.
+/// A single-replica cluster with the table `t (x)`.
 pub struct Database {
     pub service: Arc<Service>,
     pub pages: Router,
@@ -40,7 +40,7 @@ pub struct Database {
     _dir: TempDir,
 }
 
-/// Returns the options of a replica that is alone in its group.
+/// Returns the options for a single-replica cluster.
 pub fn options_in(dir: &Path) -> ReplicaOptions {
     let members = format!("--members=1={}", free_address());
     let data_dir = format!("--data-dir={}", dir.display());
@@ -49,7 +49,7 @@ pub fn options_in(dir: &Path) -> ReplicaOptions {
 
 pub fn parse<T: Args + FromArgMatches>(flags: &[&str]) -> T {
     let command = T::augment_args(clap::Command::new("sql").no_binary_name(true));
-    T::from_arg_matches(&command.get_matches_from(flags)).expect("they are right")
+    T::from_arg_matches(&command.get_matches_from(flags)).expect("flags should be valid")
 }
 
 impl Database {
@@ -58,20 +58,20 @@ impl Database {
     }
 
     pub fn with(site: SiteOptions) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let runtime = Runtime::new().expect("it starts");
+        let dir = tempfile::tempdir().expect("temp dir should be created");
+        let runtime = Runtime::new().expect("runtime should start");
         let options = options_in(dir.path());
         let started = runtime.block_on(async { Service::start(&options) });
-        let service = started.expect("it starts");
+        let service = started.expect("replica should start");
         let database = Self {
             pages: runtime.block_on(async { Site::new(Arc::clone(&service), site).pages() }),
             service,
             runtime,
             _dir: dir,
         };
-        // The first elects itself, and that takes a moment.
+        // Wait until the replica has elected itself.
         while database.service.catch_up().is_err() {}
-        ask(&mut database.session(), "CREATE TABLE t (x)").expect("it is made");
+        ask(&mut database.session(), "CREATE TABLE t (x)").expect("table should be created");
         database
     }
 
@@ -80,40 +80,40 @@ impl Database {
     }
 
     fn session_with(&self, freshness: Freshness) -> Session {
-        Session::new(Arc::clone(&self.service), self.default(), freshness).expect("it opens")
+        Session::new(Arc::clone(&self.service), self.default(), freshness).expect("session should open")
     }
 
     pub fn default(&self) -> Arc<database::Database> {
-        self.service.find(DEFAULT).expect("it is there").0
+        self.service.find(DEFAULT).expect("default database should exist").0
     }
 
     pub fn file(&self) -> Arc<OpenFile> {
-        self.default().open_verified().expect("it is whole")
+        self.default().open_verified().expect("database should be intact")
     }
 
     pub fn client(&self) -> Client {
-        Client::open(&self.file().stored.path, 0).expect("it opens")
+        Client::open(&self.file().stored.path, 0).expect("connection should open")
     }
 
-    /// Returns the command for what a statement would change.
+    /// Returns the command that would replicate a statement's changes.
     pub fn command(&self, sql: &str) -> Command {
         let (client, file) = (self.client(), self.file());
-        let client = client.connection.lock().expect("it is ours");
-        let before = begin(&client, 100).expect("nobody else writes");
+        let client = client.connection.lock().expect("lock should not be poisoned");
+        let before = begin(&client, 100).expect("write transaction should begin");
         client.execute_batch(sql).expect(sql);
-        let (base, pages) = take(&client, &file.frames, before).expect("it is taken");
-        let change = file.compare(base, pages).expect("it is whole");
-        small(change.expect("something has changed")).into()
+        let (base, pages) = take(&client, &file.frames, before).expect("pages should be captured");
+        let change = file.compare(base, pages).expect("database should be intact");
+        small(change.expect("statement should change a page")).into()
     }
 
     pub fn rows(&self) -> Vec<i64> {
-        ask(&mut self.session(), "SELECT x FROM t ORDER BY x").expect("they are read")
+        ask(&mut self.session(), "SELECT x FROM t ORDER BY x").expect("query should succeed")
     }
 
-    /// Returns the status and the body of the answer.
+    /// Sends a request and returns the response status and body.
     pub fn send(&self, method: &str, path: &str, body: impl Into<Body>) -> (u16, Bytes) {
         let request = Request::builder().method(method).uri(path);
-        self.answer(request.body(body.into()).expect("it is a request"))
+        self.answer(request.body(body.into()).expect("request should be valid"))
     }
 
     pub fn answer(&self, request: Request) -> (u16, Bytes) {
@@ -123,14 +123,14 @@ impl Database {
                 .clone()
                 .oneshot(request)
                 .await
-                .expect("there is an answer");
+                .expect("router should be infallible");
             let status = answer.status().as_u16();
             let body = to_bytes(answer.into_body(), usize::MAX).await;
-            (status, body.expect("it is whole"))
+            (status, body.expect("body should be readable"))
         })
     }
 
-    /// Sends statements in one call, and returns the result or the error of each.
+    /// Sends statements in one pipeline, and returns the result or error of each.
     pub fn call(&self, statements: &[&str]) -> Vec<Value> {
         self.call_at("", statements)
     }
@@ -138,20 +138,20 @@ impl Database {
     pub fn call_at(&self, path: &str, statements: &[&str]) -> Vec<Value> {
         let path = format!("{path}/v2/pipeline");
         let (_, answer) = self.send("POST", &path, pipeline(statements));
-        let answer: Value = serde_json::from_slice(&answer).expect("it is JSON");
-        let results = answer["results"].as_array().expect("it has results");
+        let answer: Value = serde_json::from_slice(&answer).expect("response should be JSON");
+        let results = answer["results"].as_array().expect("response should have results");
         let inner = |result: &Value| result.get("error").unwrap_or(&result["response"]["result"]).clone();
         results.iter().map(inner).collect()
     }
 }
 
-/// Returns the body of a call with these statements.
+/// Returns a pipeline body with these statements.
 pub fn pipeline(statements: &[&str]) -> String {
     let execute = |sql| json!({ "type": "execute", "stmt": { "sql": sql } });
     json!({ "requests": Vec::from_iter(statements.iter().map(execute)) }).to_string()
 }
 
-/// Returns the first column.
+/// Runs a statement and returns its first column.
 pub fn ask(session: &mut Session, sql: &str) -> Result<Vec<i64>, Failure> {
     session.execute(sql, &mut |prepared| {
         let (mut rows, mut found) = (Vec::new(), prepared.statement.raw_query());
@@ -178,7 +178,7 @@ fn a_transaction_that_was_taken_back_does_not_go_on_without_its_beginning() {
         assert_eq!(code(&mut client, sql), Some("SQLITE_BUSY"), "{sql}");
     }
     assert!(database.rows().is_empty());
-    // Now it knows, and can begin again.
+    // The client has seen the error and can start over.
     assert_eq!(code(&mut client, "INSERT INTO t VALUES (3)"), None);
     assert_eq!(database.rows(), [3]);
 }
@@ -212,7 +212,8 @@ fn rows_that_others_refer_to_are_looked_for_at_the_end() {
         assert_eq!(code(&mut client, sql), None, "{sql}");
     }
     assert_eq!(code(&mut client, "COMMIT"), Some("SQLITE_CONSTRAINT"));
-    // In SQLite, the transaction is still open. A repair must not be committed without it.
+    // In SQLite, the transaction would still be open, so this insert must not be committed on its
+    // own.
     let repair = code(&mut client, "INSERT INTO k VALUES (1)");
     assert_eq!(repair, Some("SQLITE_BUSY"));
     for sql in [
@@ -231,7 +232,7 @@ fn rows_that_others_refer_to_are_looked_for_at_the_end() {
 fn a_statement_without_a_transaction_is_one() {
     let database = Database::new();
     let mut client = database.session();
-    // It fails at its third row.
+    // This fails at the third row.
     let failing =
         "INSERT INTO t SELECT abs(value - 9223372036854775806) FROM json_each('[1, 2, -2]')";
     assert!(code(&mut client, failing).is_some());
@@ -282,7 +283,7 @@ fn a_transaction_sees_the_schema_that_others_have_made_before_its_first_read() {
     let (mut client, mut other) = (database.session(), database.session());
     assert_eq!(client.execute_all("SELECT * FROM t; BEGIN"), Ok(()));
     assert_eq!(code(&mut other, "ALTER TABLE t ADD COLUMN y"), None);
-    // To read the schema is no read of the transaction, so another commit is no conflict.
+    // Loading the schema takes no snapshot, so another commit does not conflict.
     assert_eq!(code(&mut client, "SAVEPOINT s"), None);
     assert_eq!(code(&mut other, "INSERT INTO t VALUES (1, 0)"), None);
     let written = client.execute_all("INSERT INTO t VALUES (2, 0); COMMIT");
@@ -294,12 +295,12 @@ fn a_transaction_sees_the_schema_that_others_have_made_before_its_first_read() {
 fn a_committed_table_is_found_before_the_replica_has_applied_it() {
     let database = Database::new();
     let service = &database.service;
-    // A leader passes one read barrier before its first call.
+    // A leader passes one read barrier before its first request.
     database.call(&["SELECT 1"]);
     let command = database.command("CREATE TABLE n (x)");
     // This lock keeps the replica from applying.
-    let lock = Connection::open(&database.file().stored.path).expect("it opens");
-    lock.execute_batch("BEGIN IMMEDIATE").expect("it locks");
+    let lock = Connection::open(&database.file().stored.path).expect("connection should open");
+    lock.execute_batch("BEGIN IMMEDIATE").expect("write lock should be acquired");
     let _proposed = service.replica.propose(command);
     while service.replica.status().committed <= service.replica.status().applied {
         thread::yield_now();
@@ -314,7 +315,7 @@ fn a_committed_table_is_found_before_the_replica_has_applied_it() {
             let code = database.call(&[sql])[0]["code"].clone();
             answers.send(code.is_null().then_some(()).ok_or_else(Failure::turn_lost))
         });
-        // An answer that comes before the lock ends is a wrong one.
+        // Any response before the lock is released would be stale.
         let early = answered.recv_timeout(Duration::from_millis(300));
         drop(lock);
         assert!(early.is_err(), "{early:?}");
@@ -328,7 +329,7 @@ fn a_committed_table_is_found_before_the_replica_has_applied_it() {
 #[test]
 fn a_failed_statement_keeps_the_rows_that_sqlite_keeps() {
     let database = Database::new();
-    let plain = Connection::open_in_memory().expect("there is memory");
+    let plain = Connection::open_in_memory().expect("in-memory database should open");
     let mut client = database.session();
     for sql in [
         "CREATE TABLE u (x INTEGER UNIQUE) STRICT",
@@ -425,13 +426,13 @@ fn an_explained_statement_is_not_carried_out() {
 fn a_page_that_rots_while_the_replica_runs_is_no_fault_of_the_statement() {
     let database = Database::new();
     let path = &database.file().stored.path;
-    let other = Connection::open(path).expect("it opens");
+    let other = Connection::open(path).expect("connection should open");
     other
         .execute_batch("PRAGMA wal_checkpoint(TRUNCATE)")
-        .expect("it is written");
+        .expect("checkpoint should succeed");
     let file = std::fs::File::options().write(true).open(path);
     let rotted = file.and_then(|file| file.write_all_at(&[7; 100], 4096));
-    rotted.expect("it is written");
+    rotted.expect("file should be writable");
     let read = code(&mut database.session(), "SELECT x FROM t");
     assert_eq!(read, Some("DATABASE_DAMAGED"));
 }

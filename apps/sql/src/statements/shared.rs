@@ -1,7 +1,9 @@
-//! One call within a transaction of SQLite that the calls of other clients share.
+//! Runs one call inside a SQLite transaction that it shares with other clients' calls (group
+//! commit).
 //!
-//! The call runs under a savepoint, and its own `BEGIN` and `COMMIT` only mark what belongs together. No client may notice another. So a
-//! call leaves if it could: it is then taken back to its savepoint, and runs again in another way.
+//! The call runs under a savepoint, and its own `BEGIN` and `COMMIT` only delimit its work. If a
+//! call could observe or affect another client, it exits the group: it is rolled back to its
+//! savepoint and retried separately.
 
 use std::time::Duration;
 
@@ -17,59 +19,62 @@ use crate::statements::ffi::{has_broken_foreign_keys, set_last_insert_rowid};
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::words::Verb;
 
-/// The time for a statement while others wait for their commit.
+/// The time limit for a statement while other calls are waiting for their commit.
 const BUDGET: Duration = Duration::from_millis(50);
 
-/// The next place of a call that has left the shared transaction.
+/// Where a call is retried after it exits the shared transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// To a transaction of the writer that has no other call. It is slow, or changes the schema.
+    /// In a writer transaction of its own, because it is slow or changes the schema.
     Alone,
-    /// To a session of its own.
+    /// In its own session.
     Session,
 }
 
-/// The writer's connection, within its transaction.
+/// The writer's connection during its transaction.
 #[derive(Clone, Copy)]
 pub struct SharedTransaction<'a> {
     /// The database.
     pub database: &'a Database,
     /// The connection.
     pub connection: &'a Connection,
-    /// The limits of its statements, and the facts about them.
+    /// The limits and properties of its statements.
     pub watched: &'a Watched,
-    /// The database's limit for the time of a statement.
+    /// The database's statement timeout.
     pub statement_max: Duration,
-    /// There is only one call.
+    /// Whether the transaction contains only one call.
     pub is_alone: bool,
 }
 
-/// The result of a call that has stayed. It counts once the shared transaction is committed.
+/// The result of a call that stayed in the group. It is valid once the shared transaction commits.
 pub struct Answer {
-    /// The body for the client.
+    /// The response body.
     pub body: Bytes,
     /// Whether the call has left changes in the transaction.
     pub has_written: bool,
 }
 
-/// The state of a call while it runs.
+/// The state of a running call.
 struct Guest<'a> {
     shared: SharedTransaction<'a>,
     stream: Stream,
-    /// The client has begun a transaction, and whether that may only read.
+    /// Whether the client has begun a transaction. `is_read_only` applies to that transaction.
     in_transaction: bool,
     is_read_only: bool,
-    /// The client's present transaction has written.
+    /// Whether the client's current transaction has written.
     is_writing: bool,
-    /// One of its transactions has written and ended. The savepoint can't take back a second one without it.
+    /// Whether one of the call's transactions has written and committed. The savepoint cannot roll
+    /// back a second one without also undoing the first.
     has_committed: bool,
     exit: Option<Exit>,
 }
 
 impl SharedTransaction<'_> {
-    /// Runs a call. SQLite may take back the whole transaction meanwhile: the connection shows that.
+    /// Runs a call. SQLite may roll back the whole transaction, which leaves the connection in
+    /// autocommit mode.
     pub fn run(self, call: &Call) -> Result<Answer, Exit> {
-        // An interrupt takes back the work of all. So the caller's leaving counts only if there is no other.
+        // An interrupt rolls back every call in the group, so a disconnect interrupts only a call
+        // that runs alone.
         let (caller, time) = match self.is_alone {
             true => (Some(call.caller.clone()), self.statement_max),
             false => (None, self.statement_max.min(BUDGET)),
@@ -96,7 +101,8 @@ impl SharedTransaction<'_> {
 }
 
 impl Guest<'_> {
-    /// Runs a statement for the savepoint. If that fails, nobody knows what the transaction has, so it is taken back.
+    /// Runs a savepoint statement. If it fails, the transaction's contents are unknown, so it is
+    /// rolled back.
     fn own(&mut self, sql: &str) {
         let connection = self.shared.connection;
         let run = || connection.prepare_cached(sql)?.execute([]);
@@ -106,7 +112,7 @@ impl Guest<'_> {
         }
     }
 
-    /// Notes that the call leaves. No client sees the failure.
+    /// Marks the call as exiting. The returned failure never reaches a client.
     fn leave(&mut self, exit: Exit) -> Failure {
         self.exit.get_or_insert(exit);
         Failure::turn_lost()
@@ -145,7 +151,7 @@ impl Guest<'_> {
                 self.after_statement(result.as_ref().err());
                 return result;
             }
-            // A session has the right answer or error for all others.
+            // A session produces the correct result or error for everything else.
             _ => return Err(self.leave(Exit::Session)),
         }
         Ok(T::default())
@@ -157,7 +163,7 @@ impl Guest<'_> {
         if is_interrupted && !self.shared.is_alone {
             self.leave(Exit::Alone);
         } else if is_taken_back && !is_interrupted || failure.is_some_and(Failure::is_corrupt) {
-            // `OR ROLLBACK` does that, and so may a full database.
+            // `OR ROLLBACK` rolls back the whole transaction, and so may a full database.
             self.leave(Exit::Session);
         } else if !self.in_transaction {
             // `OR FAIL` keeps the rows before the failing one.
@@ -169,7 +175,7 @@ impl Guest<'_> {
     }
 
     fn commit(&mut self) {
-        // The next client's insert must not supply the row that this one lacks.
+        // Another client's insert must not satisfy this client's foreign key.
         if self.is_writing && has_broken_foreign_keys(self.shared.connection) {
             self.leave(Exit::Session);
         }
@@ -197,7 +203,7 @@ impl Statements for Guest<'_> {
         }
         if connection.is_autocommit() || watched.has_caller_left() {
             self.roll_back();
-            let text = "an earlier statement of the call was interrupted, or its client has left";
+            let text = "an earlier statement of this request was interrupted, or the client disconnected";
             return Err(Failure::new("SQLITE_INTERRUPT", text));
         }
         // A `PRAGMA` may change the connection when it is prepared.

@@ -1,4 +1,4 @@
-//! The statements that have run in one database on this replica, since its start.
+//! Statement statistics for one database on this replica, since startup.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,27 +8,27 @@ use serde::Serialize;
 
 use crate::files::turns::lock;
 
-/// The number of slowest statements that are kept, and the bytes of each text.
+/// The number of slow statements to keep, and the maximum length of each one's SQL.
 const SLOWEST: (usize, usize) = (5, 300);
 
-/// Counts statements, and keeps the slowest.
+/// Counts statements and keeps the slowest ones.
 #[derive(Default)]
 pub struct Statistics {
     count: AtomicU64,
     slowest: Mutex<Vec<Slow>>,
 }
 
-/// The slowest run of a statement.
+/// The slowest execution of a statement.
 #[derive(Clone, Serialize)]
 pub struct Slow {
-    /// The beginning of its text. Bound values are never kept.
+    /// The beginning of the SQL. Bound values are never stored.
     pub sql: String,
-    /// Its time in SQLite, without the commit.
+    /// The execution time in SQLite, excluding the commit.
     pub seconds: f64,
 }
 
 impl Statistics {
-    /// Runs a statement, and notes its time.
+    /// Runs a statement and records its duration.
     pub fn measure<T>(&self, sql: &str, run: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let result = run();
@@ -49,12 +49,12 @@ impl Statistics {
         }
     }
 
-    /// Returns how many statements have run.
+    /// Returns the number of executed statements.
     pub fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Returns the slowest statements, the slowest first.
+    /// Returns the slowest statements, in descending order of duration.
     pub fn slowest(&self) -> Vec<Slow> {
         lock(&self.slowest).clone()
     }

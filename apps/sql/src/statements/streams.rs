@@ -1,4 +1,4 @@
-//! Sessions that go on after an answer. HTTP has no connections, so a client names its session by a *baton*.
+//! Sessions that persist between HTTP requests. A client identifies its session with a *baton*.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -10,14 +10,15 @@ use crate::failure::Failure;
 use crate::files::turns::lock;
 use crate::statements::session::Session;
 
-/// A transaction that writes keeps others from it. So it may wait only this long for its client's next statement.
+/// The idle timeout for a write transaction. It is short because the transaction blocks other
+/// writers.
 const TURN: Duration = Duration::from_secs(2);
-/// Time after which a session ends whose client doesn't come back.
+/// The idle timeout for a session.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How often that is looked at.
+/// The interval between timeout checks.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The sessions that wait for their clients, by their batons.
+/// The idle sessions, by baton.
 pub struct Streams {
     count_max: usize,
     waiting: Mutex<HashMap<String, Waiting>>,
@@ -36,7 +37,7 @@ impl Waiting {
 }
 
 impl Streams {
-    /// Creates a place for at most `count_max` sessions, and half as many of one database.
+    /// Creates a store for at most `count_max` sessions, of which one database may use half.
     pub fn new(count_max: usize) -> Self {
         Self {
             count_max,
@@ -44,7 +45,7 @@ impl Streams {
         }
     }
 
-    /// Ends those in time that wait for too long.
+    /// Enforces the idle timeouts. Never returns.
     pub async fn watch(self: Arc<Self>) {
         let mut ticks = interval(INTERVAL);
         loop {
@@ -58,28 +59,29 @@ impl Streams {
         }
     }
 
-    /// Returns how many wait.
+    /// Returns the number of idle sessions.
     pub fn count(&self) -> usize {
         lock(&self.waiting).len()
     }
 
-    /// Returns the session with this baton. Each counts once.
+    /// Removes and returns the session for a baton. Each baton is valid once.
     ///
     /// # Errors
-    /// If it has ended, or belongs to another replica or database.
+    /// If the session has expired, or belongs to another replica or database.
     pub fn take(&self, baton: &str, database: u64) -> Result<Session, Failure> {
         let waiting = lock(&self.waiting).remove(baton);
         // The caller's token was checked for this database only.
         let waiting = waiting.filter(|stream| stream.session.database.id == database && stream.is_current());
         let waiting = waiting.ok_or_else(|| {
-            let text = "the stream has ended, as its client was away for too long, too many were open, or another replica leads now; \
-                        what it had not committed was taken back";
+            let text = "the stream has expired because it was idle for too long, too many streams \
+                 were open, or the leader changed; uncommitted changes were rolled back";
             Failure::new("STREAM_EXPIRED", text)
         })?;
         Ok(waiting.session)
     }
 
-    /// Keeps a session, and returns its next baton. A session that is like a new one, or has no caller, is not kept.
+    /// Stores a session and returns its next baton. Returns `None` if the session has no state or
+    /// its client has disconnected.
     pub fn put(&self, mut session: Session) -> Option<String> {
         session.end_call();
         if session.has_caller_left() || session.is_like_new() {
@@ -88,8 +90,9 @@ impl Streams {
         let baton = format!("{:032x}", rand::random::<u128>());
         let since = Instant::now();
         let mut waiting = lock(&self.waiting);
-        // Without room, the session ends. Its client still gets a baton, or it would send the rest of its transaction to a new session.
-        // One database never takes more places than it leaves to the others.
+        // If there is no room, the session is dropped. The client still gets a baton, because it
+        // would otherwise send the rest of its transaction to a new session. One database never
+        // takes more slots than it leaves free for the others.
         let own = waiting
             .values()
             .filter(|stream| stream.session.database.id == session.database.id);

@@ -1,4 +1,4 @@
-//! Values on their way between clients and SQLite.
+//! Converts values between Hrana and SQLite.
 
 use std::sync::Arc;
 
@@ -8,10 +8,11 @@ use rusqlite::types::ValueRef;
 
 use crate::failure::Failure;
 
-/// Gives a statement its values.
+/// Binds a request's arguments to a statement.
 ///
 /// # Errors
-/// If one is missing, or has no place. SQLite itself would take NULL, and a forgotten value would be noticed late.
+/// If there are too few or too many arguments. SQLite would bind NULL for a missing one, which
+/// hides mistakes.
 pub fn bind(statement: &mut Statement<'_>, request: &Stmt) -> Result<(), Failure> {
     let (places, given) = (statement.parameter_count(), request.args.len());
     if given > places {
@@ -33,7 +34,7 @@ pub fn bind(statement: &mut Statement<'_>, request: &Stmt) -> Result<(), Failure
     Ok(())
 }
 
-/// Clients may leave out the sign before the name.
+/// Clients may omit the name's prefix character.
 fn named<'a>(request: &'a Stmt, name: &str) -> Option<&'a Value> {
     let mut named = request.named_args.iter();
     let argument = named.find(|argument| argument.name == name || argument.name == name[1..])?;
@@ -55,7 +56,7 @@ fn to_sqlite(value: &Value) -> ValueRef<'_> {
     }
 }
 
-/// Returns a value as clients get it. SQLite may have texts that are none; what is wrong in them is replaced.
+/// Converts a SQLite value to a Hrana value. Invalid UTF-8 in text is replaced.
 pub fn from_sqlite(value: ValueRef<'_>) -> Value {
     match value {
         ValueRef::Null => Value::Null,
@@ -95,7 +96,7 @@ pub fn restore_infinities(json: Vec<u8>, infinities: &[f64]) -> Vec<u8> {
     restored.into_bytes()
 }
 
-/// Returns about how much memory a value takes, in bytes.
+/// Returns the approximate in-memory size of a value in bytes.
 pub fn bytes(value: &Value) -> usize {
     32 + match value {
         Value::Text { value } => value.len(),

@@ -1,4 +1,4 @@
-//! Every value that a client binds is stored and returned unchanged.
+//! Tests that every value that a client binds is stored and returned unchanged.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
@@ -41,11 +41,11 @@ fn random_value(rng: &mut StdRng) -> Value {
 fn encode(value: &Value) -> String {
     match value {
         Value::Null => r#"{"type":"null"}"#.to_owned(),
-        Value::Integer(it) => format!(r#"{{"type":"integer","value":"{it}"}}"#),
-        Value::Real(it) => format!(r#"{{"type":"float","value":{}}}"#, json!(it)),
-        Value::Text(it) => format!(r#"{{"type":"text","value":{}}}"#, json!(it)),
-        Value::Blob(it) => {
-            let base64 = BASE64_STANDARD_NO_PAD.encode(it);
+        Value::Integer(integer) => format!(r#"{{"type":"integer","value":"{integer}"}}"#),
+        Value::Real(real) => format!(r#"{{"type":"float","value":{}}}"#, json!(real)),
+        Value::Text(text) => format!(r#"{{"type":"text","value":{}}}"#, json!(text)),
+        Value::Blob(blob) => {
+            let base64 = BASE64_STANDARD_NO_PAD.encode(blob);
             format!(r#"{{"type":"blob","base64":"{base64}"}}"#)
         }
     }

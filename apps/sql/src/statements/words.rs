@@ -1,19 +1,20 @@
-//! The kind of a statement, by its first word. This is a guess: SQLite decides what a statement does.
+//! Classifies a statement by its first keyword. This is only a heuristic; SQLite determines what a
+//! statement actually does.
 
-/// The kinds of statements that are told apart.
+/// The kind of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
-    /// It probably reads rows.
+    /// Probably reads rows.
     Read,
-    /// It probably changes rows.
+    /// Probably changes rows.
     Write,
-    /// It changes the schema.
+    /// Changes the schema.
     Define,
-    /// It begins a transaction.
+    /// Begins a transaction.
     Begin,
-    /// It commits one.
+    /// Commits a transaction.
     Commit,
-    /// It takes one back, or a part of it.
+    /// Rolls back a transaction or a savepoint.
     RollBack,
     /// Anything else, such as a `PRAGMA`.
     Other,
@@ -22,7 +23,7 @@ pub enum Verb {
 const WRITES: &[&str] = &["INSERT", "UPDATE", "DELETE", "REPLACE"];
 
 impl Verb {
-    /// Looks at the first word after all comments.
+    /// Classifies a statement by its first keyword after any comments.
     pub fn of(sql: &str) -> Self {
         let mut words = words(without_leading_comments(sql));
         let first = words.next().unwrap_or_default();
@@ -39,7 +40,8 @@ impl Verb {
         }
     }
 
-    /// Returns whether such a statement leaves the schema and the connection's settings as they are.
+    /// Returns whether this kind of statement leaves the schema and the connection's settings
+    /// unchanged.
     pub fn is_plain(self) -> bool {
         !matches!(self, Self::Define | Self::Other)
     }
@@ -51,7 +53,7 @@ pub fn is_deletion(sql: &str) -> bool {
     first.is_some_and(|word| is_one_of(word, &["DELETE", "DROP"]))
 }
 
-/// Returns whether this is libSQL's `BEGIN TRANSACTION READONLY`, which SQLite doesn't know.
+/// Returns whether this is libSQL's `BEGIN TRANSACTION READONLY`, which SQLite does not support.
 pub fn is_read_only_begin(sql: &str) -> bool {
     let words = sql
         .trim_end()
@@ -66,7 +68,7 @@ pub fn is_read_only_begin(sql: &str) -> bool {
             .all(|(word, keyword)| is_one_of(word, &[keyword]))
 }
 
-/// The first word is empty if the text begins with a sign.
+/// The first word is empty if the SQL starts with punctuation.
 fn words(sql: &str) -> impl Iterator<Item = &str> {
     sql.split(|sign: char| !sign.is_alphanumeric() && sign != '_')
 }

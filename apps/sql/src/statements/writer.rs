@@ -1,7 +1,9 @@
-//! The writer of a database. It runs the waiting calls of all clients one after another in one transaction, proposes their pages as one
-//! entry, and answers all after the commit. So they share one flush.
+//! Group commit. A database's writer runs the pending calls of all clients in one transaction,
+//! proposes their pages as one entry, and responds to all of them after the commit, so that they
+//! share one fsync.
 //!
-//! It needs no read barrier before it writes: the entry names the state that it builds on, and is refused if that was an old one.
+//! Writes need no read barrier, because the entry names the state that it is based on and is
+//! rejected if that state is outdated.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -25,14 +27,14 @@ use crate::statements::client::Client;
 use crate::statements::pool::Role;
 use crate::statements::shared::{Answer, Exit, SharedTransaction};
 
-/// No further call joins a transaction after this time.
+/// The time after which no more calls join a transaction.
 const JOINING: Duration = Duration::from_millis(20);
-/// The most bytes of all answers in the receipts of one entry.
+/// The maximum total size of the responses in one entry's receipts.
 const ANSWERS_BYTES_MAX: usize = 2 << 20;
-/// A call fails if the changes of other replicas come first so often.
+/// The maximum number of retries for a call that conflicts with changes from other replicas.
 const CONFLICTS_MAX: u32 = 10;
 
-/// The calls that wait for the writer of a database.
+/// The calls that are waiting for a database's writer.
 #[derive(Default)]
 pub struct Queue(Mutex<Calls>);
 
@@ -49,13 +51,14 @@ struct Waiting {
     conflicts: u32,
 }
 
-/// The answer to a call, or `None` if the call needs a session and has done nothing.
+/// The response to a call, or `None` if the call had no effect and needs a session.
 type Outcome = Result<Option<Bytes>, Failure>;
 
-/// Has the writer of a database run a call. Returns its answer, or `None` if it needs a session and has done nothing.
+/// Runs a call on the database's writer. Returns its response, or `None` if the call had no effect
+/// and needs a session.
 ///
 /// # Errors
-/// If its transaction is not committed, or nobody knows.
+/// If the transaction was not committed, or its outcome is unknown.
 pub async fn write(service: &Arc<Service>, database: &Arc<Database>, call: Arc<Call>) -> Outcome {
     let (outcome, answered) = oneshot::channel();
     let waiting = Waiting {
@@ -75,34 +78,35 @@ pub async fn write(service: &Arc<Service>, database: &Arc<Database>, call: Arc<C
 }
 
 impl Queue {
-    /// Returns whether a writer must be started.
+    /// Enqueues a call. Returns whether a writer must be started.
     fn add(&self, call: Waiting) -> bool {
         let mut calls = lock(&self.0);
         calls.waiting.push_back(call);
         !std::mem::replace(&mut calls.has_writer, true)
     }
 
-    /// Returns whether the writer must go on. If not, the next call starts another.
+    /// Returns whether the writer must continue. If not, the next call starts a new writer.
     fn has_more(&self) -> bool {
         let mut calls = lock(&self.0);
         calls.has_writer = !calls.waiting.is_empty();
         calls.has_writer
     }
 
-    /// Takes out the next call if it fits. Calls whose clients have left are dropped.
+    /// Dequeues the next call if it satisfies `fits`. Calls whose clients have disconnected are
+    /// dropped.
     fn next_if(&self, fits: impl FnOnce(&mut Waiting) -> bool) -> Option<Waiting> {
         let waiting = &mut lock(&self.0).waiting;
         while waiting.pop_front_if(|queued| queued.outcome.is_closed()).is_some() {}
         waiting.pop_front_if(fits)
     }
 
-    /// Lets these calls run again, before all others.
+    /// Requeues calls at the front.
     fn put_back(&self, calls: impl DoubleEndedIterator<Item = Waiting>) {
         let waiting = &mut lock(&self.0).waiting;
         calls.rev().for_each(|call| waiting.push_front(call));
     }
 
-    /// Returns how many calls wait.
+    /// Returns the number of queued calls.
     pub fn count(&self) -> usize {
         lock(&self.0).waiting.len()
     }
@@ -110,7 +114,7 @@ impl Queue {
 
 impl Waiting {
     fn end(self, outcome: Outcome) {
-        // The client may have left.
+        // The client may have disconnected.
         drop(self.outcome.send(outcome));
     }
 }
@@ -127,13 +131,13 @@ struct Group {
     left: Vec<(Waiting, Exit)>,
 }
 
-/// The result of the writer's transaction here, before it is proposed.
+/// The result of the writer's local transaction, before it is proposed.
 enum Ending {
-    /// These pages were written on the state at this index. There are none if no call has written.
+    /// The index of the base state and the written pages, which are empty if no call wrote.
     Written(u64, Vec<Page>),
-    /// A call that has left has taken back the work of all.
+    /// A call that exited has rolled back the whole transaction.
     TakenBack,
-    /// Its pages could not be read.
+    /// The written pages could not be read.
     Failed(Failure),
 }
 
@@ -141,7 +145,8 @@ impl Writer {
     fn run(&self) {
         let queue = &self.database.traffic.writes;
         while queue.has_more() {
-            // A panic must not leave the database without a writer. Its calls hear that their outcome is unknown.
+            // A panic must not leave the database without a writer. The affected calls fail with an
+            // unknown outcome.
             let serve = AssertUnwindSafe(|| self.serve_group());
             if let Ok(Err(failure)) = catch_unwind(serve) {
                 let waiting = std::mem::take(&mut lock(&queue.0).waiting);
@@ -152,7 +157,7 @@ impl Writer {
         }
     }
 
-    /// Fails if no transaction can be begun.
+    /// Fails if no transaction can be started.
     fn serve_group(&self) -> Result<(), Failure> {
         let file = self.database.open_verified()?;
         let turn = self.service.wait_for_turn(&file)?;
@@ -160,7 +165,7 @@ impl Writer {
         let mut group = Group::default();
         let ending = self.run_group(&file, &client, &turn, &mut group);
         roll_back(&lock(&client.connection));
-        // If the replica has taken the turn, any statement may have been interrupted.
+        // If the state machine has taken the turn, any statement may have been interrupted.
         let ending = match turn.end_writing() {
             true => ending?,
             false => Ending::Failed(Failure::overtaken()),
@@ -178,7 +183,7 @@ impl Writer {
                 self.answer(calls, &outcome);
             }
             Ending::TakenBack => self.run_again(calls, |_| {}),
-            // One of them may be the cause.
+            // One of the calls may be the cause, so retry each one alone.
             Ending::Failed(_) if calls.len() > 1 => self.run_again(calls, |queued| queued.is_alone = true),
             Ending::Failed(failure) => self.answer(calls, &Err(failure)),
         }
@@ -250,7 +255,8 @@ impl Writer {
                 .service
                 .commit(&self.database, change, term, receipts(calls));
         }
-        // No entry proves that the calls have seen the newest state. So the group is asked.
+        // Without an entry, nothing proves that the calls saw the latest state, so a read barrier
+        // is needed.
         self.service.catch_up()?;
         match self.service.record(&self.database)?.stamp.index <= base {
             true => Ok(()),
@@ -285,7 +291,7 @@ impl Writer {
     }
 }
 
-/// A call that has written nothing needs no receipt: it can run again.
+/// A call that wrote nothing needs no receipt, because it is safe to retry.
 fn receipts(calls: &[(Waiting, Answer)]) -> Vec<Receipt> {
     let mut room = ANSWERS_BYTES_MAX;
     let receipt = |(waiting, answer): &(Waiting, Answer)| {

@@ -1,4 +1,4 @@
-//! The calls of many clients in one transaction. No client notices another.
+//! Tests that clients are isolated when their calls share one transaction.
 
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -10,14 +10,15 @@ use crate::statements::session_tests::{Database, ask};
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
 
 impl Database {
-    /// Lets these calls wait for the writer in this order. Returns their results, and the number of entries that they took.
+    /// Queues these calls for the writer in order. Returns their results and the number of log
+    /// entries used.
     fn together(&self, calls: &[&[&str]]) -> (Vec<Vec<Value>>, u64) {
         let commits = || self.service.commits.load(Ordering::Relaxed);
         let (before, database) = (commits(), self.default());
         let turn = self
             .service
             .wait_for_turn(&self.file())
-            .expect("it is free");
+            .expect("turn should be available");
         let results = thread::scope(|scope| {
             let mut clients = Vec::new();
             for call in calls {
@@ -30,7 +31,7 @@ impl Database {
             Vec::from_iter(
                 clients
                     .into_iter()
-                    .map(|client| client.join().expect("it is answered")),
+                    .map(|client| client.join().expect("client thread should not panic")),
             )
         });
         (results, commits() - before)
@@ -67,7 +68,7 @@ fn waiting_statements_and_transactions_share_an_entry() {
     let constraint = Some("SQLITE_CONSTRAINT");
     assert_eq!(codes(&results), [None, None, constraint, constraint]);
     assert_eq!(database.rows(), [1, 2, 3, 6]);
-    // A busy machine may end a group early.
+    // A busy host may close a group early.
     assert!(entries < 3, "{entries}");
 }
 
@@ -86,7 +87,8 @@ fn a_transaction_that_is_taken_back_leaves_the_others() {
         ],
         &["INSERT INTO s VALUES (3), ('text')"],
         &["INSERT INTO t VALUES (4), (4) RETURNING zeroblob(40000000)"],
-        // Its second transaction sends it to a session, after the first one has run here.
+        // The second transaction moves this call to a session, after the first one has run in the
+        // group.
         &["INSERT INTO t VALUES (5)", "INSERT INTO t VALUES (6)"],
     ]);
     let failures = [Some("SQLITE_CONSTRAINT"), Some("RESPONSE_TOO_LARGE")];
@@ -222,9 +224,9 @@ fn what_was_learned_about_a_statement_ends_with_the_schema() {
 fn a_call_that_changes_nothing_has_seen_the_newest_state() {
     let database = Database::new();
     let service = &database.service;
-    // A leader passes one read barrier before its first call.
+    // A leader passes one read barrier before its first request.
     database.call(&["SELECT 1"]);
-    // The replica has the entry, and can't apply it yet.
+    // The entry is committed, but the replica cannot apply it yet.
     let (command, (hold, held)) = (
         database.command("INSERT INTO t VALUES (1)"),
         std::sync::mpsc::channel::<()>(),
@@ -246,7 +248,7 @@ fn a_call_that_changes_nothing_has_seen_the_newest_state() {
         }
         drop(hold);
         assert_eq!(
-            call.join().expect("it is answered")[0]["affected_row_count"],
+            call.join().expect("client thread should not panic")[0]["affected_row_count"],
             1
         );
     });
