@@ -1,12 +1,12 @@
-name: Something is wrong
-description: The library or the server doesn't do what the pages say.
+name: Bug report
+description: The library or the server does not behave as documented.
 labels: [bug]
 body:
   - type: markdown
     attributes:
       value: |
-        **Do you have to rescue data?** First read [When something is wrong](../blob/HEAD/docs/reference/errors.md). Change nothing, and delete nothing.
-        **Can somebody misuse it?** Then please report it [privately](../security/policy).
+        **Do you need to recover data?** First read [Disaster recovery](../blob/HEAD/docs/how-to/disaster-recovery.md). Do not modify or delete any files.
+        **Is this a security vulnerability?** Please report it [privately](../security/policy).
   - type: textarea
     id: happened
     attributes:
@@ -16,27 +16,27 @@ body:
   - type: textarea
     id: repeat
     attributes:
-      label: How can we repeat it?
-      description: The commands, or a short program. For a failed simulation, the command that it has printed.
+      label: Steps to reproduce
+      description: The commands, or a short program. For a failed simulation, the command that it printed.
     validations:
       required: true
   - type: input
     id: version
     attributes:
       label: Version
-      description: What `little-raft --version` prints, or the version of the crate. For a build of your own, the commit.
+      description: The output of `little-raft --version`, or the crate version. For a build from source, the commit hash.
     validations:
       required: true
   - type: dropdown
     id: part
     attributes:
-      label: What do you use?
-      options: [The server, The library, A program in apps/]
+      label: Component
+      options: [The server, The library, An application in apps/]
     validations:
       required: true
   - type: textarea
     id: log
     attributes:
       label: Log
-      description: The last lines of each member, from before it went wrong. Look through them for keys and addresses that are private.
+      description: The log of each member leading up to the problem. Remove any private keys and addresses first.
       render: text

@@ -1,12 +1,12 @@
-name: Something is missing
-description: You want to do something, and can't.
+name: Feature request
+description: Suggest a feature or an improvement.
 labels: [idea]
 body:
   - type: textarea
     id: task
     attributes:
       label: What do you want to do?
-      description: The task, rather than the solution. If etcd or another library can do it, say how it is done there.
+      description: Describe the use case rather than the solution. If etcd or another library supports it, explain how.
     validations:
       required: true
   - type: textarea
@@ -16,6 +16,6 @@ body:
   - type: checkboxes
     id: help
     attributes:
-      label: Do you want to build it?
+      label: Would you like to implement it?
       options:
         - label: Yes, and I have read docs/how-to/first-change.md.

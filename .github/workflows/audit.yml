@@ -1,10 +1,11 @@
-# Looks for known weaknesses in the libraries of each lock file. The list of weaknesses is on the internet, so `.ci/run` can't do it.
+# Checks each lock file for dependencies with known vulnerabilities. This needs the online advisory
+# database, so it is not part of `.ci/run`.
 name: audit
 on:
   push:
     paths: ["**/Cargo.lock"]
   schedule:
-    # New weaknesses are found in old libraries.
+    # New vulnerabilities are also reported for unchanged dependencies.
     - cron: "17 5 * * *"
   workflow_dispatch:
 permissions: {}
@@ -17,5 +18,5 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: cargo install --locked cargo-audit
-      - name: Compare each lock file with the list
+      - name: Audit each lock file
         run: git ls-files -z '*Cargo.lock' | xargs -0 -n 1 cargo audit --file

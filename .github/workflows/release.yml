@@ -1,4 +1,5 @@
-# Makes a release from a tag like v0.3.0. docs/how-to/release.md says what of this is tested before.
+# Publishes a release for a tag such as v0.3.0. See docs/how-to/release.md for which steps are
+# tested in advance.
 name: release
 on:
   push:
@@ -17,7 +18,7 @@ jobs:
       contents: read
     steps:
       - uses: actions/checkout@v4
-      - name: The tag names the version
+      - name: Check that the tag matches the version
         run: test "v$(cargo pkgid -p littleraft-server | sed 's/.*[@#]//')" = "$GITHUB_REF_NAME"
       - run: sudo apt-get update && sudo apt-get install -y musl-tools
       - run: rustup target add ${{ matrix.target }}
@@ -32,7 +33,7 @@ jobs:
   publish:
     needs: packages
     runs-on: ubuntu-24.04
-    # A person may have to agree there.
+    # This environment may require manual approval.
     environment: release
     permissions:
       contents: write
@@ -45,13 +46,13 @@ jobs:
         with:
           path: packages
           merge-multiple: true
-      - name: Join the checksums
+      - name: Merge the checksums
         working-directory: packages
         run: |
           cat SHA256SUMS-* >SHA256SUMS
           rm SHA256SUMS-*
           sha256sum -c SHA256SUMS
-      - name: Sign where the files come from
+      - name: Attest build provenance
         uses: actions/attest-build-provenance@v2
         with:
           subject-path: packages/*
@@ -73,4 +74,4 @@ jobs:
       - name: Publish the files
         env:
           GH_TOKEN: ${{ github.token }}
-        run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes "CHANGELOG.md says what is new." packages/*
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md for the changes in this release." packages/*

@@ -1,4 +1,5 @@
-//! A replica in a child process. It executes the commands of its parent, one a line, and answers each with a line.
+//! A replica in a child process. It reads one command per line from its parent and replies with one
+//! line each.
 
 use std::io::{self, BufRead, Read, Write};
 use std::path::Path;
@@ -23,7 +24,7 @@ const COMMAND_BYTES: usize = 64;
 /// The interval at which a client retries its write until there is a leader.
 const PROBE_EVERY: Duration = Duration::from_millis(5);
 
-/// The results of a load.
+/// The results of a write workload.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     /// Acknowledged writes per second.
@@ -32,12 +33,12 @@ pub struct Pace {
     pub median_us: f64,
     /// The 99th percentile of the latency, in microseconds.
     pub p99_us: f64,
-    /// Flushes of this process's log for each acknowledged write.
+    /// WAL syncs in this process per acknowledged write.
     pub flushes: f64,
 }
 
-/// Runs a replica if this process was started as one. It runs until the parent closes its input, and then the process
-/// exits. Returns otherwise.
+/// If this process was started as a replica, runs the replica until stdin is closed and then exits.
+/// Otherwise, returns immediately.
 pub fn be_replica_if_asked() {
     let words: Vec<String> = std::env::args().skip(1).collect();
     if let [asked, id, members, dir, record_bytes, witness @ ..] = &words[..]
@@ -59,9 +60,9 @@ fn serve_as_witness(id: u64, members: &str, dir: &Path) {
         .bootstrap(|bootstrap| bootstrap.witnesses = vec![id.into()])
         .data_dir(dir)
         .start_witness()
-        .expect("the witness starts");
+        .expect("witness should start");
     for line in io::stdin().lock().lines() {
-        assert_eq!(line.expect("the parent writes text"), "status");
+        assert_eq!(line.expect("failed to read from stdin"), "status");
         tell(&status(&replica.status()));
     }
 }
@@ -80,10 +81,10 @@ fn serve(id: u64, members: &str, dir: &Path, record_bytes: u64, witness: Option<
             little_raft_wal::Options::default(),
         ))
         .start(|| Counter(0))
-        .expect("the replica starts");
+        .expect("replica should start");
     let background = Arc::new(AtomicBool::new(false));
     for line in io::stdin().lock().lines() {
-        let line = line.expect("the parent writes text");
+        let line = line.expect("failed to read from stdin");
         let words: Vec<&str> = line.split(' ').collect();
         let answer = match words[..] {
             ["status"] => status(&replica.status()),
@@ -93,7 +94,7 @@ fn serve(id: u64, members: &str, dir: &Path, record_bytes: u64, witness: Option<
             ["begin", clients] => begin(&replica, &background, number(clients)),
             ["end"] => end(&background),
             ["probe"] => probe(&replica),
-            _ => panic!("not a word of the parent's: {line}"),
+            _ => panic!("unknown command: {line}"),
         };
         tell(&answer);
     }
@@ -102,11 +103,11 @@ fn serve(id: u64, members: &str, dir: &Path, record_bytes: u64, witness: Option<
 fn tell(answer: &Value) {
     let mut out = io::stdout().lock();
     let told = writeln!(out, "{answer}").and_then(|()| out.flush());
-    told.expect("the parent listens");
+    told.expect("failed to write to stdout");
 }
 
 fn number(word: &str) -> u64 {
-    word.parse().expect("a number")
+    word.parse().expect("argument should be a number")
 }
 
 fn status(status: &Status) -> Value {
@@ -119,7 +120,7 @@ fn status(status: &Status) -> Value {
     })
 }
 
-/// Measures the writes of this number of clients. Each waits for its write before the next.
+/// Measures writes from `clients` concurrent clients, each with one write in flight.
 fn write(replica: &Replica<Counter>, flushes: &AtomicU64, clients: u64, millis: u64) -> Value {
     let before = flushes.load(Relaxed);
     let begun = Instant::now();
@@ -130,7 +131,7 @@ fn write(replica: &Replica<Counter>, flushes: &AtomicU64, clients: u64, millis: 
             .collect();
         let clients = clients.into_iter();
         clients
-            .flat_map(|client| client.join().expect("no panic"))
+            .flat_map(|client| client.join().expect("client should not panic"))
             .collect()
     });
     let seconds = begun.elapsed().as_secs_f64();
@@ -154,12 +155,12 @@ fn write_until(replica: &Replica<Counter>, until: Instant) -> Vec<f64> {
         let written = replica
             .propose(Bytes::from_static(&[7; COMMAND_BYTES]))
             .wait();
-        written.expect("nothing disturbs this load");
+        written.expect("write should succeed");
         micros.push(begun.elapsed().as_secs_f64() * 1e6);
     }
 }
 
-/// Starts a load that continues until the command `end` or the end of this process.
+/// Starts a background load that runs until the `end` command or until the process exits.
 fn begin(replica: &Replica<Counter>, background: &Arc<AtomicBool>, clients: u64) -> Value {
     background.store(true, Relaxed);
     for _ in 0..clients {
@@ -227,7 +228,7 @@ impl RawStateMachine for Counter {
     }
 }
 
-/// The real disk, with a counter of file flushes.
+/// A wrapper around the real disk that counts file syncs.
 struct CountingDisk(Arc<AtomicU64>);
 
 struct CountingFile {

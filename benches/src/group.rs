@@ -1,4 +1,4 @@
-//! A group of three processes, controlled by their parent.
+//! A cluster of three child processes.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -15,9 +15,9 @@ use serde_json::Value;
 use crate::child::{ASKED, Pace};
 
 const REPLICAS: u64 = 3;
-/// The record that a replica keeps by default.
+/// The default size of a replica's flight recording.
 pub const RECORD_BYTES: u64 = 64 << 20;
-/// The time limit for every step. It is longer than any step takes on a busy machine.
+/// The timeout for each step, which is generous enough for a busy host.
 const BOUND: Duration = Duration::from_secs(30);
 
 /// Three replicas with their own directories, which are deleted when this value is dropped.
@@ -42,7 +42,7 @@ pub struct Member {
 pub struct Standing {
     /// Whether the member is the leader.
     pub leads: bool,
-    /// The id of its leader, or 0 if it knows none.
+    /// The ID of its leader, or 0 if it has none.
     pub leader: u64,
     /// The current term.
     pub term: u64,
@@ -53,18 +53,21 @@ pub struct Standing {
 }
 
 impl Group {
-    /// Starts a group. Its directories are in `dir`, or in the system's temporary directory if that is `None`.
+    /// Starts a cluster with its data directories in `dir`, or in the system's temporary directory
+    /// if `dir` is `None`.
     pub fn start(dir: Option<PathBuf>) -> Self {
         Self::start_with(dir, RECORD_BYTES, false)
     }
 
-    /// Does the same. The replicas keep a record of so many bytes, and the last one may be a witness.
+    /// Like [`start`](Self::start), but sets the size of the flight recording and optionally makes
+    /// the last replica a witness.
     pub fn start_with(dir: Option<PathBuf>, record_bytes: u64, has_witness: bool) -> Self {
-        let program = std::env::current_exe().expect("this program has a path");
+        let program = std::env::current_exe().expect("current executable should have a path");
         Self::start_of(program, dir, record_bytes, has_witness)
     }
 
-    /// Does the same with the replicas of this program, which is one of these benchmarks.
+    /// Like [`start_with`](Self::start_with), but runs the replicas from `program`, which must be
+    /// one of these benchmarks.
     pub fn start_of(
         program: PathBuf,
         dir: Option<PathBuf>,
@@ -96,7 +99,7 @@ impl Group {
 
     /// Waits until all members follow one leader, and returns its id.
     pub fn leader(&mut self) -> u64 {
-        self.wait_for("one leader that all follow", |standings| {
+        self.wait_for("a common leader", |standings| {
             let leader = standings[0].leader;
             let agreed = standings
                 .iter()
@@ -110,7 +113,7 @@ impl Group {
         let leader = self.leader() as usize - 1;
         let committed = self.members[leader].status().committed;
         let writers = self.writers().count();
-        self.wait_for("all have caught up", |standings| {
+        self.wait_for("all members to catch up", |standings| {
             standings[..writers]
                 .iter()
                 .all(|s| s.applied >= committed)
@@ -123,7 +126,7 @@ impl Group {
         1..=REPLICAS
     }
 
-    /// Returns the ids of the members that take writes.
+    /// Returns the IDs of the members that accept writes.
     pub fn writers(&self) -> impl Iterator<Item = u64> + use<> {
         1..=REPLICAS - u64::from(self.has_witness)
     }
@@ -147,9 +150,9 @@ impl Group {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("this program starts again");
-        let input = process.stdin.take().expect("it is piped");
-        let output = BufReader::new(process.stdout.take().expect("it is piped"));
+            .expect("failed to spawn a replica");
+        let input = process.stdin.take().expect("stdio should be piped");
+        let output = BufReader::new(process.stdout.take().expect("stdio should be piped"));
         Member {
             process,
             input,
@@ -166,7 +169,7 @@ impl Group {
             }
             assert!(
                 begun.elapsed() < BOUND,
-                "not in time: {what}: {standings:?}"
+                "timed out waiting for {what}: {standings:?}"
             );
             thread::sleep(Duration::from_millis(20));
         }
@@ -195,11 +198,11 @@ impl Member {
         }
     }
 
-    /// Measures writes through this member with this number of clients for `time`. Each client waits for its write
-    /// before the next.
+    /// Measures writes through this member for `time`, from `clients` concurrent clients with one
+    /// write in flight each.
     pub fn write(&mut self, clients: u64, time: Duration) -> Pace {
         let answer = self.ask(&format!("write {clients} {}", time.as_millis()));
-        let number = |name: &str| answer[name].as_f64().expect("a number");
+        let number = |name: &str| answer[name].as_f64().expect("value should be a number");
         Pace {
             rate: number("rate"),
             median_us: number("median_us"),
@@ -208,7 +211,8 @@ impl Member {
         }
     }
 
-    /// Starts a load of this number of clients. It continues until [`end_load`](Self::end_load).
+    /// Starts a background load of `clients` clients, which runs until
+    /// [`end_load`](Self::end_load).
     pub fn begin_load(&mut self, clients: u64) {
         self.ask(&format!("begin {clients}"));
     }
@@ -218,21 +222,23 @@ impl Member {
         self.ask("end");
     }
 
-    /// Starts to propose writes until one succeeds. [`probed`](Self::probed) waits for that.
+    /// Starts proposing writes until one succeeds. Use [`probed`](Self::probed) to wait for the
+    /// result.
     pub fn probe(&mut self) {
         self.tell("probe");
     }
 
-    /// Waits until the first write since [`probe`](Self::probe) is acknowledged, and returns the time that this took.
+    /// Waits until the first write since [`probe`](Self::probe) is acknowledged, and returns the
+    /// elapsed time.
     pub fn probed(&mut self) -> Duration {
-        let millis = self.hear()["millis"].as_f64().expect("a number");
+        let millis = self.hear()["millis"].as_f64().expect("value should be a number");
         Duration::from_secs_f64(millis / 1e3)
     }
 
     /// Kills the process, as a crash would.
     pub fn kill(&mut self) {
-        self.process.kill().expect("it is our child");
-        self.process.wait().expect("it is our child");
+        self.process.kill().expect("failed to kill the process");
+        self.process.wait().expect("failed to wait for the process");
     }
 
     /// Pauses the process. Its sockets stay open.
@@ -247,7 +253,7 @@ impl Member {
 
     fn signal(&self, signal: Signal) {
         let pid = Pid::from_child(&self.process);
-        kill_process(pid, signal).expect("it is our child");
+        kill_process(pid, signal).expect("failed to signal the process");
     }
 
     fn ask(&mut self, words: &str) -> Value {
@@ -257,26 +263,26 @@ impl Member {
 
     fn tell(&mut self, words: &str) {
         let told = writeln!(self.input, "{words}").and_then(|()| self.input.flush());
-        told.expect("the member runs");
+        told.expect("member should be running");
     }
 
     fn hear(&mut self) -> Value {
         let mut line = String::new();
         self.output
             .read_line(&mut line)
-            .expect("the member writes text");
-        serde_json::from_str(&line).expect("the member answers")
+            .expect("failed to read from the member");
+        serde_json::from_str(&line).expect("member should reply with JSON")
     }
 }
 
 fn whole(value: &Value) -> u64 {
-    value.as_u64().expect("a whole number")
+    value.as_u64().expect("value should be an integer")
 }
 
-/// Returns addresses whose ports were free just now.
+/// Returns addresses with currently unused ports.
 fn free_addresses() -> String {
     let sockets: Vec<TcpListener> = (0..REPLICAS)
-        .map(|_| TcpListener::bind("127.0.0.1:0").expect("a port is free"))
+        .map(|_| TcpListener::bind("127.0.0.1:0").expect("a port should be free"))
         .collect();
     let addresses = sockets
         .iter()

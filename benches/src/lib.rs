@@ -1,5 +1,5 @@
-//! Helpers that the benchmarks share: measurements with their range, a report as text or JSON, a group of three
-//! processes, and a server with etcd's flags.
+//! Shared helpers for the benchmarks: summary statistics, text and JSON reports, a three-process
+//! cluster, and a server that accepts etcd's flags.
 
 mod child;
 mod figures;

@@ -1,4 +1,4 @@
-//! The command line: `--json`, and `--name value`.
+//! Command-line parsing for `--flag` and `--name value` options.
 
 use std::str::FromStr;
 

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::figures::Spread;
 use crate::options::Options;
 
-/// The required bound of a measurement.
+/// The pass threshold of a measurement.
 #[derive(Clone, Copy, Debug)]
 pub enum Bound {
     /// The lowest allowed value.
@@ -58,7 +58,7 @@ impl Report {
         }
     }
 
-    /// Reports a measurement without a bound.
+    /// Reports a measurement without a threshold.
     pub fn figure(&mut self, name: &str, unit: &str, spread: Spread) {
         self.say(&format!("{name:<44} {spread} {unit}"));
         let Spread { median, low, high } = spread;
@@ -82,7 +82,7 @@ impl Report {
         self.figures.insert(name.into(), value);
     }
 
-    /// Prints the JSON object, if requested. Returns a failure if a bound was missed.
+    /// Prints the JSON object, if requested. Returns a failure code if a threshold was missed.
     pub fn finish(self) -> ExitCode {
         if self.json {
             println!("{}", Value::Object(self.figures));

@@ -1,4 +1,4 @@
-//! One server process, ours or etcd's. Both take etcd's flags.
+//! A server process, either ours or etcd. Both accept etcd's flags.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A program that serves etcd's API.
+/// A binary that serves the etcd API.
 #[derive(Clone, Debug)]
 pub struct Product {
     /// The name in reports.
@@ -39,16 +39,16 @@ impl Product {
 /// The addresses of one member.
 #[derive(Clone, Copy, Debug)]
 pub struct Addresses {
-    /// The member listens here for clients.
+    /// The listen address for clients.
     pub client: SocketAddr,
-    /// The member listens here for its peers.
+    /// The listen address for peers.
     pub peer: SocketAddr,
-    /// The peers connect to this address. It differs from `peer` if a relay is between them.
+    /// The address that peers connect to. It differs from `peer` if there is a relay.
     pub advertised: SocketAddr,
 }
 
 impl Addresses {
-    /// Returns addresses that were free a moment ago.
+    /// Returns currently unused addresses.
     pub fn free() -> Self {
         let peer = free_address();
         Self {
@@ -58,7 +58,7 @@ impl Addresses {
         }
     }
 
-    /// Returns free addresses with room for a relay in front of the peer port.
+    /// Returns unused addresses, including a separate one for a relay in front of the peer port.
     pub fn behind_relay() -> Self {
         Self {
             advertised: free_address(),
@@ -71,7 +71,8 @@ impl Addresses {
     }
 }
 
-/// A running server with its product's default timeouts. Its process and its directory are gone when it is dropped.
+/// A running server with its default timeouts. Dropping it kills the process and deletes its data
+/// directory.
 pub struct Server {
     command: Command,
     process: Child,
@@ -122,7 +123,7 @@ impl Server {
     /// # Panics
     /// Panics if the program doesn't start.
     pub fn restart(&mut self) {
-        self.process.wait().expect("it is our child");
+        self.process.wait().expect("failed to wait for the process");
         self.process = spawn(&mut self.command);
     }
 
@@ -137,7 +138,7 @@ impl Server {
     }
 
     fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.process), signal).expect("it is our child");
+        kill_process(Pid::from_child(&self.process), signal).expect("failed to signal the process");
     }
 }
 
@@ -151,11 +152,12 @@ impl Drop for Server {
 
 fn spawn(command: &mut Command) -> Child {
     let process = command.spawn();
-    process.unwrap_or_else(|error| panic!("{:?} doesn't start: {error}", command.get_program()))
+    process.unwrap_or_else(|error| panic!("failed to start {:?}: {error}", command.get_program()))
 }
 
-/// Returns a free address. Its port is below the range for outgoing connections, since one of these could take the port
-/// while its server is down. Each process starts its search at another port.
+/// Returns an unused address. The port is below the ephemeral range, because an outgoing connection
+/// could otherwise take it while its server is down. Each process starts its search at a different
+/// port.
 fn free_address() -> SocketAddr {
     const FIRST: u32 = 30_000;
     const COUNT: u32 = 2_700;
@@ -166,5 +168,5 @@ fn free_address() -> SocketAddr {
         SocketAddr::from(([127, 0, 0, 1], port as u16))
     });
     let free = addresses.find(|address| TcpListener::bind(address).is_ok());
-    free.expect("loopback has free ports")
+    free.expect("a loopback port should be free")
 }

@@ -1,6 +1,8 @@
-//! The cost of a lost leader for the clients of the two other members, with our server and with etcd.
+//! Measures how a leader failure affects the clients of the two other members, for our server and
+//! for etcd.
 //!
-//! `survivors [--little-raft path] [--etcd path] [--rounds 20] [--clients 64] [--pause-ms 10] [--dir path]`
+//! `survivors [--little-raft path] [--etcd path] [--rounds 20] [--clients 64] [--pause-ms 10]
+//! [--dir path]`
 
 mod relay;
 mod round;
@@ -14,7 +16,7 @@ use little_raft_benches::{Options, Product, Spread};
 use round::{Load, Round};
 use three::{Fault, Three};
 
-/// A call may take this much longer than the election of its round.
+/// The maximum time by which a request may outlast the election.
 const BEYOND_ELECTION: Duration = Duration::from_secs(1);
 
 #[tokio::main(flavor = "current_thread")]
@@ -24,7 +26,7 @@ async fn main() -> ExitCode {
     let etcd = options.find("--etcd").map(Product::etcd);
     assert!(
         ours.is_some() || etcd.is_some(),
-        "--little-raft and --etcd name the programs to measure"
+        "specify a server to measure with --little-raft or --etcd"
     );
     println!(
         "| the leader is | server | rounds | calls | failed | election, ms | longest call, ms | versions |"
@@ -51,7 +53,7 @@ fn meets_bar(round: &Round) -> bool {
     round.failed == 0 && round.wrong_keys == 0 && round.longest < round.election + BEYOND_ELECTION
 }
 
-/// Runs the rounds of one fault on a new group, and prints their row of the table.
+/// Runs all rounds for one fault on a new cluster, and prints their table row.
 async fn measure(product: &Product, fault: Fault, options: &Options) -> Vec<Round> {
     let dir: PathBuf = options.find("--dir").unwrap_or_else(std::env::temp_dir);
     let load = Load {

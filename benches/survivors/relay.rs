@@ -1,6 +1,8 @@
-//! TCP relays in front of the peer ports. They can cut off one member silently and in both directions.
+//! TCP relays in front of the peer ports, which can silently partition one member in both
+//! directions.
 //!
-//! A relay asks Linux which process has connected. So it knows no product's protocol, and needs no privileges.
+//! A relay identifies the connecting process through `/proc`, so it is independent of the peer
+//! protocol and needs no privileges.
 
 use std::path::Path;
 use std::{fs, io};
@@ -12,10 +14,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 
-/// The relays of one group. They end when this value is dropped.
+/// The relays of one cluster. They stop when this value is dropped.
 #[derive(Default)]
 pub struct Relays {
-    /// The process that is cut off.
+    /// The ID of the partitioned process.
     cut_off: watch::Sender<Option<u32>>,
     listeners: JoinSet<()>,
 }
@@ -24,7 +26,7 @@ impl Relays {
     /// Adds a relay in front of the process `acceptor`, for connections from the processes `group`.
     pub async fn add(&mut self, addresses: Addresses, acceptor: u32, group: [u32; 3]) {
         let listener = TcpListener::bind(addresses.advertised).await;
-        let listener = listener.expect("the port is free");
+        let listener = listener.expect("port should be free");
         let relay = Relay {
             addresses,
             acceptor,
@@ -33,14 +35,15 @@ impl Relays {
         };
         self.listeners.spawn(async move {
             loop {
-                let (stream, _) = listener.accept().await.expect("the relay listens");
+                let (stream, _) = listener.accept().await.expect("failed to accept a connection");
                 // Both ends notice a failed connection, so the result is ignored.
                 tokio::spawn(relay.clone().serve(stream));
             }
         });
     }
 
-    /// Holds back all data from and to one process, or none. Held data arrives late but in order, as with TCP.
+    /// Holds back all traffic to and from `process`, or ends the partition if it is `None`. Held
+    /// data is delivered later and in order, as with TCP.
     pub fn cut_off(&self, process: Option<u32>) {
         self.cut_off.send_replace(process);
     }
@@ -71,7 +74,8 @@ impl Relay {
         }
     }
 
-    /// Forwards one direction of a connection. Its end is held back like its data.
+    /// Forwards one direction of a connection. During a partition, the end of the stream is held
+    /// back too.
     async fn carry(
         &self,
         dialer: u32,
@@ -89,7 +93,7 @@ impl Relay {
         }
     }
 
-    /// Waits until neither the dialer nor the acceptor is cut off.
+    /// Waits until neither the dialer nor the acceptor is partitioned.
     async fn connected_to(&self, dialer: u32) -> io::Result<()> {
         let is_open = |process: &Option<u32>| *process != Some(dialer) && *process != Some(self.acceptor);
         let mut cut_off = self.cut_off.clone();
@@ -98,10 +102,11 @@ impl Relay {
     }
 }
 
-/// Returns the process that has the socket with this local and remote port. There is none if it is closed already.
+/// Returns the process that owns the socket with these local and remote ports, or `None` if it is
+/// already closed.
 fn owner((local, remote): (u16, u16), processes: [u32; 3]) -> Option<u32> {
     let (local, remote) = (format!(":{local:04X}"), format!(":{remote:04X}"));
-    let sockets = fs::read_to_string("/proc/net/tcp").expect("this is Linux");
+    let sockets = fs::read_to_string("/proc/net/tcp").expect("/proc/net/tcp should be readable");
     let socket = sockets.lines().find_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
         let is_it = columns[1].ends_with(&local) && columns[2].ends_with(&remote);

@@ -1,4 +1,4 @@
-//! One round: clients write through the two followers while the leader has its fault.
+//! One round, in which clients write through the two followers while the leader fails.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -10,14 +10,14 @@ use tokio::task::JoinSet;
 
 use crate::three::{BOUND, Three};
 
-/// The clients write for this time before the fault, so that they are no longer in step.
+/// The time for which the clients write before the fault, so that they are no longer synchronized.
 const WARM_UP: Duration = Duration::from_millis(200);
 
 /// The clients of a round.
 #[derive(Clone, Copy)]
 pub struct Load {
     pub clients: usize,
-    /// The pause of a client after each call.
+    /// The delay after each request of a client.
     pub pause: Duration,
 }
 
@@ -26,16 +26,17 @@ pub struct Load {
 pub struct Round {
     pub calls: u64,
     pub failed: u64,
-    /// The time from the fault until a survivor names the new leader.
+    /// The time from the fault until a surviving member reports the new leader.
     pub election: Duration,
-    /// The longest call, failed or not.
+    /// The maximum request latency, including failed requests.
     pub longest: Duration,
     pub failed_but_applied: u64,
-    /// The keys whose version is below their acknowledged puts, or above all puts that may have been applied.
+    /// The number of keys whose version is lower than their acknowledged puts, or higher than all
+    /// puts that may have been applied.
     pub wrong_keys: u64,
 }
 
-/// The calls of one client.
+/// The request statistics of one client.
 #[derive(Default)]
 struct Calls {
     key: String,
@@ -45,13 +46,13 @@ struct Calls {
     longest: Duration,
 }
 
-/// The progress of a round, as its clients see it.
+/// The state shared by a round's clients.
 struct Progress {
     started: Barrier,
     is_elected: AtomicBool,
 }
 
-/// Runs a round on keys that begin with `prefix`. The group is whole before and after it.
+/// Runs a round on keys that start with `prefix`. The cluster is healthy before and after it.
 pub async fn run(three: &mut Three, load: Load, prefix: &str) -> Round {
     let leader = three.whole().await;
     let survivors = three.clients_without(leader);
@@ -70,7 +71,7 @@ pub async fn run(three: &mut Three, load: Load, prefix: &str) -> Round {
     let election = three.depose(leader).await;
     progress.is_elected.store(true, Relaxed);
     let clients = tokio::time::timeout(BOUND, writing.join_all()).await;
-    let clients = clients.expect("the new leader takes writes");
+    let clients = clients.expect("new leader should accept writes");
     three.repair(leader).await;
     three.whole().await;
 
@@ -79,7 +80,7 @@ pub async fn run(three: &mut Three, load: Load, prefix: &str) -> Round {
         ..Round::default()
     };
     let found = survivors[0].get_all(prefix, None).await;
-    let (_, keys) = found.expect("the group is whole");
+    let (_, keys) = found.expect("cluster should serve reads");
     for calls in clients {
         let key = keys.iter().find(|key| key.key == calls.key);
         round.add(&calls, key.map_or(0, |key| key.version.unsigned_abs()));
@@ -87,7 +88,8 @@ pub async fn run(three: &mut Three, load: Load, prefix: &str) -> Round {
     round
 }
 
-/// Puts one key again and again, until a put that began after the election is acknowledged. No put is repeated.
+/// Writes one key repeatedly until a put that started after the election is acknowledged. Failed
+/// puts are not retried.
 async fn write(client: Client, key: String, pause: Duration, progress: Arc<Progress>) -> Calls {
     let mut calls = Calls {
         key,
@@ -105,7 +107,8 @@ async fn write(client: Client, key: String, pause: Duration, progress: Arc<Progr
 }
 
 impl Calls {
-    /// Returns whether the put was acknowledged. The client waits longer than the servers' own time limits.
+    /// Returns whether the put was acknowledged. The client's timeout is longer than the servers'
+    /// own.
     async fn put(&mut self, client: &Client) -> bool {
         let begun = Instant::now();
         let outcome = client.put(&self.key, "value", BOUND).await;

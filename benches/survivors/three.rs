@@ -1,4 +1,4 @@
-//! Three servers of one product, and the faults of their leader.
+//! A cluster of three servers, with fault injection for its leader.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -9,12 +9,12 @@ use little_raft_cli::demo::client::Client;
 
 use crate::relay::Relays;
 
-/// Longer than a busy machine needs for any step.
+/// The timeout for each step, which is generous enough for a busy host.
 pub const BOUND: Duration = Duration::from_secs(60);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A way to lose the leader.
+/// A way in which the leader is lost.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Fault {
     Killed,
@@ -36,7 +36,7 @@ impl Fault {
     }
 }
 
-/// A group whose leaders all have the same fault.
+/// A cluster in which every leader is subjected to the same fault.
 pub struct Three {
     fault: Fault,
     servers: [Server; 3],
@@ -45,7 +45,8 @@ pub struct Three {
 }
 
 impl Three {
-    /// Starts the group. It has relays only if its fault needs them: they would hide that a dead member's port is closed.
+    /// Starts the cluster. Relays are used only if the fault needs them, because they would hide
+    /// that a killed member's port is closed.
     pub async fn start(product: &Product, fault: Fault, parent: &Path) -> Self {
         let has_relays = fault == Fault::CutOff;
         let group = [(); 3].map(|()| match has_relays {
@@ -75,7 +76,7 @@ impl Three {
 
     /// Waits until all members follow one leader and have applied its log. Returns the leader.
     pub async fn whole(&self) -> usize {
-        until("a whole group", async || {
+        until("a healthy cluster", async || {
             let mut all = Vec::new();
             for client in &self.clients {
                 all.push(client.status(STATUS_TIMEOUT).await.ok()?);
@@ -88,7 +89,7 @@ impl Three {
         .await
     }
 
-    /// Begins the leader's fault. Returns the time until a survivor names another leader.
+    /// Injects the fault, and returns the time until a surviving member reports a new leader.
     pub async fn depose(&self, leader: usize) -> Duration {
         let survivors = self.clients_without(leader);
         let old = status(&self.clients[leader]).await;
@@ -113,19 +114,19 @@ impl Three {
             Fault::CutOff => self.relays.cut_off(Some(self.servers[leader].pid())),
             Fault::HandingOver => {
                 let moved = self.clients[leader].move_leader(successor).await;
-                moved.expect("the leader hands over");
+                moved.expect("leadership transfer should succeed");
             }
         }
     }
 
-    /// Ends the fault of the former leader.
+    /// Repairs the former leader.
     pub async fn repair(&mut self, member: usize) {
         match self.fault {
             Fault::Killed => self.servers[member].restart(),
             Fault::Paused => self.servers[member].resume(),
             Fault::CutOff => {
                 let alone = status(&self.clients[member]).await;
-                assert!(!names_successor(&alone, id(&alone)), "the relays leak");
+                assert!(!names_successor(&alone, id(&alone)), "traffic leaked through the partition");
                 self.relays.cut_off(None);
             }
             Fault::HandingOver => {}
@@ -134,12 +135,12 @@ impl Three {
 }
 
 async fn status(client: &Client) -> StatusResponse {
-    client.status(BOUND).await.expect("the member runs")
+    client.status(BOUND).await.expect("member should be running")
 }
 
 fn id(status: &StatusResponse) -> u64 {
     let header = status.header.as_ref();
-    header.expect("each answer has a header").member_id
+    header.expect("response should have a header").member_id
 }
 
 fn names_successor(status: &StatusResponse, old_leader: u64) -> bool {
@@ -152,7 +153,7 @@ async fn until<T>(what: &str, ask: impl AsyncFn() -> Option<T>) -> T {
         if let Some(answer) = ask().await {
             return answer;
         }
-        assert!(begun.elapsed() < BOUND, "waited in vain for {what}");
+        assert!(begun.elapsed() < BOUND, "timed out waiting for {what}");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,8 +1,9 @@
-//! Watches of our server and of etcd, one process each, in turn: the time until a thousand clients have heard of a write, and the
-//! memory of a million keys with ten thousand watches.
+//! Compares watches on single-member clusters of our server and etcd. Measures the latency from a
+//! write until 1,000 watchers receive it, and the memory use with one million keys and 10,000
+//! watches.
 //!
-//! `watches --etcd path [--little-raft path] [--rounds 5] [--watchers 1000] [--writes 50] [--keys 1000000] [--watches 10000]
-//! [--dir path] [--json]`
+//! `watches --etcd path [--little-raft path] [--rounds 5] [--watchers 1000] [--writes 50] [--keys
+//! 1000000] [--watches 10000] [--dir path] [--json]`
 
 mod side;
 
@@ -20,16 +21,16 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tonic::Streaming;
 
-/// The connections that all clients share.
+/// The number of connections shared by all clients.
 const CONNECTIONS: usize = 16;
-/// The keys that one transaction puts, and the transactions under way.
+/// The number of keys per transaction.
 const TOGETHER: usize = 100;
 const WRITERS: usize = 16;
 const VALUE_BYTES: usize = 100;
-/// Time after which a server has tidied up.
+/// The idle time before memory is measured, so that the server can free temporary allocations.
 const REST: Duration = Duration::from_secs(10);
 
-/// The milliseconds until a watcher has heard of a write.
+/// The latency from a write until a watcher receives it, in milliseconds.
 struct Delays {
     median: f64,
     p99: f64,
@@ -44,7 +45,7 @@ fn main() -> ExitCode {
         options.or("--watches", 10_000),
     );
     let mut report = Report::new("watches", &options);
-    let runtime = Runtime::new().expect("the runtime starts");
+    let runtime = Runtime::new().expect("runtime should start");
     let sides = sides(&options);
     let mut delays = sides.each_ref().map(|_| Vec::new());
     for _ in 0..rounds {
@@ -82,14 +83,14 @@ fn main() -> ExitCode {
 fn sides(options: &Options) -> [Side; 2] {
     let dir: PathBuf = options.find("--dir").unwrap_or_else(std::env::temp_dir);
     let ours = options.or("--little-raft", PathBuf::from("target/release/little-raft"));
-    let etcd: PathBuf = options.find("--etcd").expect("--etcd names etcd's binary");
+    let etcd: PathBuf = options.find("--etcd").expect("--etcd must be the path of the etcd binary");
     [
         Side::start(&Product::little_raft(ours), &dir),
         Side::start(&Product::etcd(etcd), &dir),
     ]
 }
 
-/// Writes one key after the other, each once all watchers have heard of the one before. Asks them when that was.
+/// Measures watch latency. Each write is sent after all watchers have received the previous one.
 async fn delay(side: &Side, watchers: usize, writes: usize) -> Delays {
     let begun = Instant::now();
     let heard = Arc::new(Semaphore::new(0));
@@ -105,9 +106,9 @@ async fn delay(side: &Side, watchers: usize, writes: usize) -> Delays {
             value: sent.to_le_bytes().to_vec().into(),
             ..PutRequest::default()
         };
-        kv.put(put).await.expect("nothing disturbs it");
+        kv.put(put).await.expect("put should succeed");
         let all = heard.acquire_many(watchers as u32).await;
-        all.expect("nobody closes it").forget();
+        all.expect("semaphore should be open").forget();
     }
     let mut millis: Vec<f64> = listening.join_all().await.into_iter().flatten().collect();
     millis.sort_by(f64::total_cmp);
@@ -117,7 +118,7 @@ async fn delay(side: &Side, watchers: usize, writes: usize) -> Delays {
     }
 }
 
-/// Returns how long each event took. Its value is the time at which it was sent.
+/// Returns the latency of each event. An event's value is the time at which its write was sent.
 async fn listen(
     mut answers: Streaming<WatchResponse>,
     count: usize,
@@ -126,11 +127,11 @@ async fn listen(
 ) -> Vec<f64> {
     let mut millis = Vec::new();
     while millis.len() < count {
-        let answer = answers.message().await.expect("nothing disturbs it");
+        let answer = answers.message().await.expect("watch should succeed");
         let now = begun.elapsed().as_nanos() as u64;
-        for event in answer.expect("it goes on").events {
-            let value = event.kv.expect("it has a key").value;
-            let sent = u64::from_le_bytes(value[..].try_into().expect("a time"));
+        for event in answer.expect("watch stream should stay open").events {
+            let value = event.kv.expect("event should have a key").value;
+            let sent = u64::from_le_bytes(value[..].try_into().expect("value should be a timestamp"));
             millis.push((now - sent) as f64 / 1e6);
             heard.add_permits(1);
         }
@@ -138,7 +139,7 @@ async fn listen(
     millis
 }
 
-/// Opens watches, each on a stream of its own, and waits until all have begun.
+/// Opens `count` watches, each on its own stream, and waits until all are established.
 async fn open(
     side: &Side,
     count: usize,
@@ -158,7 +159,7 @@ async fn open(
     opening.join_all().await.into_iter().flatten().collect()
 }
 
-/// Returns the MiB that the server takes with so many keys and watches.
+/// Returns the server's memory use in MiB with this many keys and watches.
 async fn memory(side: &Side, keys: usize, watches: usize) -> f64 {
     let mut writing = JoinSet::new();
     for writer in 0..WRITERS {
@@ -170,7 +171,7 @@ async fn memory(side: &Side, keys: usize, watches: usize) -> f64 {
                     success: numbers.map(put).collect(),
                     ..TxnRequest::default()
                 };
-                kv.txn(txn).await.expect("nothing disturbs it");
+                kv.txn(txn).await.expect("transaction should succeed");
             }
         });
     }

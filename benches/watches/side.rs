@@ -1,4 +1,4 @@
-//! One server, and its clients.
+//! A server under test and its clients.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,10 +12,10 @@ use tonic::Streaming;
 use tonic::codegen::tokio_stream::{StreamExt, once, pending};
 use tonic::transport::Channel;
 
-/// Longer than a busy machine needs to start a server.
+/// The startup timeout, which is generous enough for a busy host.
 const BOUND: Duration = Duration::from_secs(60);
 
-/// A server that is a group by itself.
+/// A single-member cluster.
 pub struct Side {
     pub name: &'static str,
     server: Server,
@@ -33,7 +33,7 @@ impl Side {
     }
 
     async fn connect(&self) -> Channel {
-        let endpoint = Channel::from_shared(self.url.clone()).expect("it is a URL");
+        let endpoint = Channel::from_shared(self.url.clone()).expect("URL should be valid");
         let begun = Instant::now();
         loop {
             match endpoint.connect().await {
@@ -52,17 +52,17 @@ impl Side {
         WatchClient::new(self.connect().await)
     }
 
-    /// Returns the memory of the process.
+    /// Returns the resident memory of the process.
     pub fn memory_mib(&self) -> f64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.server.pid()));
-        let status = status.expect("it runs, on Linux");
+        let status = status.expect("/proc/PID/status should be readable");
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
-        kib.expect("it is listed").parse::<f64>().expect("a number") / 1024.0
+        kib.expect("status should contain VmRSS").parse::<f64>().expect("VmRSS should be a number") / 1024.0
     }
 }
 
-/// Watches a range, and returns once the watch has begun.
+/// Watches a range, and returns once the watch is established.
 pub async fn watch(
     mut client: WatchClient<Channel>,
     (key, range_end): (String, String),
@@ -74,8 +74,8 @@ pub async fn watch(
     });
     let request_union = Some(create);
     let requests = once(WatchRequest { request_union }).chain(pending());
-    let answers = client.watch(requests).await.expect("nothing disturbs it");
+    let answers = client.watch(requests).await.expect("watch should succeed");
     let mut answers = answers.into_inner();
-    answers.message().await.expect("nothing disturbs it");
+    answers.message().await.expect("watch should succeed");
     answers
 }

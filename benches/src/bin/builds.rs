@@ -1,6 +1,8 @@
-//! Compares the durable writes of two builds of these benchmarks. Two groups run side by side, and take short turns.
+//! Compares the durable write performance of two builds of these benchmarks. Both clusters run at
+//! the same time and are measured alternately in short rounds.
 //!
-//! `builds --before PROGRAM [--after PROGRAM] [--starts 4] [--rounds 15] [--seconds 0.2] [--dir path] [--json]`
+//! `builds --before PROGRAM [--after PROGRAM] [--starts 4] [--rounds 15] [--seconds 0.2] [--dir
+//! path] [--json]`
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -17,14 +19,15 @@ fn main() -> ExitCode {
     let options = Options::from_command_line();
     let before: PathBuf = options
         .find("--before")
-        .expect("--before names a benchmark of another build");
+        .expect("--before must be the path of a benchmark binary from another build");
     let after = options.or(
         "--after",
-        std::env::current_exe().expect("this program has a path"),
+        std::env::current_exe().expect("current executable should have a path"),
     );
     let time = Duration::from_secs_f64(options.or("--seconds", 0.2));
     let mut paces = CLIENTS.map(|_| [Vec::new(), Vec::new()]);
-    // A group keeps some of its luck for as long as it runs, such as the places of its files.
+    // Restart the clusters several times, because some random effects, such as file placement, last
+    // for a cluster's lifetime.
     for _ in 0..options.or("--starts", 4) {
         let start = |program: &PathBuf| {
             Group::start_of(program.clone(), options.find("--dir"), RECORD_BYTES, false)
@@ -32,7 +35,7 @@ fn main() -> ExitCode {
         let mut groups = [&before, &after].map(start);
         for round in 0..options.or("--rounds", 15) {
             for (clients, paces) in CLIENTS.iter().zip(&mut paces) {
-                // Each side comes first in turn.
+                // Alternate which side goes first.
                 for side in [round % 2, 1 - round % 2] {
                     let group: &mut Group = &mut groups[side];
                     let leader = group.leader();
@@ -52,7 +55,7 @@ fn main() -> ExitCode {
         );
         tell(
             &mut report,
-            &format!("{clients} clients: rate"),
+            &format!("{clients} clients: throughput"),
             "writes/s",
             paces,
             |result| result.rate,

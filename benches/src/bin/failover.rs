@@ -1,8 +1,10 @@
-//! Measures the time without acknowledged writes after the leader was killed or paused. With `--calm`, checks that the
-//! group keeps its leader under load. With `--lame`, measures how much a paused follower slows the others down.
+//! Measures how long writes are unavailable after the leader is killed or paused. With `--calm`,
+//! checks that the cluster keeps its leader under load. With `--lame`, measures how much a paused
+//! follower reduces throughput.
 //!
-//! `failover [--witness] [--rounds 7] [--dir path] [--json]`, `failover --calm [--minutes 5] [--clients 64] [--dir path] [--json]`,
-//! `failover --lame [--rounds 7] [--clients 64] [--dir path] [--json]`
+//! - `failover [--witness] [--rounds 7] [--dir path] [--json]`
+//! - `failover --calm [--minutes 5] [--clients 64] [--dir path] [--json]`
+//! - `failover --lame [--rounds 7] [--clients 64] [--dir path] [--json]`
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,7 +16,8 @@ use little_raft_benches::{
 };
 
 const BAR_MILLIS: f64 = 700.0;
-/// The clients that write before the fault. An idle group would recover too easily.
+/// The number of clients that write before the fault. An idle cluster would recover unrealistically
+/// fast.
 const CLIENTS: u64 = 4;
 const UNDER_LOAD: Duration = Duration::from_secs(1);
 
@@ -62,8 +65,8 @@ fn blows(group: &mut Group, report: &mut Report, rounds: u32) {
     );
 }
 
-/// Kills or pauses the leader. Returns the milliseconds until another replica acknowledges a write that was proposed
-/// after that. Restores the old leader in the end.
+/// Kills or pauses the leader, and returns the milliseconds until another replica acknowledges a
+/// new write. Restores the old leader afterward.
 fn gap(group: &mut Group, blow: Blow) -> f64 {
     group.settle();
     let leader = group.leader();
@@ -78,7 +81,7 @@ fn gap(group: &mut Group, blow: Blow) -> f64 {
         group.at(*id).probe();
     }
     let waited = others.iter().map(|id| group.at(*id).probed());
-    let waited = waited.min().expect("one is left");
+    let waited = waited.min().expect("another replica should accept writes");
     match blow {
         Blow::Kill => group.restart(leader),
         Blow::Pause => {
@@ -89,7 +92,8 @@ fn gap(group: &mut Group, blow: Blow) -> f64 {
     waited.as_secs_f64() * 1e3
 }
 
-/// Measures the write rate with a paused follower, relative to the rate with all three replicas.
+/// Measures the throughput with a paused follower, relative to the throughput with all three
+/// replicas.
 fn lame(group: &mut Group, report: &mut Report, options: &Options) {
     const TIME: Duration = Duration::from_secs(2);
     let clients = options.or("--clients", 64);
@@ -99,7 +103,7 @@ fn lame(group: &mut Group, report: &mut Report, options: &Options) {
         let leader = group.leader();
         with_all.push(group.at(leader).write(clients, TIME).rate);
         let mut followers = group.ids().filter(|id| *id != leader);
-        let follower = followers.next().expect("there are two");
+        let follower = followers.next().expect("cluster should have a follower");
         group.at(follower).pause();
         with_two.push(group.at(leader).write(clients, TIME).rate);
         group.at(follower).resume();
@@ -126,7 +130,7 @@ fn calm(group: &mut Group, report: &mut Report, options: &Options) {
         thread::sleep(Duration::from_secs(1).min(time));
     }
     let terms = group.ids().map(|id| group.at(id).status().term);
-    let elections = terms.max().expect("three are there") - before.term;
+    let elections = terms.max().expect("cluster should have members") - before.term;
     let writes = group.at(leader).status().committed - before.committed;
     group.at(leader).end_load();
     let rate = writes as f64 / begun.elapsed().as_secs_f64();

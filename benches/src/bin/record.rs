@@ -1,4 +1,4 @@
-//! Measures how much slower writes are with the record that a replica keeps.
+//! Measures the flight recorder's overhead on write throughput.
 //!
 //! `record [--rounds 9] [--seconds 3] [--dir path] [--json]`
 
@@ -25,7 +25,7 @@ fn main() -> ExitCode {
             let leader = group.leader();
             rates.push(group.at(leader).write(CLIENTS, time).rate);
         };
-        // Each side comes first in turn.
+        // Alternate which side goes first.
         match round % 2 {
             0 => (measure(RECORD_BYTES, &mut with), measure(0, &mut without)),
             _ => (measure(0, &mut without), measure(RECORD_BYTES, &mut with)),

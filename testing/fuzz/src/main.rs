@@ -1,12 +1,12 @@
-//! Fuzzes every decoder that takes bytes from outside. No input may cause a panic, or an allocation that is too large
-//! for it.
+//! Fuzzes every decoder that handles external input. No input may cause a panic or a
+//! disproportionate allocation.
 //!
-//! Input: a target's name and a time, or the seed of a failure. Output: the number of tried inputs, or a panic with the
-//! seed that repeats it. The tried inputs are valid encodings with damage in them. Some of them get correct checksums
-//! again. `testing/README.md` says more.
+//! The fuzzer mutates valid encodings, and sometimes repairs their checksums. It prints the number
+//! of inputs tried, or panics with a seed that reproduces the failure. See `testing/README.md` for
+//! details.
 //!
-//! Reading order: `targets/mod.rs` lists the targets. `values.rs` and `requests.rs` make valid values, `mutate.rs`
-//! damages their bytes, `memory.rs` limits allocations.
+//! `targets/mod.rs` lists the targets, `values.rs` and `requests.rs` generate valid values,
+//! `mutate.rs` corrupts their encodings, and `memory.rs` limits allocations.
 
 #![forbid(unsafe_code)]
 
@@ -28,18 +28,18 @@ use targets::{ALL, Target};
 const ENTROPY_BYTES_MIN: u32 = 64;
 const ENTROPY_BYTES_MAX: u32 = 8 << 10;
 
-/// Fuzzes decoders; a failure prints the seed that repeats it.
+/// Fuzzes decoders. A failure prints a seed that reproduces it.
 #[derive(Parser)]
 struct Args {
-    /// The targets to fuzz [default: all, one after the other].
+    /// The targets to fuzz [default: all, in sequence].
     targets: Vec<String>,
-    /// The time for each target, in seconds.
+    /// The time per target, in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Runs one target with the seed of a failure, such as 0xa88e234400000020, and then looks for a smaller one.
+    /// Reproduces a failure from its seed, such as 0xa88e234400000020, and then minimizes it.
     #[arg(long, value_parser = seed)]
     seed: Option<u64>,
-    /// Prints the targets' names.
+    /// Lists the targets.
     #[arg(long)]
     list: bool,
 }
@@ -57,7 +57,7 @@ fn main() -> ExitCode {
     }
     let known = |name: &String| ALL.iter().any(|target| target.name == name);
     if let Some(unknown) = args.targets.iter().find(|name| !known(name)) {
-        eprintln!("there is no target {unknown:?}; --list names them");
+        eprintln!("unknown target {unknown:?}; use --list to see all targets");
         return ExitCode::from(2);
     }
     let wanted = |target: &&Target| {
@@ -86,17 +86,18 @@ fn fuzz(target: &Target, time: Duration) {
         .size_max(ENTROPY_BYTES_MAX)
         .run();
     println!(
-        "{}: {inputs} inputs in {time:?}, and nothing broke",
+        "{}: {inputs} inputs in {time:?}, no failures",
         target.name
     );
 }
 
-/// Repeats the failure of this seed, then searches for a smaller one for `time`. Returns whether the target passed.
+/// Reproduces the failure with this seed, and then minimizes it for `time`. Returns whether the
+/// target passed.
 fn repeat(target: &Target, time: Duration, seed: u64) -> bool {
     let once = || arbtest(target.run).seed(seed).run();
     let holds = catch_unwind(AssertUnwindSafe(once)).is_ok();
     if holds {
-        println!("{}: nothing broke with this seed", target.name);
+        println!("{}: no failure with this seed", target.name);
     } else {
         let test = arbtest(target.run).seed(seed).budget(time);
         test.minimize().run();

@@ -7,15 +7,15 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 #[global_allocator]
 static GLOBAL: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// Runs `decode`. Panics if the sum of its allocations exceeds `bytes_max`. The sum counts freed memory too, so the
-/// limit is strict.
+/// Runs `decode`, and panics if its allocations total more than `bytes_max`. The total includes
+/// freed memory, so the limit is strict.
 pub fn within<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
     let region = Region::new(GLOBAL);
     let decoded = decode();
     let bytes = region.change().bytes_allocated;
     assert!(
         bytes <= bytes_max,
-        "{bytes} bytes were allocated for an input that deserves {bytes_max}"
+        "{bytes} bytes were allocated, but the limit for this input is {bytes_max}"
     );
     decoded
 }

@@ -1,9 +1,9 @@
-//! Damages bytes in the ways of bad memory, bad disks, cut connections and other programs.
+//! Mutations that imitate faulty memory, faulty disks, broken connections and foreign protocols.
 
 use arbtest::arbitrary::{Result, Unstructured};
 
 const MUTATIONS_MAX: usize = 6;
-/// Lengths and numbers at which code often fails.
+/// Boundary values for lengths and numbers.
 const EDGE_NUMBERS: &[u64] = &[
     0,
     1,
@@ -21,7 +21,7 @@ const EDGE_NUMBERS: &[u64] = &[
 ];
 const INSERTED_MAX: usize = 64;
 
-/// Damages `bytes` in up to `MUTATIONS_MAX` places, possibly in none.
+/// Applies up to `MUTATIONS_MAX` mutations to `bytes`, possibly none.
 pub fn mutate(u: &mut Unstructured<'_>, bytes: &mut Vec<u8>) -> Result<()> {
     for _ in 0..u.int_in_range(0..=MUTATIONS_MAX)? {
         mutate_once(u, bytes)?;

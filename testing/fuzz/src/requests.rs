@@ -1,4 +1,4 @@
-//! Makes any request of a client. The keys are few, so that requests touch the same ones.
+//! Generates arbitrary client requests. There are few distinct keys, so that requests interact.
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
@@ -122,7 +122,7 @@ fn key(u: &mut Unstructured<'_>) -> Result<Bytes> {
     }
 }
 
-/// Makes the end of a range: one key, some keys, all keys from the first on, or a range in the wrong order.
+/// Generates a range end: a single key, several keys, all keys from the start, or a reversed range.
 fn range_end(u: &mut Unstructured<'_>) -> Result<Bytes> {
     match u.int_in_range(0..=5)? {
         0 => Ok(Bytes::from_static(&[0])),
@@ -142,7 +142,7 @@ fn signed(u: &mut Unstructured<'_>) -> Result<i64> {
     })
 }
 
-/// Makes the number of an enumeration's variant, mostly a valid one.
+/// Generates an enum value, usually a valid one.
 fn enum_value(u: &mut Unstructured<'_>) -> Result<i32> {
     match u.ratio(1, 20)? {
         true => u.arbitrary(),

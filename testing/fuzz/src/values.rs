@@ -1,4 +1,5 @@
-//! Makes any message, entry or membership. The values can be encoded, but may make no sense.
+//! Generates arbitrary messages, entries and memberships. They are encodable, but not necessarily
+//! consistent.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use little_raft_core::{
 const LIST_MAX: usize = 4;
 const PAYLOAD_BYTES_MAX: usize = 64;
 
-/// Makes a number. Most numbers are small, so that values often coincide. Some are as large as possible.
+/// Generates a number. Most are small so that values often collide, and some are near the maximum.
 pub fn number(u: &mut Unstructured<'_>) -> Result<u64> {
     Ok(match u.int_in_range(0..=9)? {
         0 => u.arbitrary()?,
@@ -142,7 +143,7 @@ fn change(u: &mut Unstructured<'_>) -> Result<Change> {
     })
 }
 
-/// Makes the payload of an entry of this kind: a valid one, or any bytes.
+/// Generates a payload for an entry of this kind, either valid or arbitrary.
 fn content(u: &mut Unstructured<'_>, kind: EntryKind, proposed: bool) -> Result<Bytes> {
     match kind {
         EntryKind::Noop => Ok(Bytes::new()),
@@ -167,7 +168,7 @@ fn kind(u: &mut Unstructured<'_>) -> Result<EntryKind> {
     ])?)
 }
 
-/// Returns the payload's checksum, mostly the correct one.
+/// Returns a checksum for the payload, usually the correct one.
 fn checksum(u: &mut Unstructured<'_>, payload: &Bytes) -> Result<u32> {
     match u.ratio(9, 10)? {
         true => Ok(crc32c::crc32c(payload)),
@@ -193,7 +194,7 @@ pub fn entry_at(u: &mut Unstructured<'_>, position: Position) -> Result<Entry> {
     })
 }
 
-/// Makes entries, mostly consecutive ones that follow `prev`.
+/// Generates entries, usually consecutive ones that follow `prev`.
 fn entries(u: &mut Unstructured<'_>, prev: Position) -> Result<Vec<Entry>> {
     if u.ratio(1, 10)? {
         return list(u, entry);

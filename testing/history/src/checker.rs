@@ -1,12 +1,13 @@
-//! The linearizability checker: it searches for an order of the operations that explains all answers. This is Wing and
-//! Gong's search, breadth first along the history.
+//! The linearizability checker, which searches for an order of the operations that explains all
+//! responses. It is Wing and Gong's algorithm, run breadth-first along the history.
 //!
-//! The search goes through the calls and ends of a history in the order of time, and keeps a set of *configurations*. A
-//! configuration is one possible past: the value that the register holds, and the pending operations that have taken
-//! effect. When an operation ends, only those configurations stay in which it has taken effect by then.
+//! The search processes invocations and responses in chronological order, and maintains a set of
+//! *configurations*. Each consists of a register value and the pending operations that have taken
+//! effect. When an operation completes, only the configurations in which it has taken effect are
+//! kept.
 //!
-//! Equal configurations are kept once. This is Lowe's memoisation ("Testing for linearizability", 2017). The size of
-//! the set depends only on the operations that run at the same time, so a history may have any length.
+//! Equal configurations are merged, as in Lowe's memoization ("Testing for linearizability", 2017).
+//! The size of the set depends only on the concurrent operations, so a history can have any length.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,8 @@ use crate::{Call, Held, Operation, Violation};
 /// Checks the operations on one key.
 ///
 /// # Errors
-/// The violation, if no order of the operations explains their answers.
+///
+/// Returns a violation if no order of the operations explains their responses.
 pub fn check(mut history: Vec<Operation>) -> Result<(), Box<Violation>> {
     history.sort_by_key(|operation| operation.called);
     let is_relevant = is_relevant(&history);
@@ -39,10 +41,11 @@ pub fn check(mut history: Vec<Operation>) -> Result<(), Box<Violation>> {
     Ok(())
 }
 
-/// Checks the operations on each key by itself.
+/// Checks the operations on each key separately.
 ///
 /// # Errors
-/// The violations of all keys whose history is not linearizable.
+///
+/// Returns the violations of all keys whose history is not linearizable.
 pub fn check_each(history: Vec<Operation>) -> Result<(), Vec<Violation>> {
     let mut by_key: BTreeMap<String, Vec<Operation>> = BTreeMap::new();
     for operation in history {
@@ -65,8 +68,8 @@ enum Event {
     End(usize),
 }
 
-/// Returns the calls and ends in the order of time. At the same moment calls come before ends, so such operations
-/// overlap.
+/// Returns the invocations and responses in chronological order. Invocations come first on a tie,
+/// so that such operations overlap.
 fn events(history: &[Operation]) -> Vec<Event> {
     let mut events = Vec::new();
     for (which, operation) in history.iter().enumerate() {
@@ -79,9 +82,9 @@ fn events(history: &[Operation]) -> Vec<Event> {
     events.into_iter().map(|(_, _, event)| event).collect()
 }
 
-/// Returns which operations can make a difference. An operation can be left out if its outcome is unknown and no other
-/// operation found its value: the operations after it found another value, or replaced its value unseen. Faults leave
-/// many operations open, and the search only needs those whose effect may have been seen.
+/// Returns which operations can affect the result. An operation with an unknown outcome can be
+/// omitted if no other operation observed its value. Faults leave many operations unfinished, so
+/// this prunes the search considerably.
 fn is_relevant(history: &[Operation]) -> Vec<bool> {
     let mut seen: BTreeSet<u64> = history
         .iter()
@@ -105,7 +108,8 @@ fn is_relevant(history: &[Operation]) -> Vec<bool> {
     }
 }
 
-/// Returns the value that a swap expected. A swap depends on this value even if its answer does not say what it found.
+/// Returns the value that a swap expected. The swap depends on it even if the response does not
+/// include the previous value.
 fn compared_with(operation: &Operation) -> Option<u64> {
     match operation.call {
         Call::Swap { expected, .. } => expected.0,
@@ -113,11 +117,11 @@ fn compared_with(operation: &Operation) -> Option<u64> {
     }
 }
 
-/// A possible past of the register.
+/// A possible state of the register, given the history so far.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Configuration {
     held: Held,
-    /// The pending operations that have taken effect, in rising order.
+    /// The pending operations that have taken effect, in ascending order.
     applied: Vec<usize>,
 }
 
@@ -126,13 +130,14 @@ impl Configuration {
         self.applied.binary_search(&which).is_ok()
     }
 
-    /// Returns the configuration after this operation takes effect next, if its answer allows that.
+    /// Returns the configuration after this operation takes effect, if that is consistent with its
+    /// response.
     fn after(&self, which: usize, operation: &Operation) -> Option<Self> {
         let held = operation.step(self.held)?;
         let mut applied = self.applied.clone();
         let place = applied
             .binary_search(&which)
-            .expect_err("it takes effect once");
+            .expect_err("operation should not be applied yet");
         applied.insert(place, which);
         Some(Self { held, applied })
     }
@@ -145,9 +150,10 @@ impl Configuration {
 
 struct Search<'a> {
     history: &'a [Operation],
-    /// The operations that were called, have not ended, and have not taken effect in all configurations.
+    /// The operations that were invoked, have not completed, and have not taken effect in all
+    /// configurations.
     pending: BTreeSet<usize>,
-    /// The possible pasts. Never empty.
+    /// The possible configurations. Never empty.
     configurations: BTreeSet<Configuration>,
 }
 
@@ -168,11 +174,11 @@ impl<'a> Search<'a> {
         self.pending.insert(which);
     }
 
-    /// Ends an operation. Keeps only the configurations in which it has taken effect. If there is none, returns the
-    /// values that the register may have held.
+    /// Completes an operation, keeping only the configurations in which it has taken effect. If
+    /// there are none, returns the values that the register may have held.
     fn end(&mut self, which: usize) -> Result<(), Vec<Held>> {
         if !self.pending.contains(&which) {
-            // The operation has taken effect in all configurations before.
+            // The operation has already taken effect in all configurations.
             return Ok(());
         }
         let configurations = self.configurations_with(which);
@@ -217,8 +223,8 @@ impl<'a> Search<'a> {
         with
     }
 
-    /// Applies all pending reads that the register's value allows. This changes nothing for other operations. It saves
-    /// the search from trying all orders of concurrent reads.
+    /// Applies all pending reads that match the register's value. Reads do not affect other
+    /// operations, so this avoids trying every order of concurrent reads.
     fn with_pending_reads(&self, mut configuration: Configuration) -> Configuration {
         let reads = |which: &usize| {
             let operation = &self.history[*which];
@@ -232,8 +238,8 @@ impl<'a> Search<'a> {
         configuration
     }
 
-    /// Removes the operations that have taken effect in every configuration: the one that has ended, and those of
-    /// unknown outcome whose effect was seen.
+    /// Removes the operations that have taken effect in every configuration: the completed one, and
+    /// those with an unknown outcome whose effect was observed.
     fn forget_common(&mut self) {
         let configurations = &self.configurations;
         let in_all = |which: &usize| {

@@ -1,16 +1,19 @@
-//! A checker of histories: it decides whether the answers that the clients of a key-value store got are linearizable.
+//! A linearizability checker for the client histories of a key-value store.
 //!
-//! Input: a list of [`Operation`]s, each with its call, its end and its answer. Output: nothing, or a [`Violation`]
-//! that shows the history and the operation that can't be explained.
+//! It takes a list of [`Operation`]s, each with its invocation time, completion time and response.
+//! If the history is not linearizable, it returns a [`Violation`] that shows the first operation
+//! that cannot be explained.
 //!
-//! [`check`] takes the operations on one key. It searches for one order of them, in which each takes effect at one
-//! moment between its call and its end, and each answer is that of a single register. An operation of unknown outcome
-//! may have taken effect at any moment after its call, or never.
+//! [`check`] takes the operations on one key. It searches for an order in which each operation
+//! takes effect atomically between its invocation and its completion, and all responses are
+//! consistent with a single register. An operation with an unknown outcome may take effect at any
+//! time after its invocation, or never.
 //!
-//! [`check_each`] checks each key by itself. That is enough, because linearizability is a local property (Herlihy and
-//! Wing, 1990, theorem 1).
+//! [`check_each`] checks each key separately. That is sufficient, because linearizability is a
+//! local property (Herlihy and Wing, 1990, theorem 1).
 //!
-//! Reading order: `operation.rs`, then `checker.rs`. `tests/known.rs` shows small good and bad histories.
+//! To read the source, start with `operation.rs` and then `checker.rs`. `tests/known.rs` has small
+//! examples of valid and invalid histories.
 
 #![forbid(unsafe_code)]
 

@@ -1,24 +1,25 @@
-//! An operation on one register: its call, its times and its answer.
+//! An operation on one register, with its request, times and response.
 
 use std::fmt;
 
 /// The content of a register: a value, or nothing before the first write.
 ///
-/// Give each write of a history its own value. A read then shows which write it saw.
+/// Use a distinct value for each write in a history, so that a read identifies the write that it
+/// observed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Held(pub Option<u64>);
 
-/// The request of a client.
+/// A client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
     /// Reads the value.
     Get,
-    /// Replaces the value, whatever it is.
+    /// Replaces the value unconditionally.
     Put {
         /// The new value.
         value: u64,
     },
-    /// Replaces the value if it is the expected one.
+    /// Replaces the value if it equals the expected one (compare-and-swap).
     Swap {
         /// The expected value.
         expected: Held,
@@ -27,28 +28,28 @@ pub enum Call {
     },
 }
 
-/// A client's call and its answer.
+/// A client's request and its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// The client. It is only shown to people.
+    /// The client's id, which is only used for display.
     pub client: u64,
     /// The register.
     pub key: String,
     /// The request.
     pub call: Call,
-    /// The time of the call, in nanoseconds of one clock.
+    /// The invocation time in nanoseconds. All operations must use the same clock.
     pub called: u64,
-    /// The time of the answer. `None` if there was no answer, or if the answer does not say whether the operation was
-    /// done. Such an operation may take effect at any moment after its call, or never.
+    /// The completion time, or `None` if the outcome is unknown. Such an operation may take effect
+    /// at any time after its invocation, or never.
     pub ended: Option<u64>,
-    /// The content of the register right before the operation, if the answer says so: what a get read, what a put
-    /// replaced, or what a swap compared.
+    /// The register's previous content, if the response includes it: the value that a get read, a
+    /// put replaced or a swap compared.
     pub found: Option<Held>,
 }
 
 impl Operation {
-    /// Applies the operation to a register that holds `before`. Returns the register's new content, or `None` if the
-    /// answer contradicts `before`.
+    /// Applies the operation to a register that holds `before`. Returns the new content, or `None`
+    /// if the response contradicts `before`.
     pub(crate) fn step(&self, before: Held) -> Option<Held> {
         if self.found.is_some_and(|found| found != before) {
             return None;
@@ -61,7 +62,7 @@ impl Operation {
         })
     }
 
-    /// Returns whether the operation surely left the register unchanged.
+    /// Returns whether the operation definitely left the register unchanged.
     pub(crate) fn only_reads(&self) -> bool {
         match self.call {
             Call::Get => true,

@@ -1,19 +1,19 @@
-//! A history that is not linearizable, printed so that people can see why.
+//! A human-readable report of a history that is not linearizable.
 
 use std::fmt;
 
 use crate::{Held, Operation};
 
-/// The proof that no order of the operations explains their answers.
+/// Evidence that no order of the operations explains their responses.
 #[derive(Clone, Debug)]
 pub struct Violation {
     /// The register.
     pub key: String,
-    /// All operations on it, in the order of their calls.
+    /// All operations on the register, in invocation order.
     pub history: Vec<Operation>,
-    /// The index of the first operation whose end can't be explained.
+    /// The index of the first operation whose response cannot be explained.
     pub at: usize,
-    /// The values that the register may have held just before that end.
+    /// The values that the register may have held just before that operation completed.
     pub possible: Vec<Held>,
 }
 

@@ -1,16 +1,17 @@
-//! Tests with histories that are known to be good or bad. Each row of text is one operation.
+//! Tests with histories that are known to be valid or invalid. Each row is one operation.
 
 mod text;
 
 use little_raft_history::check;
 use text::parse;
 
-/// The columns are: client, call, end (`?` if unknown), request, and the answer after `=`.
+/// The columns are the client, the invocation time, the completion time (`?` if unknown), the
+/// request, and the response after `=`.
 const GOOD: &[(&str, &[&str])] = &[
-    ("nothing happened", &[]),
-    ("a new register holds nothing", &["a 0 1 get = -"]),
+    ("an empty history", &[]),
+    ("a new register is empty", &["a 0 1 get = -"]),
     (
-        "one after the other",
+        "sequential operations",
         &[
             "a 0 1 put 1",
             "a 2 3 get = 1",
@@ -19,27 +20,27 @@ const GOOD: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "a read beside a write sees it",
+        "a concurrent read observes the write",
         &["a 0 10 put 1", "b 2 4 get = 1"],
     ),
     (
-        "a read beside a write doesn't see it",
+        "a concurrent read misses the write",
         &["a 0 10 put 1", "b 2 4 get = -"],
     ),
     (
-        "two reads beside a write, before and after",
+        "two concurrent reads, before and after the write",
         &["a 0 10 put 1", "b 2 4 get = -", "b 5 6 get = 1"],
     ),
     (
-        "writes that overlap, in the other order",
+        "concurrent writes in reverse order",
         &["a 0 10 put 1", "b 1 9 put 2", "c 11 12 get = 1"],
     ),
     (
-        "writes that overlap, in order",
+        "concurrent writes in invocation order",
         &["a 0 10 put 1", "b 1 9 put 2", "c 11 12 get = 2"],
     ),
     (
-        "readers agree on the order of writes that overlap",
+        "readers agree on the order of concurrent writes",
         &[
             "a 0 10 put 1",
             "b 0 10 put 2",
@@ -49,19 +50,19 @@ const GOOD: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "a call at the moment of an end overlaps it",
+        "operations with a shared endpoint overlap",
         &["a 0 5 put 1", "b 5 6 get = -"],
     ),
     (
-        "an unknown write was done",
+        "an unknown write took effect",
         &["a 0 ? put 1", "b 5 6 get = 1"],
     ),
     (
-        "an unknown write was not done",
+        "an unknown write did not take effect",
         &["a 0 ? put 1", "b 5 6 get = -"],
     ),
     (
-        "an unknown write was done late",
+        "an unknown write took effect late",
         &[
             "a 0 ? put 1",
             "b 5 6 get = -",
@@ -70,35 +71,35 @@ const GOOD: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "an unknown write was overwritten unseen",
+        "an unknown write was overwritten before any read",
         &["a 0 ? put 1", "b 1 2 put 2", "b 3 4 get = 2"],
     ),
     (
-        "an unknown read says nothing",
+        "an unknown read has no effect",
         &["a 0 1 put 1", "b 2 ? get", "b 3 4 get = 1"],
     ),
     (
-        "a swap that fits",
+        "a successful swap",
         &["a 0 1 put 1", "b 2 3 swap 1 2 = 1", "a 4 5 get = 2"],
     ),
     (
-        "a swap that doesn't fit says what it found",
+        "a failed swap returns the current value",
         &["a 0 1 put 1", "b 2 3 swap 7 2 = 1", "a 4 5 get = 1"],
     ),
     (
-        "of two swaps one fits",
+        "one of two concurrent swaps succeeds",
         &["a 0 1 put 1", "a 2 9 swap 1 2 = 1", "b 2 9 swap 1 3 = 2"],
     ),
     (
-        "the first swap creates",
+        "a swap creates the first value",
         &["a 0 1 swap - 1 = -", "a 2 3 get = 1"],
     ),
     (
-        "a put that says what it replaced",
+        "a put returns the previous value",
         &["a 0 9 put 1 = 2", "b 0 9 put 2 = -", "a 10 11 get = 1"],
     ),
     (
-        "an unknown swap that only another unknown swap shows to be done",
+        "an unknown swap is only observed through another unknown swap",
         &[
             "a 0 1 put 1",
             "a 2 ? swap 1 2",
@@ -107,7 +108,7 @@ const GOOD: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "an unknown write is seen, and long after it another overwrites it",
+        "an unknown write is observed and later overwritten",
         &[
             "a 0 ? put 1",
             "b 1 2 get = 1",
@@ -117,7 +118,7 @@ const GOOD: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "a write has taken effect in every possible past before it ends",
+        "a write takes effect in all configurations before it completes",
         &[
             "a 0 20 put 1",
             "b 1 2 get = 1",
@@ -127,9 +128,9 @@ const GOOD: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Each bad history ends with the index of the row that can't be explained.
+/// Each invalid history is followed by the index of the row that cannot be explained.
 const BAD: &[(&str, &[&str], usize)] = &[
-    ("a value from nowhere", &["a 0 1 get = 1"], 0),
+    ("a value that was never written", &["a 0 1 get = 1"], 0),
     (
         "a stale read",
         &["a 0 1 put 1", "a 2 3 put 2", "b 4 5 get = 1"],
@@ -137,17 +138,17 @@ const BAD: &[(&str, &[&str], usize)] = &[
     ),
     ("a lost write", &["a 0 1 put 1", "b 2 3 get = -"], 1),
     (
-        "a read of what is yet to be written",
+        "a read of a future write",
         &["a 0 1 get = 1", "b 2 3 put 1"],
         0,
     ),
     (
-        "reads that go back",
+        "non-monotonic reads",
         &["a 0 10 put 1", "b 1 2 get = 1", "c 3 4 get = -"],
         2,
     ),
     (
-        "readers disagree on the order of writes that overlap",
+        "readers disagree on the order of concurrent writes",
         &[
             "a 0 10 put 1",
             "b 0 10 put 2",
@@ -158,12 +159,12 @@ const BAD: &[(&str, &[&str], usize)] = &[
         4,
     ),
     (
-        "an unknown write comes and goes",
+        "an unknown write is observed and then disappears",
         &["a 0 ? put 1", "b 1 2 get = 1", "b 3 4 get = -"],
         2,
     ),
     (
-        "an unknown write is done twice",
+        "an unknown write takes effect twice",
         &[
             "a 0 ? put 1",
             "b 1 2 get = 1",
@@ -173,7 +174,7 @@ const BAD: &[(&str, &[&str], usize)] = &[
         3,
     ),
     (
-        "an unknown write before its call",
+        "an unknown write is observed before its invocation",
         &["b 1 2 get = 1", "a 3 ? put 1"],
         0,
     ),
@@ -183,27 +184,27 @@ const BAD: &[(&str, &[&str], usize)] = &[
         2,
     ),
     (
-        "of two swaps that overlap both fit",
+        "two concurrent swaps both succeed",
         &["a 0 1 put 1", "a 2 9 swap 1 2 = 1", "b 2 9 swap 1 3 = 1"],
         2,
     ),
     (
-        "a swap that didn't fit changes nothing",
+        "a failed swap takes effect",
         &["a 0 1 put 1", "b 2 3 swap 7 2 = 1", "a 4 5 get = 2"],
         2,
     ),
     (
-        "a swap that fitted was not done",
+        "a successful swap has no effect",
         &["a 0 1 put 1", "b 2 3 swap 1 2 = 1", "a 4 5 get = 1"],
         2,
     ),
     (
-        "two puts replace the same",
+        "two puts replace the same value",
         &["a 0 9 put 1 = -", "b 0 9 put 2 = -"],
         1,
     ),
     (
-        "the end of an unknown one does not come back",
+        "an observed unknown swap is reverted",
         &[
             "a 0 1 put 1",
             "a 2 ? swap 1 2",
@@ -240,7 +241,7 @@ fn a_violation_shows_the_whole_history_and_what_was_possible() {
         "1 2000000 ? put 2",
         "2 4000000 5500000 get = -",
     ]);
-    let violation = check(stale).expect_err("the write is lost");
+    let violation = check(stale).expect_err("lost write should be detected");
     let expected = "the history of \"k\" is not linearizable: when the marked operation ended, the register may have held 1
            0.000 to 1.000        client 1: put 1
            2.000 to ?            client 1: put 2
@@ -254,8 +255,8 @@ fn a_violation_shows_the_whole_history_and_what_was_possible() {
     assert_eq!(lines(&violation.to_string()), lines(expected));
 }
 
-/// Clients ask a leader that is cut off, so many reads wait at the same time. Trying all their orders would take for
-/// ever.
+/// Many reads are concurrent when clients wait for a partitioned leader. Trying all their orders
+/// would be infeasible.
 #[test]
 fn sixty_concurrent_reads_are_checked_quickly() {
     let sees = |value: &'static str| move |at: u64| format!("a {at} 100 get = {value}");
@@ -263,7 +264,7 @@ fn sixty_concurrent_reads_are_checked_quickly() {
     let mut rows = vec!["a 0 1 put 1".to_owned(), "b 2 99 put 2".to_owned()];
     rows.extend(reads);
     let read = |rows: &[String]| check(parse(&rows.iter().map(String::as_str).collect::<Vec<_>>()));
-    read(&rows).expect("half of them came before the second put");
+    read(&rows).expect("history should be linearizable");
     rows.push("c 101 102 get = 1".to_owned());
-    read(&rows).expect_err("nothing brings the first value back");
+    read(&rows).expect_err("stale read should be detected");
 }

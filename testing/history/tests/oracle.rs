@@ -1,4 +1,4 @@
-//! Compares the checker with a second, very simple one, which tries every order, on thousands of small histories.
+//! Compares the checker with a brute-force oracle on thousands of small histories.
 
 use little_raft_history::{Call, Held, Operation, check};
 
@@ -21,12 +21,12 @@ fn it_says_what_trying_every_order_says() {
     let (few, most) = (HISTORIES / 10, HISTORIES * 9 / 10);
     assert!(
         (few..most).contains(&refused),
-        "{refused} were refused: the histories are too much alike"
+        "{refused} histories were rejected, so they are not varied enough"
     );
 }
 
-/// Tries every order. An answered operation must come after those that had ended before its call. An operation of
-/// unknown outcome may be left out.
+/// Tries every order. A completed operation must follow those that completed before its invocation.
+/// An operation with an unknown outcome may be omitted.
 fn any_order_explains(history: &[Operation], held: Held, done: &mut Vec<usize>) -> bool {
     let left: Vec<usize> = (0..history.len()).filter(|index| !done.contains(index)).collect();
     if left.iter().all(|index| history[*index].ended.is_none()) {
@@ -63,8 +63,8 @@ fn step(operation: &Operation, held: Held) -> Option<Held> {
     fits.then_some(after)
 }
 
-/// Returns up to six operations on few values. Many of them overlap, some write the same value, and some have no known
-/// outcome.
+/// Returns up to six operations on a few values. Many overlap, some write the same value, and some
+/// have an unknown outcome.
 fn random_history(random: &mut Random) -> Vec<Operation> {
     let count = 1 + random.below(6);
     (0..count)
@@ -100,7 +100,7 @@ fn random_held(random: &mut Random) -> Held {
     Held((value > 0).then_some(value))
 }
 
-/// The random number generator SplitMix64.
+/// The SplitMix64 random number generator.
 struct Random(u64);
 
 impl Random {

@@ -4,13 +4,13 @@ use little_raft_core::ReplicaId;
 
 use crate::letter::Letter;
 
-/// One event. The outputs of a replica are carried out at once, except for flushes and deliveries.
+/// One event. A replica's outputs take effect immediately, except for syncs and message deliveries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Time advances to a replica's deadline, and the replica wakes. Other replicas whose deadline has passed too wake
-    /// later.
+    /// Time advances to a replica's deadline, and its timer fires. Other replicas whose deadlines
+    /// have also passed fire later.
     Timeout(ReplicaId),
-    /// The same, while the clock of the second replica loses as much time as the bounds allow.
+    /// Like `Timeout`, while the second replica's clock runs as slow as the bounds allow.
     TimeoutWhileSlow(ReplicaId, ReplicaId),
     /// The oldest message on a link arrives.
     Deliver(Letter),
@@ -22,14 +22,15 @@ pub enum Action {
     Duplicate(Letter),
     /// The oldest pending write becomes durable, and the replica is notified.
     Flush(ReplicaId),
-    /// A replica crashes and restarts. It loses all writes that were not flushed.
+    /// A replica crashes and restarts, losing all unsynced writes.
     Crash(ReplicaId),
-    /// A client proposes a command to a replica that believes it is the leader.
+    /// A client proposes a command to a replica that considers itself the leader.
     Propose(ReplicaId),
-    /// A client reads at a replica.
+    /// A client reads from a replica.
     Read(ReplicaId),
-    /// A replica saves a snapshot of its applied state and compacts its log up to there.
+    /// A replica saves a snapshot of its applied state, and compacts its log up to that index.
     Compact(ReplicaId),
-    /// A client proposes the membership change with this number to a replica that believes it is the leader.
+    /// A client proposes the membership change with this number to a replica that considers itself
+    /// the leader.
     Change(ReplicaId, usize),
 }

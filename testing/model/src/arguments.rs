@@ -1,54 +1,55 @@
-//! The command line.
+//! Command-line arguments.
 
 use std::time::Duration;
 
 use clap::Parser;
 use little_raft_model::{Bounds, Cluster, Setting};
 
-/// Explores every state that three replicas can reach within bounds.
+/// Explores every state that three replicas can reach within the given bounds.
 #[derive(Debug, Parser)]
 #[command(name = "littleraft-model")]
 pub(crate) struct Arguments {
-    /// Only this setting: elections, replication, members, reads, leases or snapshots; default: all
+    /// Explore only this setting: elections, replication, members, reads, leases or snapshots
+    /// [default: all]
     #[arg(long, value_parser = setting)]
     setting: Option<Setting>,
-    /// Use the small bounds of CI
+    /// Use the small bounds that CI uses
     #[arg(long)]
     quick: bool,
-    /// Election timeouts
+    /// Maximum number of election timeouts
     #[arg(long)]
     timeouts: Option<u8>,
-    /// Heartbeat timeouts of leaders
+    /// Maximum number of leader heartbeat timeouts
     #[arg(long)]
     heartbeats: Option<u8>,
-    /// Crashes
+    /// Maximum number of crashes
     #[arg(long)]
     crashes: Option<u8>,
-    /// Messages that are lost or overtaken by later ones
+    /// Maximum number of lost or reordered messages
     #[arg(long)]
     stragglers: Option<u8>,
-    /// Messages that arrive twice
+    /// Maximum number of duplicated messages
     #[arg(long)]
     duplicates: Option<u8>,
-    /// Commands
+    /// Maximum number of commands
     #[arg(long)]
     proposals: Option<u8>,
-    /// Membership changes
+    /// Maximum number of membership changes
     #[arg(long)]
     changes: Option<u8>,
-    /// Reads
+    /// Maximum number of reads
     #[arg(long)]
     reads: Option<u8>,
-    /// Log compactions
+    /// Maximum number of log compactions
     #[arg(long)]
     compactions: Option<u8>,
-    /// Nanoseconds that a clock loses
+    /// Maximum clock drift, in nanoseconds
     #[arg(long)]
     slips: Option<u8>,
-    /// Number of threads; default: one for each core
+    /// Number of threads [default: one per core]
     #[arg(long)]
     threads: Option<usize>,
-    /// Stop exploring bounds that take longer than this many seconds
+    /// Timeout for each search, in seconds
     #[arg(long, default_value_t = 3600)]
     seconds: u64,
     /// Fail if an expected state was never reached
@@ -57,7 +58,7 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Returns the settings and bounds to explore, the smallest first.
+    /// Returns the settings and bounds to explore, smallest first.
     pub(crate) fn clusters(&self) -> Vec<Cluster> {
         let settings = Setting::ALL.into_iter();
         let settings = settings.filter(|setting| self.setting.is_none_or(|wanted| wanted == *setting));
@@ -105,5 +106,5 @@ impl Arguments {
 
 fn setting(name: &str) -> Result<Setting, String> {
     let names = Setting::ALL.map(Setting::name);
-    Setting::named(name).ok_or_else(|| format!("there are {}", names.join(", ")))
+    Setting::named(name).ok_or_else(|| format!("possible values: {}", names.join(", ")))
 }

@@ -7,18 +7,19 @@ use little_raft_core::{Change, Leases, Member, Membership, ReplicaId, Role, Timi
 
 use crate::replica::Habits;
 
-/// The number of events of each kind that may happen on the way to a state. A link may always stop delivering messages.
+/// The maximum number of events of each kind on the path to a state. In addition, a link may always
+/// stop delivering messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Bounds {
     /// Election timeouts.
     pub timeouts: u8,
-    /// Heartbeat timeouts of leaders.
+    /// Leader heartbeat timeouts.
     pub heartbeats: u8,
     /// Crashes.
     pub crashes: u8,
-    /// Messages that are lost or overtaken by later ones.
+    /// Lost or reordered messages.
     pub stragglers: u8,
-    /// Messages that arrive twice.
+    /// Duplicated messages.
     pub duplicates: u8,
     /// Commands.
     pub proposals: u8,
@@ -28,11 +29,11 @@ pub struct Bounds {
     pub reads: u8,
     /// Log compactions.
     pub compactions: u8,
-    /// Nanoseconds that a clock loses against the other clocks.
+    /// The drift of one clock relative to the others, in nanoseconds.
     pub slips: u8,
 }
 
-/// Bounds that allow only deliveries and flushes.
+/// Bounds that allow only deliveries and syncs.
 const NONE: Bounds = Bounds {
     timeouts: 0,
     heartbeats: 0,
@@ -86,16 +87,17 @@ impl fmt::Display for Bounds {
 pub enum Setting {
     /// Three voters that start for the first time.
     Elections,
-    /// Three voters. Replica 1 leads, and every replica knows that the first entry of its term is committed.
+    /// Three voters. Replica 1 is the leader, and every replica has committed the first entry of
+    /// its term.
     Replication,
-    /// The same with two voters, 1 and 2, and a learner, 3. The membership may change.
+    /// Like `Replication`, but with voters 1 and 2 and learner 3, and with membership changes.
     Members,
-    /// The same as `Replication`, for linearizable reads with a round of heartbeats.
+    /// Like `Replication`, with linearizable reads that are confirmed by a round of heartbeats.
     Reads,
-    /// The same for reads under a lease. Clocks may lose one nanosecond in four.
+    /// Like `Replication`, with lease reads. Clocks may drift by one nanosecond in four.
     Leases,
-    /// Replica 2 leads. Replica 1, the former leader, has two entries that no other replica has, and lacks the entries
-    /// that replicas 2 and 3 have committed since.
+    /// Replica 2 is the leader. The former leader, replica 1, has two entries that no other replica
+    /// has, and is missing the entries that replicas 2 and 3 have committed since.
     Snapshots,
 }
 
@@ -110,7 +112,7 @@ impl Setting {
         Self::Snapshots,
     ];
 
-    /// Returns the name on the command line.
+    /// Returns the setting's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Elections => "elections",
@@ -185,8 +187,8 @@ impl Setting {
         self.small().into_iter().chain(larger).collect()
     }
 
-    /// Returns the shortest possible timeouts. They keep the clock values small, so that more states are equal. A lease
-    /// must be longer than one nanosecond of drift.
+    /// Returns the shortest possible timeouts, which keep clock values small so that more states
+    /// are equal. A lease must be longer than one nanosecond of drift.
     pub(crate) fn habits(self) -> Habits {
         let timing = |heartbeat, election| Timing {
             heartbeat: Duration::from_nanos(heartbeat),

@@ -6,7 +6,8 @@ use little_raft_core::{Base, Entry, EntryKind, HardState, Membership, Position, 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Disk {
     hard: HardState,
-    /// The last entry before the log (index 0: none), and the membership there.
+    /// The last entry before the log (index 0 if there is none), and the membership at that
+    /// position.
     pub(crate) base: Base,
     pub(crate) entries: Vec<Entry>,
 }
@@ -45,8 +46,8 @@ impl Disk {
         self.base = base.clone();
     }
 
-    /// Replaces the log by a snapshot's position if the log does not contain that position. A restarting replica does
-    /// the same.
+    /// Resets the log to a snapshot's position if it does not contain that position, as a
+    /// restarting replica does.
     pub(crate) fn reach(&mut self, base: &Base) {
         if self.holds(base.position) {
             return;
@@ -80,7 +81,7 @@ impl Disk {
         there == Some(position)
     }
 
-    /// Returns the membership in force: the newest one in the log.
+    /// Returns the membership in effect, which is the newest one in the log.
     pub(crate) fn membership(&self) -> Membership {
         let newest = self.entries.iter().rev().find_map(Entry::membership);
         newest.unwrap_or_else(|| self.base.membership.clone())

@@ -1,4 +1,4 @@
-//! The history of a run as an outside observer sees it, and the invariants that are checked after every step.
+//! The global history of a run, and the invariants that are checked after every step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,24 +13,27 @@ use crate::replica::{Effects, Replica};
 /// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Broken {
-    /// Two leaders were elected in one term (Raft, section 5.2).
+    /// Two leaders were elected in one term (Raft §5.2).
     ElectionSafety,
-    /// Two logs have the same entry at an index, but differ before it (Raft, section 5.3).
+    /// Two logs have the same entry at an index, but differ before it (Raft §5.3).
     LogMatching,
-    /// A replica that lacks a committed entry leads, or could be elected with the logs on disk (Raft, section 5.4).
+    /// A replica that is missing a committed entry is the leader, or could be elected given the
+    /// logs on disk (Raft §5.4).
     LeaderCompleteness,
-    /// Two different entries were committed at one index, or the committed index of a replica decreased.
+    /// Two different entries were committed at one index, or a replica's commit index decreased.
     Committed,
     /// A committed entry is not on the disks of a majority.
     Durability,
-    /// Two replicas applied different entries at one index, or a replica skipped an index (Raft, section 5.4.3).
+    /// Two replicas applied different entries at one index, or a replica skipped an index (Raft
+    /// §5.4.3).
     StateMachineSafety,
-    /// A read missed an entry that was committed when the read was requested, or saw an uncommitted one (thesis,
-    /// section 6.4).
+    /// A read missed an entry that was committed when the read was requested, or saw an uncommitted
+    /// one (thesis §6.4).
     Reads,
-    /// A snapshot or the start of a log differs from the committed entries up to there (Raft, section 7).
+    /// A snapshot or the base of a log differs from the committed entries up to its index (Raft
+    /// §7).
     Snapshots,
-    /// An assertion of the core failed.
+    /// An assertion in the core failed.
     Panic,
 }
 
@@ -57,16 +60,16 @@ pub(crate) fn ensure(holds: bool, otherwise: Broken) -> Result<(), Broken> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Commit {
     entry: Entry,
-    /// The lowest term in which a replica knew that the entry is committed.
+    /// The lowest term in which any replica marked the entry as committed.
     known_in: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Known {
-    /// The leader of each term, and its boot.
+    /// The leader of each term, and its incarnation number.
     pub(crate) leaders: BTreeMap<u64, (ReplicaId, u64)>,
     committed: Vec<Commit>,
-    /// The applied index of each replica in its current boot, and its committed index.
+    /// Each replica's applied index and commit index in its current incarnation.
     progress: BTreeMap<ReplicaId, (u64, u64)>,
     pub(crate) reads: Reads,
     pub(crate) has_installed: bool,
@@ -109,7 +112,7 @@ impl Known {
         effects: &Effects,
     ) -> Result<(), Broken> {
         let raft = &replica.raft;
-        let others = all.clone().filter(|it| it.id() != replica.id());
+        let others = all.clone().filter(|other| other.id() != replica.id());
         for other in others {
             logs_match(&replica.logical, &other.logical)?;
         }
@@ -117,8 +120,8 @@ impl Known {
         for position in self.commits(replica)? {
             is_durable(position, raft, all.clone())?;
             let lacking = all.clone().filter(|replica| !replica.durable.holds(position));
-            for it in lacking {
-                let is_safe = !is_electable(&it.durable, it.id(), all.clone());
+            for other in lacking {
+                let is_safe = !is_electable(&other.durable, other.id(), all.clone());
                 ensure(is_safe, Broken::LeaderCompleteness)?;
             }
         }
@@ -176,7 +179,7 @@ impl Known {
         Ok(new)
     }
 
-    /// Checks that the log begins after a committed entry, with the membership of that position.
+    /// Checks that the log starts after a committed entry, with the membership at that position.
     fn begins(&self, replica: &Replica) -> Result<(), Broken> {
         let base = &replica.logical.base;
         match base.position.index {
@@ -236,8 +239,8 @@ fn logs_match(one: &Disk, other: &Disk) -> Result<(), Broken> {
     ensure(before.all(|(one, other)| one == other), Broken::LogMatching)
 }
 
-/// Checks that the entry is on the disks of a majority of the voters. The membership is that of the replica that
-/// committed it first; in a joint configuration, both majorities are needed.
+/// Checks that the entry is on the disks of a majority of the voters, according to the replica that
+/// committed it first. A joint configuration needs both majorities.
 fn is_durable<'a>(
     position: Position,
     raft: &Raft,
@@ -249,7 +252,7 @@ fn is_durable<'a>(
     ensure(is_held, Broken::Durability)
 }
 
-/// Returns whether this replica could win an election with the logs on disk. The majority is that of its own
+/// Returns whether this replica could win an election given the logs on disk, according to its own
 /// membership.
 fn is_electable<'a>(
     disk: &Disk,

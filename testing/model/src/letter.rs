@@ -11,7 +11,7 @@ use little_raft_core::{Message, ReplicaId};
 #[derive(Clone)]
 pub struct Letter {
     message: Arc<Message>,
-    /// A hash of the message without its time stamp.
+    /// A hash of the message without its timestamp.
     digest: u64,
     sent: u64,
 }
@@ -19,7 +19,7 @@ pub struct Letter {
 impl Letter {
     pub(crate) fn new(mut message: Message) -> Self {
         if let Body::AppendEntriesReply(reply) = &mut message.body {
-            // The algorithm ignores this field, so it must not distinguish states.
+            // The core ignores this field, so it must not distinguish states.
             reply.applied = 0;
         }
         let sent = moment(&mut message.body).map_or(0, std::mem::take);
@@ -46,13 +46,13 @@ impl Letter {
         (self.message.from, self.message.to)
     }
 
-    /// Returns a key that identifies the message. Its time stamp is relative to `now`.
+    /// Returns a key that identifies the message, with its timestamp relative to `now`.
     pub(crate) fn key(&self, now: u64) -> (u64, u64) {
         (self.digest, now - self.sent)
     }
 }
 
-/// Returns the time stamp of a request, or the one that its reply repeats.
+/// Returns the timestamp of a request, or the one that a reply echoes.
 fn moment(body: &mut Body) -> Option<&mut u64> {
     match body {
         Body::AppendEntries(append) => Some(&mut append.stamp.sent),

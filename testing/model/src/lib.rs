@@ -1,7 +1,8 @@
-//! A model checker for the production `Raft`: it explores every order of events within small bounds.
+//! A model checker for the production `Raft`, which explores every order of events within small
+//! bounds.
 //!
-//! The crate `stateright` explores all states that three replicas can reach. An event is an [`Action`]. The [`Bounds`]
-//! limit the number of events. The invariants are listed in [`Broken`].
+//! It uses `stateright` to explore all states that three replicas can reach. [`Action`] defines the
+//! events, [`Bounds`] limits their number, and [`Broken`] lists the invariants.
 
 mod action;
 mod bounds;

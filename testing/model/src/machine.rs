@@ -6,10 +6,10 @@ use bytes::Bytes;
 use little_raft_core::message::{Content, InstallSnapshot};
 use little_raft_core::{Base, Entry, Membership};
 
-/// The state of the machine. Its snapshot is the same value.
+/// The state machine, which also serves as its own snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Machine {
-    /// The position of the last applied entry, and the membership there.
+    /// The position of the last applied entry, and the membership at that position.
     pub(crate) at: Base,
     /// A hash over all applied entries, in order.
     pub(crate) digest: u64,
@@ -36,7 +36,7 @@ impl Machine {
         }
     }
 
-    /// Returns the snapshot as a single piece.
+    /// Returns the snapshot as a single chunk.
     pub(crate) fn piece(&self) -> InstallSnapshot {
         InstallSnapshot {
             number: 0,
@@ -49,7 +49,7 @@ impl Machine {
     }
 
     pub(crate) fn of(piece: &InstallSnapshot) -> Self {
-        let digest = piece.data[..].try_into().expect("it is a digest");
+        let digest = piece.data[..].try_into().expect("chunk should contain a digest");
         Self {
             at: piece.base.clone(),
             digest: u64::from_le_bytes(digest),

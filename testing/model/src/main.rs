@@ -12,7 +12,7 @@ use arguments::Arguments;
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    // A panic of the core is reported as a violated invariant.
+    // A panic in the core is reported as a violated invariant.
     std::panic::set_hook(Box::new(|_| {}));
     ExitCode::from(u8::from(!explore(&arguments)))
 }

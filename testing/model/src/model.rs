@@ -15,12 +15,12 @@ use crate::properties::properties;
 use crate::replica::{Effects, Replica};
 use crate::state::State;
 
-/// Three replicas in one setting, within bounds.
+/// Three replicas with an initial setting and bounds.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     /// The initial state.
     pub setting: Setting,
-    /// The number of events of each kind that may happen.
+    /// The maximum number of events of each kind.
     pub bounds: Bounds,
 }
 
@@ -63,13 +63,13 @@ impl Cluster {
         assert_eq!(
             state.replica(one).raft.state(),
             Part::Leader,
-            "1 is elected"
+            "replica 1 should be elected"
         );
         state
     }
 
-    /// Returns the state in which replica 1 is partitioned and has two entries that no other replica has. The others
-    /// have elected replica 2 and hold the first entry of its term.
+    /// Returns the state in which replica 1 is partitioned and has two entries that no other
+    /// replica has. The others have elected replica 2, and have the first entry of its term.
     fn replaced(&self) -> State {
         let [one, two, three] = IDS;
         let mut state = self.elected();
@@ -86,19 +86,20 @@ impl Cluster {
             }
         }
         let [two, three] = [two, three].map(|id| &state.replica(id).raft);
-        assert_eq!(two.committed(), 2, "2 has committed its first entry");
-        assert_eq!(two.last(), three.last(), "3 has it");
+        assert_eq!(two.committed(), 2, "replica 2 should have committed its first entry");
+        assert_eq!(two.last(), three.last(), "replica 3 should have that entry");
         state
     }
 
-    /// Returns the state after the next delivery or flush that changes anything, or `None` if there is none.
+    /// Returns the state after the next delivery or sync that has an effect, or `None` if there is
+    /// none.
     fn quieter(&self, state: &State) -> Option<State> {
         let mut actions = deliveries(state).chain(flushes(state));
         actions.find_map(|action| self.happens(state, &action))
     }
 
     fn after(&self, state: &State, action: Action) -> State {
-        self.happens(state, &action).expect("something happens")
+        self.happens(state, &action).expect("action should change the state")
     }
 
     pub(crate) fn leaders_at_start(&self) -> usize {
@@ -145,7 +146,8 @@ impl Cluster {
             }
             Action::Straggle(letter) => {
                 state.stragglers.retain(|other| other != letter);
-                // A message without effect equals a lost message, and that state is explored already.
+                // A message without effect is equivalent to a lost one, and that state is already
+                // explored.
                 state.arrive(letter).then_some(())?;
             }
             Action::Duplicate(letter) => {
@@ -160,7 +162,7 @@ impl Cluster {
                 state.left.slips = 0;
             }
             Action::Flush(id) => {
-                state.step(*id, |replica| replica.flush().expect("a write under way"));
+                state.step(*id, |replica| replica.flush().expect("a write should be pending"));
             }
             Action::Crash(id) => {
                 state.left.crashes -= 1;
@@ -228,14 +230,14 @@ impl State {
         for (replica, fingerprint) in &mut self.replicas {
             let is_slow = slow == Some(replica.id());
             let lost = if is_slow { self.left.slips.into() } else { 0 };
-            // The other replicas see the new time too, but they wake later.
+            // The other replicas also observe the new time, but their timers fire later.
             *fingerprint = Arc::make_mut(replica).noticing(wait.saturating_sub(lost));
         }
         self.step(id, |replica| replica.step(Input::Wake));
     }
 
     fn propose(&mut self, id: ReplicaId, proposal: Proposal) {
-        // The count rises, because what is left only falls.
+        // The count increases, because the remaining bounds only decrease.
         let count = u64::from(u8::MAX - self.left.proposals - self.left.changes);
         let number = |boot: u64| (((id.0 << 8) + boot) << 32) + count;
         self.step(id, |replica| {

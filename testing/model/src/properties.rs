@@ -23,7 +23,7 @@ pub(crate) fn properties() -> Vec<Property<Cluster>> {
         Property::sometimes("a leader is elected", |cluster: &Cluster, state: &State| {
             state.known.leaders.len() > cluster.leaders_at_start()
         }),
-        Property::sometimes("a leader takes over from another", |_, state: &State| {
+        Property::sometimes("leadership changes", |_, state: &State| {
             state.known.leaders.len() > 1
         }),
         Property::sometimes("a command is committed", |_, state: &State| {
@@ -32,7 +32,7 @@ pub(crate) fn properties() -> Vec<Property<Cluster>> {
         Property::sometimes("two terms have committed entries", |_, state: &State| {
             state.known.committed_terms() > 1
         }),
-        Property::sometimes("a change of members is complete", |_, state: &State| {
+        Property::sometimes("a membership change completes", |_, state: &State| {
             state.known.has_change()
         }),
         Property::sometimes("a leader answers a read", |_, state: &State| {

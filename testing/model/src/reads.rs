@@ -1,4 +1,4 @@
-//! The pending reads, and the committed index that each of them must see.
+//! The pending reads, and the commit index that each must observe.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::replica::Replica;
 pub(crate) enum Answered {
     /// By the leader, after a round of heartbeats.
     Leader,
-    /// By the leader, at once under its lease.
+    /// By the leader, immediately under its lease.
     Lease,
     /// By a follower.
     Follower,
@@ -20,7 +20,7 @@ pub(crate) enum Answered {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Reads {
-    /// The replica that received each read, and the committed index at that time.
+    /// The replica that received each read, and the commit index at that time.
     open: BTreeMap<u64, (ReplicaId, u64)>,
     /// The read that was requested in the current step.
     newest: Option<u64>,
@@ -33,12 +33,13 @@ impl Reads {
         self.newest = Some(ticket);
     }
 
-    /// Forgets the pending reads of a replica that crashed.
+    /// Discards the pending reads of a replica that crashed.
     pub(crate) fn crashed(&mut self, id: ReplicaId) {
         self.open.retain(|_, (at, _)| *at != id);
     }
 
-    /// Checks that a read sees all entries that were committed when it was requested, and no uncommitted ones (rule 8).
+    /// Checks that a read observes all entries that were committed when it was requested, and no
+    /// uncommitted ones.
     pub(crate) fn answered(
         &mut self,
         replica: &Replica,

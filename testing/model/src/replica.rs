@@ -1,4 +1,4 @@
-//! One replica: the core, and a simulated disk that loses unflushed writes in a crash.
+//! One replica: the core, and a simulated disk that loses unsynced writes in a crash.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -28,21 +28,21 @@ pub(crate) fn directory_id(id: ReplicaId) -> u64 {
 pub(crate) struct Replica {
     pub(crate) raft: Raft,
     pub(crate) boot: u64,
-    /// The time of its clock, in nanoseconds.
+    /// The time on its clock, in nanoseconds.
     pub(crate) clock: u64,
     pub(crate) durable: Disk,
-    /// Each with the reply that leaves after its flush.
+    /// The unsynced writes, each with the reply that is sent after its sync.
     writes: VecDeque<(Write, Option<Box<Message>>)>,
-    /// The log with all writes, flushed or not.
+    /// The log including unsynced writes.
     pub(crate) logical: Disk,
     machine: Machine,
     /// The newest snapshot, which is durable.
     saved: Machine,
-    /// The followers that got a snapshot, and the least index that serves each.
+    /// The followers that were sent a snapshot, and the minimum index that each needed.
     served: BTreeMap<ReplicaId, u64>,
 }
 
-/// The effects of a step that other parts of the model must see.
+/// The effects of a step on the rest of the model.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub(crate) messages: Vec<Message>,
@@ -87,7 +87,7 @@ impl Replica {
         self.machine.at.position.index > self.raft.base().index
     }
 
-    /// Passes an input to the core and carries out all outputs.
+    /// Passes an input to the core and executes all outputs.
     pub(crate) fn step(&mut self, input: Input) -> Effects {
         let mut effects = Effects::default();
         self.step_into(input, &mut effects);
@@ -103,7 +103,8 @@ impl Replica {
         }
     }
 
-    /// Carries out the outputs of the core. Returns the inputs that report applied entries and stored snapshots.
+    /// Executes the core's outputs, and returns the inputs that report applied entries and stored
+    /// snapshots.
     fn carry_out(&mut self, effects: &mut Effects) -> Vec<Input> {
         let outputs = self.raft.outputs(at(self.clock));
         let messages = outputs.messages.into_iter().map(|message| *message);
@@ -122,7 +123,7 @@ impl Replica {
             inputs.push(Input::SnapshotStored(piece.base));
         }
         if let Some(base) = outputs.install {
-            assert_eq!(base, self.saved.at, "what was stored last is installed");
+            assert_eq!(base, self.saved.at, "the last stored snapshot should be installed");
             self.machine = self.saved.clone();
             effects.installed = Some(self.saved.clone());
             let index = base.position.index;
@@ -132,7 +133,7 @@ impl Replica {
         inputs
     }
 
-    /// Returns a snapshot for each follower that has just come to need one.
+    /// Returns a snapshot for each follower that newly needs one.
     fn snapshots(&mut self) -> Vec<Message> {
         let followers = self.raft.followers();
         let needs = followers.filter_map(|follower| Some((follower.id, follower.needs_snapshot?)));
@@ -184,7 +185,7 @@ impl Replica {
         Some(effects)
     }
 
-    /// Saves a snapshot of the applied state and compacts the log up to there.
+    /// Saves a snapshot of the applied state, and compacts the log up to its index.
     pub(crate) fn compact(&mut self) -> Effects {
         self.saved = self.machine.clone();
         let index = self.saved_index();
@@ -210,8 +211,8 @@ impl Replica {
         effects
     }
 
-    /// Returns a hash that is equal for replicas that behave alike from now on. It does not include the random election
-    /// timeouts: the model itself chooses which replica wakes.
+    /// Returns a hash that is equal for replicas with the same future behavior. It excludes the
+    /// random election timeouts, because the model chooses which timer fires.
     pub(crate) fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.raft.fingerprint(&mut hasher);
@@ -247,5 +248,5 @@ fn start(id: ReplicaId, boot: u64, disk: &Disk, clock: u64, habits: Habits) -> R
         bootstrap_wait: Duration::ZERO,
         ..Config::new(&identity)
     };
-    Raft::new(config, disk.restored(), at(clock)).expect("a timing that works")
+    Raft::new(config, disk.restored(), at(clock)).expect("config should be valid")
 }

@@ -11,23 +11,23 @@ use crate::properties::is_invariant;
 /// The result of a search.
 #[derive(Clone, Debug)]
 pub struct Search {
-    /// The number of states, counted each time that one was reached.
+    /// The number of states, including duplicates.
     pub states: usize,
     /// The number of distinct states.
     pub unique: usize,
-    /// The largest number of events on the way to a state.
+    /// The maximum number of events on the path to a state.
     pub depth: usize,
     /// The duration of the search.
     pub wall: Duration,
     /// Whether all states within the bounds were explored.
     pub is_whole: bool,
-    /// The violated invariant, and the events that led there.
+    /// The violated invariant, and the events that led to the violation.
     pub broken: Option<(&'static str, Vec<Action>)>,
     /// The names of the expected situations that were reached.
     pub reached: Vec<&'static str>,
 }
 
-/// Explores all states breadth first, until an invariant is violated or the time limit has passed.
+/// Explores all states breadth-first, until an invariant is violated or the timeout expires.
 pub fn search(cluster: Cluster, threads: usize, limit: Duration) -> Search {
     let began = Instant::now();
     let checker = cluster.checker().threads(threads).timeout(limit);
@@ -37,7 +37,7 @@ pub fn search(cluster: Cluster, threads: usize, limit: Duration) -> Search {
     let seen = checker.discoveries().into_iter();
     let seen = seen.map(|(name, path)| (name, path.into_actions()));
     let (broken, reached): (Vec<_>, Vec<_>) = seen.partition(|(name, _)| is_invariant(name));
-    // Several threads may each find a violation: report the shortest path.
+    // Several threads may each find a violation, so report the shortest path.
     let broken = broken
         .into_iter()
         .min_by_key(|(name, path)| (path.len(), *name));

@@ -1,4 +1,4 @@
-//! The state of all replicas and of the network at one moment.
+//! The global state of the model.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use crate::known::{Broken, Known};
 use crate::letter::Letter;
 use crate::replica::Replica;
 
-/// The state of all replicas and of the network. Two states are equal if their replicas behave alike and the same
-/// bounds are left.
+/// The state of all replicas and of the network. Two states are equal if their replicas behave
+/// identically and their remaining bounds match.
 #[derive(Clone, Debug)]
 pub struct State {
     pub(crate) now: u64,
     /// The replicas, each with its fingerprint.
     pub(crate) replicas: [(Arc<Replica>, u64); 3],
-    /// The messages on all links, sorted by link; on each link the oldest first.
+    /// The messages in transit, sorted by link and then by age, oldest first.
     pub(crate) letters: Vec<Letter>,
     /// The delayed messages.
     pub(crate) stragglers: Vec<Letter>,
@@ -51,7 +51,7 @@ impl State {
             .letters
             .iter()
             .position(|other| other.link() == letter.link());
-        self.letters.remove(place.expect("it is on its link"));
+        self.letters.remove(place.expect("message should be on its link"));
     }
 
     /// Drops all messages from and to this replica.

@@ -1,10 +1,10 @@
-//! Small searches: the invariants hold, and the expected situations are reached.
+//! Small searches that check the invariants and reach the expected situations.
 
 use std::time::Duration;
 
 use little_raft_model::{Bounds, Cluster, Search, Setting, search};
 
-/// Explores the setting within its small bounds of this number.
+/// Explores the setting with the small bounds at index `number`.
 fn walk(setting: Setting, number: usize) -> Search {
     let cluster = Cluster {
         setting,
@@ -20,7 +20,7 @@ fn a_walk_holds_is_whole_and_always_the_same() {
     assert_eq!(one.broken, None);
     assert!(one.is_whole);
     assert_eq!((one.states, one.unique), (other.states, other.unique));
-    assert!(one.reached.contains(&"a change of members is complete"));
+    assert!(one.reached.contains(&"a membership change completes"));
 }
 
 #[test]
@@ -30,7 +30,8 @@ fn what_was_not_flushed_is_lost_in_a_crash() {
     assert!(found.reached.contains(&"a command is committed"));
 }
 
-/// A lease is safe while clocks drift no more than stated. The second half shows that the model's clocks do drift.
+/// A lease is safe as long as clock drift stays within its bound. The second search shows that the
+/// model's clocks do drift.
 #[test]
 fn a_clock_that_loses_more_than_the_stated_drift_makes_a_lease_answer_too_late() {
     let walk = |slips| {

@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line arguments.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -9,53 +9,55 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
 use little_raft_sim::{Faults, Options};
 
-/// Runs a simulated cluster through faults, once for each seed, and says how to repeat the seed that fails.
+/// Runs a simulated cluster with injected faults once per seed, and prints a command that
+/// reproduces any failure.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "littleraft-sim")]
 pub(crate) struct Arguments {
-    /// How many seeds to run
+    /// Number of seeds to run
     #[arg(long, default_value_t = 200)]
     pub(crate) seeds: u64,
-    /// The first seed
+    /// First seed
     #[arg(long, default_value_t = 1)]
     pub(crate) start: u64,
-    /// Run until so many minutes have passed, whatever --seeds says
+    /// Run for this many minutes, ignoring --seeds
     #[arg(long)]
     minutes: Option<u64>,
-    /// How many replicas bootstrap the group: a number, or a range such as 3..7
+    /// Initial cluster size: a number, or a range such as 3..7
     #[arg(long, value_parser = range)]
     replicas: Option<(u64, u64)>,
-    /// Only these faults, separated by commas; `none` for none. A wrong name lists them
+    /// Comma-separated faults to inject, or `none`. An unknown name prints the list of faults
     #[arg(long, default_value = "all")]
     faults: String,
-    /// How many seeds run at a time [default: the number of cores]
+    /// Number of seeds to run in parallel [default: the number of cores]
     #[arg(long)]
     jobs: Option<usize>,
-    /// One JSON object a seed, and one for all in the last line
+    /// Print one JSON object per seed, followed by a summary object
     #[arg(long)]
     pub(crate) json: bool,
     /// Print each event
     #[arg(long)]
     pub(crate) trace: bool,
-    /// Run only the first seed, and write the records of its replicas to this file. `little-raft play FILE` shows them
+    /// Run only the first seed, and write its flight recordings to this file
     #[arg(long, value_name = "FILE")]
     pub(crate) record: Option<PathBuf>,
-    /// Run all seeds even if some fail
+    /// Continue after a seed fails
     #[arg(long)]
     pub(crate) go_on: bool,
-    /// How long faults happen before all is repaired, in simulated milliseconds
+    /// Duration of the fault phase, in simulated milliseconds
     #[arg(long, default_value_t = 12_000)]
     rough_ms: u64,
     /// Perform a rolling upgrade between two versions during the faults
     #[arg(long)]
     upgrade: bool,
-    /// Fail if a hard situation was never reached
+    /// Fail if any coverage point was never reached
     #[arg(long)]
     pub(crate) coverage: bool,
 }
 
 impl Arguments {
-    /// Returns the number of seeds that run at the same time. A trace is printed in order, so it has only one.
+    /// Returns the number of seeds to run in parallel. Tracing uses one job to keep the output in
+    /// order.
     pub(crate) fn jobs(&self) -> usize {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         match self.trace {
@@ -72,7 +74,7 @@ impl Arguments {
         self.start..self.start.saturating_add(seeds)
     }
 
-    /// How each seed is run.
+    /// Returns the options for each run.
     pub(crate) fn options(&self) -> Options {
         let wrong = |text| Self::command().error(ErrorKind::ValueValidation, text);
         let faults: Result<Faults, String> = self.faults.parse();
@@ -86,7 +88,7 @@ impl Arguments {
         }
     }
 
-    /// Returns the command that repeats this seed alone, with these options.
+    /// Returns a command that reproduces the run of `seed` with `options`.
     pub(crate) fn command_of(&self, seed: u64, options: &Options) -> String {
         let Options {
             faults, rough_ms, ..
@@ -116,7 +118,7 @@ fn range(text: &str) -> Result<(u64, u64), String> {
     let (low, high) = text.split_once("..").unwrap_or((text, text));
     match (number(low), number(high)) {
         (Some(low), Some(high)) if 0 < low && low <= high && high <= 9 => Ok((low, high)),
-        _ => Err(format!("{text} is no range of replicas between 1 and 9")),
+        _ => Err(format!("{text} is not a replica count or range between 1 and 9")),
     }
 }
 
@@ -124,9 +126,9 @@ fn range(text: &str) -> Result<(u64, u64), String> {
 mod tests {
     use super::*;
 
-    /// Returns the arguments after `--`.
+    /// Parses the arguments after `--`.
     fn repeated(command: &str) -> Arguments {
-        let (_, flags) = command.split_once(" -- ").expect("cargo's flags end");
+        let (_, flags) = command.split_once(" -- ").expect("command should contain `--`");
         Arguments::parse_from(["littleraft-sim"].into_iter().chain(flags.split(' ')))
     }
 
@@ -134,7 +136,7 @@ mod tests {
     fn the_printed_command_repeats_the_run() {
         let arguments = Arguments::parse_from(["littleraft-sim", "--replicas", "5"]);
         let mut options = arguments.options();
-        options.faults = "kill,all-lose-power".parse().expect("they exist");
+        options.faults = "kill,all-lose-power".parse().expect("fault names should be valid");
         options.rough_ms = 5_333;
         let again = repeated(&arguments.command_of(7, &options));
         assert_eq!((again.range(), again.options()), (7..8, options));

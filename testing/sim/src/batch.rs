@@ -1,4 +1,4 @@
-//! Runs many seeds on several threads. Each run has one thread, and runs share nothing.
+//! Runs seeds in parallel. Each run is single-threaded and shares no state with other runs.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
-/// Runs these seeds, `jobs` of them at a time, and visits the results in the order of the seeds.
+/// Runs `seeds` on `jobs` threads and passes the results to `visit` in seed order.
 pub fn in_order<T: Send>(
     seeds: Range<u64>,
     jobs: usize,

@@ -1,4 +1,4 @@
-//! The clocks of replicas. A clock shows any time at a start, and runs too fast or too slow.
+//! Simulated replica clocks, which start at an arbitrary offset and drift.
 
 use std::time::Duration;
 
@@ -6,34 +6,36 @@ use little_raft_core::Leases;
 
 use crate::random::Random;
 
-/// Lengths of time, in nanoseconds.
+/// Durations in nanoseconds.
 pub(crate) const MICRO: u64 = 1_000;
 pub(crate) const MILLI: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1_000_000_000;
 pub(crate) const HOUR: u64 = 3_600 * SECOND;
 
-/// A clock that shows nanoseconds.
+/// A clock with nanosecond resolution.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
     pub(crate) offset: u64,
-    /// How much too fast it runs, in millionths.
+    /// Drift in parts per million. A positive value means that the clock runs fast.
     drift: i64,
 }
 
 impl Clock {
-    /// Draws a clock that runs too fast or too slow by at most this, in millionths.
+    /// Creates a clock with a random drift of at most `drift_max` parts per million in either
+    /// direction.
     pub(crate) fn draw(drift_max: u64, random: &mut Random) -> Self {
         let drift = random.between(0, 2 * drift_max) as i64 - drift_max as i64;
         Self { offset: 0, drift }
     }
 
-    /// Returns what the clock shows at this simulated time.
+    /// Returns the clock's reading at simulated time `now`.
     pub(crate) fn shows(&self, now: u64) -> u64 {
         let gained = now as i64 * self.drift / 1_000_000;
         self.offset + now.saturating_add_signed(gained)
     }
 
-    /// Returns the simulated time at which the clock shows `deadline`, or `u64::MAX` for never.
+    /// Returns the simulated time at which the clock reaches `deadline`, or `u64::MAX` if it never
+    /// does.
     pub(crate) fn reaches(&self, deadline: u64) -> u64 {
         let shown = deadline.saturating_sub(self.offset);
         if shown > 1 << 60 {
@@ -44,12 +46,13 @@ impl Clock {
     }
 }
 
-/// Draws the greatest error of the clocks in a group, in millionths.
+/// Picks the maximum clock drift for a cluster, in parts per million.
 pub(crate) fn draw_drift(random: &mut Random) -> u64 {
     random.pick(&[0, 0, 1_000, 20_000])
 }
 
-/// Returns the leases that are safe with such clocks. Two clocks differ by up to twice the error of one.
+/// Returns lease settings that are safe for this drift. Two clocks can diverge at twice the drift
+/// of one.
 pub(crate) fn leases(drift: u64) -> Leases {
     let longest = Duration::from_millis(400);
     Leases {

@@ -1,13 +1,14 @@
-//! How often hard situations were reached. Faults that never cause what they are meant for prove nothing.
+//! Coverage counters, which show that the injected faults actually trigger the edge cases they
+//! target.
 
-/// How often each situation was reached.
+/// The number of times each coverage point was reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     counts: Vec<(&'static str, u64)>,
 }
 
 impl Coverage {
-    /// Counts these situations, each from zero.
+    /// Creates a counter for each name, starting at zero.
     pub(crate) fn of(names: impl IntoIterator<Item = &'static str>) -> Self {
         Self {
             counts: names.into_iter().map(|name| (name, 0)).collect(),
@@ -29,12 +30,12 @@ impl Coverage {
             .for_each(|(name, count)| self.count(name, count));
     }
 
-    /// Returns all situations by name, and how often each was reached.
+    /// Returns the name and count of each coverage point.
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.counts.iter().copied()
     }
 
-    /// Returns a situation that was never reached, if there is one.
+    /// Returns the first coverage point that was never reached, if any.
     pub fn first_missed(&self) -> Option<&'static str> {
         let mut counts = self.counts();
         counts.find(|(_, count)| *count == 0).map(|(name, _)| name)

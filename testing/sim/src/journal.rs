@@ -1,4 +1,4 @@
-//! The event log of a run. Equal seeds have equal logs, byte for byte.
+//! The event log of a run. The same seed always produces an identical log.
 
 use std::fmt::{self, Write as _};
 
@@ -6,10 +6,10 @@ use little_raft_core::Message;
 
 use crate::random::{hash, mix};
 
-/// Hashes each event, and prints it if wanted.
+/// Hashes each event, and optionally prints it.
 pub(crate) struct Journal {
     hash: u64,
-    /// A buffer that is reused.
+    /// A scratch buffer.
     line: String,
     lines: u64,
     is_printing: bool,
@@ -25,18 +25,18 @@ impl Journal {
         }
     }
 
-    /// Notes an event at this time, in simulated nanoseconds.
+    /// Logs an event at time `at`, in simulated nanoseconds.
     pub(crate) fn note(&mut self, at: u64, what: fmt::Arguments<'_>) {
         self.lines += 1;
         self.line.clear();
-        write!(self.line, "{what}").expect("memory takes it");
+        write!(self.line, "{what}").expect("writing to a string should not fail");
         self.hash = hash(self.hash ^ at, self.line.as_bytes());
         if self.is_printing {
             println!("{:>12.6} {what}", at as f64 / 1e9);
         }
     }
 
-    /// Notes a frequent event. Its numbers are hashed instead of its text, because that is faster.
+    /// Logs a frequent event. For speed, `numbers` is hashed instead of the text.
     pub(crate) fn count(&mut self, at: u64, numbers: [u64; 3], what: fmt::Arguments<'_>) {
         self.lines += 1;
         self.hash = numbers
@@ -45,11 +45,11 @@ impl Journal {
         self.detail(at, what);
     }
 
-    /// Notes that a message arrives.
+    /// Logs the delivery of a message.
     pub(crate) fn heard(&mut self, at: u64, message: &Message, bytes: &[u8]) {
         let (from, to, term) = (message.from, message.to, message.term);
         let digest = hash(0, bytes);
-        let what = format_args!("{to} hears {from} in {term}: {digest:x}");
+        let what = format_args!("{to} receives from {from} in term {term}: {digest:x}");
         self.count(at, [to.0, from.0, digest], what);
         self.detail(at, format_args!("{:?}", message.body));
     }

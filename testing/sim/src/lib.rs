@@ -1,9 +1,11 @@
-//! A whole cluster of Little Raft in one thread, with simulated time, network, disks and clients.
+//! A deterministic simulator that runs a Little Raft cluster on one thread, with simulated time,
+//! network, disks and clients.
 //!
-//! Equal seeds have equal runs, byte for byte. While faults happen, checks that don't use the library's code examine
-//! each step. Then a part of the cluster is repaired and must work again, and at last all of it is.
+//! The same seed always produces the same run. While faults are injected, checks that are
+//! independent of the library's code verify each step. Afterward, the simulator repairs first part
+//! of the cluster and then all of it, and checks each time that the cluster makes progress.
 //!
-//! [`simulate`] runs your own state machine:
+//! Use [`simulate`] to test your own state machine:
 //!
 //! ```
 //! use little_raft_sim::{Histogram, simulate};
@@ -11,7 +13,8 @@
 //! simulate(Histogram::default, |chance| vec![chance.below(10) as u8], 1..=3).unwrap();
 //! ```
 //!
-//! Without optimisation it is slow. These lines in your workspace's `Cargo.toml` halve the time of a test:
+//! The simulator is slow without optimization. Add these lines to your workspace's `Cargo.toml` to
+//! halve the test time:
 //!
 //! ```toml
 //! [profile.dev.package]

@@ -1,4 +1,4 @@
-//! Runs seeds until one fails, and prints how to repeat it.
+//! Runs seeds until one fails, and prints a command that reproduces the failure.
 
 mod arguments;
 mod print;
@@ -16,7 +16,8 @@ use print::Tally;
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    // A panic is reported with its seed. It happens again whenever the run is repeated to make it shorter.
+    // Silence the panic hook. Panics are reported as violations with their seed, and would
+    // otherwise be printed for every shrinking attempt.
     std::panic::set_hook(Box::new(|_| {}));
     let began = Instant::now();
     let mut tally = Tally::default();
@@ -38,14 +39,14 @@ fn main() -> ExitCode {
     if let Some(file) = &arguments.record
         && let Err(error) = simulated::write(file, &records)
     {
-        eprintln!("can't write {}: {error}", file.display());
+        eprintln!("failed to write {}: {error}", file.display());
         return ExitCode::FAILURE;
     }
     let is_uncovered = arguments.coverage && tally.coverage.first_missed().is_some();
     ExitCode::from(u8::from(!tally.failed.is_empty() || is_uncovered))
 }
 
-/// Returns the simulation of a small state machine.
+/// Creates a simulation of the example state machine.
 fn simulation(options: &Options) -> Simulation<'static, Histogram> {
     let mut simulation =
         Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);

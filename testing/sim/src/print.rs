@@ -8,15 +8,15 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::arguments::Arguments;
 use crate::simulation;
 
-/// The sum of all runs.
+/// Totals for all runs.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     seeds: u64,
     pub(crate) failed: Vec<u64>,
     simulated_nanos: u64,
-    /// The number of requests of clients.
+    /// The number of client requests.
     operations: u64,
-    /// A hash over the hashes of all runs, in the order of the seeds.
+    /// The combined hash of all runs, in seed order.
     hash: u64,
     pub(crate) coverage: Coverage,
 }
@@ -42,14 +42,14 @@ pub(crate) fn report(report: &Report, arguments: &Arguments) {
     failure(report, arguments);
 }
 
-/// Prints the violation, if there is one, and the command that repeats it.
+/// Prints the violation, if any, and a command that reproduces it.
 fn failure(report: &Report, arguments: &Arguments) {
     if let Some(failed) = simulation(&arguments.options()).shrink(report) {
         let (seed, seconds) = (failed.seed, failed.virtual_nanos as f64 / 1e9);
         let (invariant, what) = (failed.invariant, &failed.what);
         let command = arguments.command_of(seed, &failed.options);
         eprintln!("seed {seed}, after {seconds:.3} s: {invariant}: {what}");
-        eprintln!("Repeat it with: {command} --trace");
+        eprintln!("Reproduce it with: {command} --trace");
     }
 }
 
@@ -91,7 +91,7 @@ fn json(report: &Report) -> String {
     )
 }
 
-/// Prints the sum of all runs.
+/// Prints the totals for all runs.
 pub(crate) fn tally(tally: &Tally, wall: Duration, arguments: &Arguments) {
     let (simulated, wall) = (tally.simulated_nanos as f64 / 1e9, wall.as_secs_f64());
     let (seeds, failed, hash) = (tally.seeds, tally.failed.len(), tally.hash);
@@ -117,16 +117,17 @@ pub(crate) fn tally(tally: &Tally, wall: Duration, arguments: &Arguments) {
         println!("{count:>9} {name}");
     }
     println!(
-        "{seeds} seeds, {simulated:.0} s simulated in {wall:.1} s, {speedup:.0} times faster than real time \
-         ({per_core:.0} times by the time of one core), {operations:.0} operations a simulated second, \
-         {failed} failed, hash {hash:016x}"
+        "{seeds} seeds, {simulated:.0} s simulated in {wall:.1} s, {speedup:.0} times faster than \
+         real time ({per_core:.0} times per core), {operations:.0} operations per simulated \
+         second, {failed} failed, hash {hash:016x}"
     );
     if let Some(missed) = tally.coverage.first_missed().filter(|_| arguments.coverage) {
         eprintln!("never reached: {missed}");
     }
 }
 
-/// Returns the processor time of this process. Wall time depends on what else runs on the machine.
+/// Returns the CPU time of this process, which unlike wall time does not depend on other load on
+/// the host.
 fn cpu_time() -> Duration {
     let spent = clock_gettime(ClockId::ProcessCPUTime);
     Duration::new(spent.tv_sec as u64, spent.tv_nsec as u32)

@@ -1,6 +1,6 @@
-//! The random numbers of a run.
+//! Deterministic random numbers and hashing.
 
-/// SplitMix64, which is small, fast, and the same on every machine.
+/// The SplitMix64 generator, which is small, fast and portable.
 #[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
 
@@ -19,12 +19,12 @@ impl Random {
         self.next() % bound.max(1)
     }
 
-    /// Returns a number from `low` to `high`, both included.
+    /// Returns a number in `low..=high`.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high - low + 1)
     }
 
-    /// Returns true in this many of a thousand cases.
+    /// Returns `true` with a probability of `permille` / 1000.
     pub(crate) fn chance(&mut self, permille: u64) -> bool {
         self.below(1000) < permille
     }
@@ -34,7 +34,7 @@ impl Random {
     }
 }
 
-/// Scatters a number over all 64 bits.
+/// Mixes the bits of a number.
 pub(crate) fn mix(number: u64) -> u64 {
     let mut mixed = number;
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -42,8 +42,8 @@ pub(crate) fn mix(number: u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// Returns a hash of the bytes, continued from `seed`. It takes eight bytes at a time, because a run hashes all
-/// messages and writes.
+/// Hashes `bytes`, starting from `seed`. It processes eight bytes at a time for speed, because a
+/// run hashes all messages and writes.
 pub(crate) fn hash(seed: u64, bytes: &[u8]) -> u64 {
     let fold = |hash: u64, word: u64| {
         let mixed = (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -1,4 +1,4 @@
-//! The result of a run, and the invariant that it violated, if it did.
+//! The result of a run, including any violated invariant.
 
 use std::any::Any;
 use std::fmt;
@@ -10,9 +10,9 @@ use crate::coverage::Coverage;
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant's name: one word or a few.
+    /// The name of the invariant.
     pub invariant: &'static str,
-    /// The details.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -22,7 +22,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Returns a violation of this invariant unless it `holds`.
+/// Returns a violation of `invariant` unless `holds` is true.
 pub(crate) fn ensure(
     holds: bool,
     invariant: &'static str,
@@ -44,31 +44,31 @@ pub struct Report {
     pub seed: u64,
     /// The number of initial members.
     pub replicas: u64,
-    /// The hash over the whole event log.
+    /// The hash of the event log.
     pub hash: u64,
     /// The number of lines in the event log.
     pub events: u64,
     /// The simulated time, in nanoseconds.
     pub virtual_nanos: u64,
-    /// The number of commands that were applied and answered.
+    /// The number of commands that were applied and acknowledged.
     pub acknowledged: u64,
     /// The number of reads that were served.
     pub reads: u64,
-    /// The number of commands that were certainly not applied.
+    /// The number of commands that were rejected.
     pub refused: u64,
-    /// The number of commands whose outcome stayed unknown.
+    /// The number of commands with an unknown outcome.
     pub unknown: u64,
     /// The last index that was committed.
     pub committed: u64,
-    /// The replicas' records, if the [options](crate::Options::record) ask for them. `little-raft play` shows them.
+    /// The replicas' flight recordings, if enabled in the [options](crate::Options::record).
     pub records: Vec<Record>,
-    /// How often each hard situation was reached.
+    /// The number of times each coverage point was reached.
     pub coverage: Coverage,
-    /// The invariant that was violated, if one was.
+    /// The violated invariant, if any.
     pub violation: Option<Violation>,
 }
 
-/// Returns the text that a thread panicked with.
+/// Returns the message of a panic.
 pub(crate) fn text_of(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| text.to_string());
     text.or(panic.downcast_ref::<String>().cloned())

@@ -1,4 +1,4 @@
-//! Tests of the command's output.
+//! Tests for the output of the command-line tool.
 #![allow(missing_docs)]
 
 use std::process::Command;
@@ -10,10 +10,10 @@ fn last_line(arguments: &[&str]) -> String {
     let command = Command::new(env!("CARGO_BIN_EXE_littleraft-sim"))
         .args(arguments)
         .output();
-    let output = command.expect("it starts");
+    let output = command.expect("simulator should start");
     let (printed, said) = (output.stdout, String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{said}");
-    let printed = String::from_utf8(printed).expect("it is text");
+    let printed = String::from_utf8(printed).expect("output should be UTF-8");
     printed.lines().last().unwrap_or_default().into()
 }
 
@@ -22,7 +22,7 @@ fn the_last_line_says_the_same_with_any_number_of_jobs() {
     let with = |jobs| last_line(&["--json", "--seeds", "3", "--jobs", jobs]);
     let (alone, together) = (with("1"), with("3"));
     let hash = |line: &str| {
-        let (_, rest) = line.split_once("\"hash\": ").expect("it has a hash");
+        let (_, rest) = line.split_once("\"hash\": ").expect("summary should contain a hash");
         rest.to_owned()
     };
     assert_eq!(hash(&alone), hash(&together));
@@ -46,19 +46,19 @@ fn the_last_line_says_the_same_with_any_number_of_jobs() {
 fn the_file_of_a_seed_has_the_events_of_its_run_at_their_times() {
     let file = format!("{}/run-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
     last_line(&["--start", "7", "--rough-ms", "2000", "--record", &file]);
-    let written = simulated::read(file.as_ref()).expect("the simulator has written it");
+    let written = simulated::read(file.as_ref()).expect("recording should be readable");
 
     let mut simulation =
         Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);
     simulation.options.rough_ms = 2_000;
     simulation.options.record = true;
-    let events = |records| format!("{:?}", timeline_of(records).expect("they are played"));
+    let events = |records| format!("{:?}", timeline_of(records).expect("recordings should replay"));
     let run = simulation.run(7).records;
     assert!(events(&run).contains("Leader"));
     assert!(events(&written) == events(&run));
 
-    let whole = std::fs::read(&file).expect("it is there");
-    std::fs::write(&file, &whole[..whole.len() - 1]).expect("it is writable");
+    let whole = std::fs::read(&file).expect("recording should be readable");
+    std::fs::write(&file, &whole[..whole.len() - 1]).expect("recording should be writable");
     assert!(simulated::read(file.as_ref()).is_err());
-    std::fs::remove_file(file).expect("it is there");
+    std::fs::remove_file(file).expect("recording should be removable");
 }

@@ -1,4 +1,4 @@
-//! State machines with mistakes, and the same one without.
+//! Tests that the simulator detects buggy state machines and accepts correct ones.
 #![allow(missing_docs)]
 
 use std::collections::HashMap;
@@ -14,7 +14,7 @@ use little_raft::raw::{
 use little_raft_sim::{Chance, Histogram, SimDisk, Simulation, simulate};
 use little_raft_wal::Disk;
 
-/// The mistake of a state machine.
+/// A bug in a state machine.
 #[derive(Clone, Copy, Default, PartialEq)]
 enum Wrong {
     /// Its responses depend on the order of a hash map.
@@ -22,11 +22,11 @@ enum Wrong {
     Order,
     /// Its responses depend on a clock.
     Clock,
-    /// Its snapshots leave out what was counted only once.
+    /// Its snapshots omit values that were counted only once.
     Snapshot,
 }
 
-/// A [`Histogram`] with one of these mistakes.
+/// A [`Histogram`] with one of these bugs.
 struct Bad(HashMap<u8, u64>, Wrong);
 
 impl RawStateMachine for Bad {
@@ -66,20 +66,20 @@ fn bytes(chance: &mut Chance<'_>) -> Vec<u8> {
 
 #[test]
 fn a_good_machine_passes() {
-    let passed = simulate(Histogram::default, bytes, 1..=20).expect("nothing is wrong");
+    let passed = simulate(Histogram::default, bytes, 1..=20).expect("simulation should pass");
     assert!(passed.applied > 1_000, "{passed:?}");
     assert!(
-        passed.reached["a command was tried again"] > 100,
+        passed.reached["command retried"] > 100,
         "{passed:?}"
     );
     for met in [
-        "a witness dropped what was settled",
-        "a witness handed leadership over",
+        "witness dropped replicated entries",
+        "witness transferred leadership",
         "reads by token",
         "stale reads",
-        "a condition of a command failed",
-        "the conditions of a command held",
-        "members of the version expected were changed",
+        "conditional command rejected",
+        "conditional command applied",
+        "conditional membership change applied",
     ] {
         assert!(passed.reached.contains_key(met), "{met}: {passed:?}");
     }
@@ -90,70 +90,69 @@ fn each_wrong_machine_is_found_and_told_apart() {
     for (wrong, text) in [
         (Wrong::Order, "not deterministic"),
         (Wrong::Clock, "not deterministic"),
-        (Wrong::Snapshot, "a snapshot forgets"),
+        (Wrong::Snapshot, "snapshot is incomplete"),
     ] {
         let failed = simulate(|| Bad(HashMap::new(), wrong), bytes, 1..=200);
-        let failed = failed.expect_err("it is wrong");
+        let failed = failed.expect_err("simulation should fail");
         assert!(failed.to_string().contains(text), "{failed}");
-        assert!(failed.to_string().contains("(start "), "{failed}");
+        assert!(failed.to_string().contains("(incarnation "), "{failed}");
     }
 }
 
-/// The command is a text, so the failure shows it as one.
+/// A UTF-8 command is shown as text.
 #[test]
 fn a_failure_shows_the_command_that_replicas_disagree_about() {
     let command = |_: &mut Chance<'_>| "pay 5 to Zoë".into();
     let failed = simulate(|| Bad(HashMap::new(), Wrong::Clock), command, 1..=200);
-    let text = failed.expect_err("it is wrong").to_string();
-    assert!(text.contains("answered \"pay 5 to Zoë\" with "), "{text}");
+    let text = failed.expect_err("simulation should fail").to_string();
+    assert!(text.contains("responded to \"pay 5 to Zoë\" with "), "{text}");
 }
 
 #[test]
 fn the_printed_command_repeats_the_run_in_the_same_test() {
     let failed = simulate(|| Bad(HashMap::new(), Wrong::Snapshot), bytes, 1..=200);
-    let failed = failed.expect_err("it is wrong");
+    let failed = failed.expect_err("simulation should fail");
     if std::env::var_os("LITTLE_RAFT_REPEAT").is_some() {
         panic!("{failed}");
     }
     let text = failed.to_string();
     let (_, command) = text
-        .split_once("Repeat it with: ")
-        .expect("it says how to repeat it");
-    let (variable, cargo) = command.split_once(' ').expect("it sets a variable");
-    let (name, run) = variable.split_once('=').expect("it has a value");
+        .split_once("Reproduce it with: ")
+        .expect("failure should contain a command");
+    let (variable, cargo) = command.split_once(' ').expect("command should set a variable");
+    let (name, run) = variable.split_once('=').expect("variable should have a value");
     let test = "the_printed_command_repeats_the_run_in_the_same_test";
     let flags = format!("{test} -- --exact --nocapture");
     assert_eq!(cargo, format!("cargo test -p littleraft-sim {flags}"));
 
-    let program = std::env::current_exe().expect("it runs");
+    let program = std::env::current_exe().expect("test binary should have a path");
     let again = std::process::Command::new(program)
         .args([test, "--exact", "--nocapture"])
         .env(name, run)
         .output();
-    let again = again.expect("it starts").stderr;
+    let again = again.expect("test binary should start").stderr;
     let again = String::from_utf8_lossy(&again);
-    let first = text.lines().next().expect("it says what is wrong");
+    let first = text.lines().next().expect("failure message should not be empty");
     assert!(again.contains(first), "{again}\nfirst: {first}");
 }
 
 #[test]
 fn what_is_left_of_a_failure_repeats_it() {
     let mut simulation = Simulation::new(|| Bad(HashMap::new(), Wrong::Snapshot), bytes);
-    let failed = simulation.run_all(1..=200).expect_err("it is wrong");
-    assert_ne!(failed.options, simulation.options, "nothing is left out");
+    let failed = simulation.run_all(1..=200).expect_err("simulation should fail");
+    assert_ne!(failed.options, simulation.options, "options were not shrunk");
     simulation.options = failed.options;
     let violation = simulation.run(failed.seed).violation;
     assert_eq!(violation.map(|violation| violation.invariant), Some(failed.invariant));
 }
 
-/// Equal seeds have equal runs.
 #[test]
 fn a_seed_gives_one_run() {
     let run = || simulate(Histogram::default, bytes, 5..=8);
     assert_eq!(run(), run());
 }
 
-/// Counts, and stores the count on its replica's disk. With a mistake it does not flush.
+/// A counter that is stored on its replica's disk. The buggy variant does not sync.
 struct Stored {
     count: u64,
     disk: SimDisk,
@@ -232,10 +231,10 @@ impl DurableStateMachine for Stored {
 fn a_durable_machine_that_forgets_to_flush_is_found_and_its_mended_twin_passes() {
     let run = |flushes: bool, seeds| {
         let mut simulation = Simulation::durable(|disk| Stored::open(disk, flushes), bytes);
-        // Without a checksum nobody would notice damage.
+        // Corruption is excluded, because this state machine has no checksum to detect it.
         simulation.options.faults = "kill,all-lose-power,full-disk,loss".parse().unwrap();
         simulation.run_all(seeds)
     };
-    run(false, 1..=200).expect_err("it forgets");
-    run(true, 1..=20).expect("nothing is wrong");
+    run(false, 1..=200).expect_err("simulation should fail");
+    run(true, 1..=20).expect("simulation should pass");
 }

@@ -1,4 +1,4 @@
-//! A few seeds hold, and equal seeds have equal runs.
+//! Tests that a few seeds pass and that runs are deterministic.
 
 use little_raft_sim::{Chance, Histogram, Report, Simulation};
 

@@ -1,5 +1,5 @@
-//! The lower bound that the machine sets. Three processes each repeat a round trip to the next process and a flush of
-//! their own file.
+//! Measures the hardware's lower bound on write latency. Each of three processes repeatedly makes a
+//! round trip to the next process and syncs its own file.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -42,7 +42,7 @@ impl Floor {
     pub fn prepare(dir: Option<PathBuf>) -> Self {
         let name = format!("little-raft-floor-{}", std::process::id());
         let dir = dir.unwrap_or_else(std::env::temp_dir).join(name);
-        std::fs::create_dir_all(&dir).expect("the directory can be made");
+        std::fs::create_dir_all(&dir).expect("failed to create the directory");
         let mut probes: Vec<Probe> = (0..PROCESSES).map(|at| Probe::start(&dir, at)).collect();
         let addresses: Vec<String> = probes.iter_mut().map(Probe::hear).collect();
         for (at, probe) in probes.iter_mut().enumerate() {
@@ -51,7 +51,7 @@ impl Floor {
         Self { probes, dir }
     }
 
-    /// Measures in all three processes at once. Returns the medians of their medians.
+    /// Measures in all three processes concurrently, and returns the median of their medians.
     pub fn measure(&mut self, time: Duration) -> Round {
         for probe in &mut self.probes {
             probe.tell(&time.as_millis().to_string());
@@ -78,16 +78,16 @@ impl Drop for Floor {
 
 impl Probe {
     fn start(dir: &Path, at: usize) -> Self {
-        let program = std::env::current_exe().expect("this program has a path");
+        let program = std::env::current_exe().expect("current executable should have a path");
         let mut process = Command::new(program)
             .arg(ASKED)
             .arg(dir.join(at.to_string()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("this program starts again");
-        let input = process.stdin.take().expect("it is piped");
-        let output = BufReader::new(process.stdout.take().expect("it is piped"));
+            .expect("failed to spawn a probe");
+        let input = process.stdin.take().expect("stdio should be piped");
+        let output = BufReader::new(process.stdout.take().expect("stdio should be piped"));
         Self {
             process,
             input,
@@ -96,31 +96,31 @@ impl Probe {
     }
 
     fn tell(&mut self, line: &str) {
-        writeln!(self.input, "{line}").expect("the probe runs");
+        writeln!(self.input, "{line}").expect("probe should be running");
     }
 
     fn hear(&mut self) -> String {
         let mut line = String::new();
-        self.output.read_line(&mut line).expect("the probe answers");
+        self.output.read_line(&mut line).expect("probe should reply");
         line.trim().to_owned()
     }
 
     fn hear_figures(&mut self) -> Vec<f64> {
         let line = self.hear();
         line.split(' ')
-            .map(|word| word.parse().expect("a figure"))
+            .map(|word| word.parse().expect("probe should print numbers"))
             .collect()
     }
 }
 
-/// Runs a probe if this process was started as one. It runs until the parent closes its input, and then the process
-/// exits. Returns otherwise.
+/// If this process was started as a probe, runs the probe until stdin is closed and then exits.
+/// Otherwise, returns immediately.
 pub fn be_probe_if_asked() {
     let words: Vec<String> = std::env::args().skip(1).collect();
     if let [asked, path] = &words[..]
         && asked == ASKED
     {
-        probe(Path::new(path)).expect("the machine works");
+        probe(Path::new(path)).expect("probe failed");
         std::process::exit(0);
     }
 }
@@ -131,18 +131,18 @@ fn probe(path: &Path) -> io::Result<()> {
     println!("{}", listener.local_addr()?);
     thread::spawn(move || echo(listener));
     let mut lines = io::stdin().lock().lines();
-    let next = lines.next().expect("the parent names the next probe")?;
+    let next = lines.next().expect("parent should send the next probe's address")?;
     let mut stream = TcpStream::connect(next)?;
     stream.set_nodelay(true)?;
     for line in lines {
-        let millis = line?.parse().expect("the parent names a time");
+        let millis = line?.parse().expect("parent should send a duration");
         let [trip, flush, both] = run(&mut stream, &file, Duration::from_millis(millis))?;
         println!("{trip} {flush} {both}");
     }
     Ok(())
 }
 
-/// Creates a file with allocated and written space, so that a flush does not include changes to the file's metadata.
+/// Creates a preallocated, zero-filled file, so that syncs do not have to update its metadata.
 fn written_file(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     let file = options
@@ -160,13 +160,14 @@ fn written_file(path: &Path) -> io::Result<File> {
 }
 
 fn echo(listener: TcpListener) {
-    let (mut stream, _) = listener.accept().expect("the probe before this one dials");
-    stream.set_nodelay(true).expect("it is TCP");
+    let (mut stream, _) = listener.accept().expect("previous probe should connect");
+    stream.set_nodelay(true).expect("failed to set TCP_NODELAY");
     let mut bytes = [0; TRIP_BYTES];
     while stream.read_exact(&mut bytes).is_ok() && stream.write_all(&bytes).is_ok() {}
 }
 
-/// Returns the medians of the round trip, of the write and flush, and of both together, in microseconds.
+/// Returns the median latency of the round trip, of the write and sync, and of both together, in
+/// microseconds.
 fn run(stream: &mut TcpStream, file: &File, time: Duration) -> io::Result<[f64; 3]> {
     let (mut trips, mut flushes, mut boths) = (Vec::new(), Vec::new(), Vec::new());
     let (mut message, page) = ([1; TRIP_BYTES], [2; WRITE_BYTES]);

@@ -1,5 +1,6 @@
-//! Measures a durable write of a group of three processes on loopback. Compares it with the lower bound of the machine
-//! at the same time: a raw TCP round trip, and a raw write and flush while two other processes do the same.
+//! Measures the durable write latency of a three-process cluster on loopback. It is compared with
+//! the hardware's lower bound, measured in the same run: a raw TCP round trip plus a raw write and
+//! sync, while two other processes do the same.
 //!
 //! `durable [--rounds 35] [--seconds 0.4] [--dir path] [--json]`
 
@@ -12,7 +13,7 @@ use floor::Floor;
 use little_raft_benches::{Bound, Group, Options, Pace, Report, Spread, be_replica_if_asked};
 
 const BAR: f64 = 2.5;
-/// The numbers of clients. Each client waits for its write before the next.
+/// The numbers of concurrent clients. Each has one write in flight.
 const CLIENTS: [u64; 3] = [1, 64, 256];
 
 fn main() -> ExitCode {
@@ -26,7 +27,7 @@ fn main() -> ExitCode {
     let mut floor = Floor::prepare(dir.clone());
     let mut group = Group::start(dir);
     let leader = group.leader();
-    group.at(leader).write(CLIENTS[1], time); // the log's first segments grow meanwhile
+    group.at(leader).write(CLIENTS[1], time); // Warm up, so that the first WAL segments are allocated.
     let mut floors = Vec::new();
     let mut paces = vec![Vec::new(); CLIENTS.len()];
     for _ in 0..rounds {

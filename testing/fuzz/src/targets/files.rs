@@ -1,5 +1,5 @@
-//! Targets: the files of a replica's directory after damage to the log, the manifest, the identity, the plan of a
-//! recovery, or a snapshot.
+//! Targets that corrupt the files in a data directory: the log, the manifest, the identity, the
+//! recovery plan or a snapshot.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -53,10 +53,10 @@ pub fn run_log(u: &mut Unstructured<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Writes a log of a few appends in a few segments.
+/// Writes a short log that spans a few segments.
 fn write_log(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>) -> Result<Position> {
     let opened = Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &bootstrap());
-    let (mut wal, _) = opened.expect("an empty disk will do");
+    let (mut wal, _) = opened.expect("opening an empty disk should succeed");
     let mut last = Position::default();
     for _ in 0..u.int_in_range(0..=12)? {
         let mut entries = Vec::new();
@@ -76,16 +76,16 @@ fn write_log(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>) -> Result<Position> 
             base: None,
             entries: entries.into(),
         };
-        wal.append(&[&write]).expect("there is room");
-        wal.maintenance().expect("there is room");
+        wal.append(&[&write]).expect("write should succeed");
+        wal.maintenance().expect("write should succeed");
     }
     Ok(last)
 }
 
-/// Recovers the group, so that the directory has a completed plan.
+/// Runs quorum-loss recovery, so that the directory has a completed plan.
 fn recover_group(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: Position) -> Result<()> {
     let survivor = Survivor::read(disk.clone(), Path::new(DIR), OPTIONS);
-    let survivor = survivor.expect("it is intact").expect("there is one");
+    let survivor = survivor.expect("directory should be intact").expect("directory should contain a replica");
     let next = Position::new(last.index + 1, last.term + 1);
     let mut entry = entry_at(u, next)?;
     entry.checksum = crc32c::crc32c(&entry.payload);
@@ -103,12 +103,12 @@ fn recover_group(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: Position) 
         initial_members: vec![Member::voter(2, "b:2")],
         write,
     };
-    survivor.rewrite(rewrite).expect("there is room");
+    survivor.rewrite(rewrite).expect("write should succeed");
     Ok(())
 }
 
-/// Opens the log and uses it: reads, appends, and opens it again. If it opened the first time, it must open the second
-/// time. Forged checksums are an exception: the second start may find damage that the first did not look at.
+/// Opens the log, reads, appends and reopens it. If the first open succeeds, so must the second,
+/// unless checksums were forged: it may then find corruption that the first did not check for.
 fn use_log(disk: &Arc<SimDisk>, is_forged: bool) {
     let open = || Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &bootstrap());
     let Ok((mut wal, recovered)) = open() else {
@@ -133,13 +133,13 @@ fn use_log(disk: &Arc<SimDisk>, is_forged: bool) {
     drop(wal);
     match open() {
         Ok((_, again)) => assert_eq!(again.restored.hard_state, hard_state),
-        Err(error) => assert!(is_forged, "opened once, and not again: {error}"),
+        Err(error) => assert!(is_forged, "the log opened once, but failed to reopen: {error}"),
     }
 }
 
 fn damage(u: &mut Unstructured<'_>, path: &Path, bytes: &mut Vec<u8>, fix: bool) -> Result<()> {
     if is_segment(path) {
-        // Most of a segment is zeros, so only the used part is damaged.
+        // Most of a segment is zeros, so only mutate the used part.
         let used = bytes
             .iter()
             .rposition(|byte| *byte != 0)
@@ -154,8 +154,8 @@ fn damage(u: &mut Unstructured<'_>, path: &Path, bytes: &mut Vec<u8>, fix: bool)
     }
     mutate(u, bytes)?;
     if fix {
-        // The identity, the plan and both slots of the manifest begin with magic, version, and the checksum of the
-        // rest.
+        // The identity, the plan and both manifest slots start with a magic number, a version and
+        // the checksum of the rest.
         let whole = 16..bytes.len();
         match path.file_name().and_then(|name| name.to_str()) {
             Some("manifest") => [0, 4096]
@@ -171,7 +171,7 @@ fn is_segment(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "log")
 }
 
-/// Corrects every checksum of a segment, and chains each batch to the one before it.
+/// Recomputes every checksum in a segment, and chains each batch to its predecessor.
 fn fix_segment(bytes: &mut [u8]) {
     const HEADER: usize = 64;
     const BATCH_HEADER: usize = 40;
@@ -193,15 +193,15 @@ pub fn run_snapshots(u: &mut Unstructured<'_>) -> Result<()> {
     let disk = Arc::new(SimDisk::default());
     let dir = Path::new("snapshots");
     let open = || SnapshotStore::open(disk.clone(), dir, 0x1234_5678);
-    let store = open().expect("an empty disk will do");
+    let store = open().expect("opening an empty disk should succeed");
     for index in 1..=u.int_in_range(1..=2)? {
         let mut base = base(u)?;
         base.position = Position::new(index, 1);
         base.membership = membership(u)?;
-        let mut writer = store.begin(&base).expect("there is room");
+        let mut writer = store.begin(&base).expect("write should succeed");
         let count = u.int_in_range(0..=200.min(u.len()))?;
-        writer.write(u.bytes(count)?).expect("there is room");
-        writer.finish().expect("there is room");
+        writer.write(u.bytes(count)?).expect("write should succeed");
+        writer.finish().expect("write should succeed");
     }
     let paths: Vec<PathBuf> = disk.paths();
     let path = u.choose(&paths)?;
@@ -223,7 +223,7 @@ pub fn run_snapshots(u: &mut Unstructured<'_>) -> Result<()> {
 
 fn read_snapshots(store: &SnapshotStore) {
     drop(store.newest(Position::default()));
-    for position in store.list().expect("names are in order") {
+    for position in store.list().expect("listing snapshots should succeed") {
         if let Ok(mut snapshot) = store.at(position) {
             let mut content = Vec::new();
             drop(snapshot.read_to_end(&mut content));

@@ -1,4 +1,4 @@
-//! Target: the core's decoders, for messages from peers and for the same encoding in the log's files.
+//! A target for the core's decoders, which handle both peer messages and log files.
 
 use std::fmt::Debug;
 
@@ -10,7 +10,7 @@ use crate::memory::within;
 use crate::mutate::mutate;
 use crate::values;
 
-/// The encoding of a member takes 21 bytes at least; in memory it takes 96.
+/// An encoded member takes at least 21 bytes, and 96 in memory.
 const BYTES_A_BYTE: usize = 16;
 const SLACK_BYTES: usize = 1 << 10;
 
@@ -27,7 +27,8 @@ pub fn run(u: &mut Unstructured<'_>) -> Result<()> {
     }
 }
 
-/// Checks that a valid value is decoded as it was. A damaged one may give an error or another value.
+/// Checks that a valid value round-trips. A mutated encoding may yield an error or a different
+/// value.
 fn check<T: Codec + PartialEq + Debug>(
     u: &mut Unstructured<'_>,
     make: impl Fn(&mut Unstructured<'_>) -> Result<T>,

@@ -1,4 +1,4 @@
-//! Target: a replica's core that receives any messages from its peers, in any order.
+//! A target that feeds arbitrary peer messages to the Raft core, in arbitrary order.
 
 use arbtest::arbitrary::{Result, Unstructured};
 use little_raft_core::{
@@ -23,7 +23,7 @@ pub fn run(u: &mut Unstructured<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Makes an input. Most messages come from a known peer, in a term near the replica's own.
+/// Generates an input. Most messages are from a known peer, with a term close to the replica's.
 fn input(u: &mut Unstructured<'_>, replica: &Replica) -> Result<Input> {
     Ok(match u.int_in_range(0..=9)? {
         0 => Input::Wake,
@@ -79,7 +79,7 @@ impl Replica {
         let now = Now::default();
         let raft = Raft::new(Config::new(&identity), restored, now);
         Self {
-            raft: raft.expect("a timing that works"),
+            raft: raft.expect("config should be valid"),
             now,
         }
     }
@@ -88,7 +88,7 @@ impl Replica {
         self.raft.step(self.now, input);
     }
 
-    /// Lets some time pass, and does what the outputs ask for.
+    /// Advances time, and executes the outputs.
     fn handle_outputs(&mut self, u: &mut Unstructured<'_>) -> Result<()> {
         self.now.monotonic += u.int_in_range(0..=TIME_STEP_NS)?;
         self.now.wall = number(u)?;

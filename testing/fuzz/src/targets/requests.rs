@@ -1,4 +1,4 @@
-//! Target: the requests of clients, and the commands in the log.
+//! A target for client requests and logged commands.
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
@@ -16,10 +16,10 @@ use crate::mutate::mutate;
 use crate::requests::{command, put, range, txn};
 
 const COMMANDS_MAX: usize = 12;
-/// An empty message takes two bytes; in memory it can take 200.
+/// An empty message takes two bytes, and up to 200 in memory.
 const BYTES_A_BYTE: usize = 256;
 const SLACK_BYTES: usize = 4 << 10;
-/// The memory that the store's file needs for itself.
+/// The fixed memory overhead of the store's database.
 const STORE_BYTES: usize = 8 << 20;
 
 pub fn run(u: &mut Unstructured<'_>) -> Result<()> {
@@ -65,9 +65,9 @@ fn decode<T: Message + Default, U: Message>(
     Ok(())
 }
 
-/// Applies any commands to a store, with any reads between them.
+/// Applies arbitrary commands to a store, interleaved with arbitrary reads.
 fn apply(u: &mut Unstructured<'_>) -> Result<()> {
-    let mut store = Store::in_memory().expect("memory will do");
+    let mut store = Store::in_memory().expect("in-memory store should open");
     for index in 1..=u.int_in_range(0..=COMMANDS_MAX as u64)? {
         let mut encoded = encode(command(u)?).to_vec();
         if u.ratio(1, 20)? {
@@ -82,11 +82,11 @@ fn apply(u: &mut Unstructured<'_>) -> Result<()> {
             committed
         })
         .or_else(|error| match error.kind() {
-            // The store does not know this command, and stops for good.
+            // The store stops permanently at an unknown command.
             std::io::ErrorKind::Other => Ok::<(), std::io::Error>(()),
-            _ => panic!("a store in memory can't fail: {error}"),
+            _ => panic!("an in-memory store should not fail: {error}"),
         })
-        .expect("either way it went on");
+        .expect("errors should have been handled above");
         let reads = txn(u)?;
         if check_txn(&reads, 128).is_ok() && reads_only(&reads) {
             drop(store.reader().txn(&Caller::default(), &reads));
@@ -94,7 +94,7 @@ fn apply(u: &mut Unstructured<'_>) -> Result<()> {
         if u.ratio(1, 4)? {
             match store.flush() {
                 Ok(()) | Err(StoreError::UnknownCommand { .. }) => {}
-                Err(error) => panic!("a store in memory can't fail: {error}"),
+                Err(error) => panic!("an in-memory store should not fail: {error}"),
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Target: the settings that people and scripts give to the program: flags, URLs, and transactions as text.
+//! A target for user input: flags, URLs and transactions in text form.
 
 use arbtest::arbitrary::{Result, Unstructured};
 use clap::Parser;
@@ -11,7 +11,7 @@ use crate::values::list;
 
 const BYTES_A_BYTE: usize = 512;
 const SLACK_BYTES: usize = 1 << 20;
-/// The flags that name hosts to listen on are left out, because the program would resolve them.
+/// The listen flags are omitted, because the server would resolve their host names.
 const FLAGS: &[(&str, &str)] = &[
     ("--name", "a"),
     ("--data-dir", "/nowhere"),

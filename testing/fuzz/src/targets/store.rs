@@ -1,5 +1,5 @@
-//! Targets: a damaged snapshot of the store from a peer, and a damaged file of the store. Some get correct checksums
-//! again.
+//! Targets that corrupt a store snapshot from a peer, or the store's file. Checksums are sometimes
+//! repaired afterwards.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ use crate::requests::command;
 
 const COMMANDS_MAX: usize = 12;
 const BYTES_A_BYTE: usize = 64;
-/// The memory that the store's file needs for itself.
+/// The fixed memory overhead of the store's database.
 const SLACK_BYTES: usize = 16 << 20;
 const RECORDS: TableDefinition<'_, (i64, u32), &[u8]> = TableDefinition::new("records");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
@@ -27,7 +27,7 @@ fn fill(u: &mut Unstructured<'_>, store: &mut Store) -> Result<()> {
         let position = Position::new(index, 1);
         drop(store.execute(position, 1, &encoded));
         let committed = store.commit(position, &LibraryState(Bytes::from_static(b"library")));
-        committed.expect("it knows all commands");
+        committed.expect("commit should succeed");
     }
     Ok(())
 }
@@ -45,32 +45,32 @@ fn use_store(store: &Store) {
 }
 
 pub fn run_snapshots(u: &mut Unstructured<'_>) -> Result<()> {
-    let mut store = Store::in_memory().expect("memory will do");
+    let mut store = Store::in_memory().expect("in-memory store should open");
     fill(u, &mut store)?;
     let mut snapshot = Vec::new();
     let written = store
         .snapshot()
         .and_then(|mut view| view.write_to(&mut snapshot));
-    written.expect("memory will do");
+    written.expect("writing to memory should succeed");
     mutate(u, &mut snapshot)?;
     if u.ratio(3, 4)? {
         fix_snapshot(&mut snapshot);
     }
     let bound = BYTES_A_BYTE * snapshot.len() + SLACK_BYTES;
     within(bound, || {
-        let mut other = Store::in_memory().expect("memory will do");
+        let mut other = Store::in_memory().expect("in-memory store should open");
         if other.restore(&mut &snapshot[..]).is_ok() {
             let upto = Position::new(100, 1);
             let committed = other.commit(upto, &LibraryState::default());
-            committed.expect("memory will do");
+            committed.expect("commit should succeed");
         }
         use_store(&other);
     });
     Ok(())
 }
 
-/// Corrects the checksums of the attributes, of the records and of the whole, as far as their lengths can still be
-/// read.
+/// Recomputes the checksums of the attributes, the records and the whole snapshot, as far as their
+/// lengths are readable.
 fn fix_snapshot(bytes: &mut [u8]) {
     const HEAD: usize = 8 + 8 + 8 + 4;
     let mut at = HEAD + 4;
@@ -85,7 +85,7 @@ fn fix_snapshot(bytes: &mut [u8]) {
         if length == 0 || begin >= bytes.len() {
             break;
         }
-        // A record's checksum also covers its revision, which stands before it.
+        // A record's checksum also covers the revision that precedes it.
         let (record, end) = (begin + 12, begin.saturating_add(12).saturating_add(length));
         let (Some(revision), Some(rest)) = (bytes.get(begin..record), bytes.get(record + 4..end))
         else {
@@ -104,9 +104,9 @@ fn fix_snapshot(bytes: &mut [u8]) {
 
 pub fn run_file(u: &mut Unstructured<'_>) -> Result<()> {
     let file = File::new();
-    let mut store = Store::open(&file.0).expect("there is room");
+    let mut store = Store::open(&file.0).expect("store should open");
     fill(u, &mut store)?;
-    store.flush().expect("there is room");
+    store.flush().expect("write should succeed");
     drop(store);
     damage(u, &file)?;
     within(SLACK_BYTES, || {
@@ -117,9 +117,9 @@ pub fn run_file(u: &mut Unstructured<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Damages one or two stored values: records or metadata.
+/// Corrupts one or two stored values, either records or metadata.
 fn damage(u: &mut Unstructured<'_>, file: &File) -> Result<()> {
-    let database = Database::open(&file.0).expect("it is intact");
+    let database = Database::open(&file.0).expect("database should be readable");
     let mut values = Values::read(&database);
     for _ in 0..u.int_in_range(1..=2)? {
         let fix = u.ratio(3, 4)?;
@@ -155,15 +155,15 @@ struct Values {
 
 impl Values {
     fn read(database: &Database) -> Self {
-        let read = database.begin_read().expect("it is intact");
-        let records = read.open_table(RECORDS).expect("it is there");
-        let meta = read.open_table(META).expect("it is there");
-        let records = records.iter().expect("it is intact").map(|record| {
-            let (revision, value) = record.expect("it is intact");
+        let read = database.begin_read().expect("database should be readable");
+        let records = read.open_table(RECORDS).expect("table should exist");
+        let meta = read.open_table(META).expect("table should exist");
+        let records = records.iter().expect("database should be readable").map(|record| {
+            let (revision, value) = record.expect("database should be readable");
             (revision.value(), value.value().to_vec())
         });
-        let meta = meta.iter().expect("it is intact").map(|named| {
-            let (name, value) = named.expect("it is intact");
+        let meta = meta.iter().expect("database should be readable").map(|named| {
+            let (name, value) = named.expect("database should be readable");
             (name.value().to_owned(), value.value().to_vec())
         });
         Self {
@@ -173,22 +173,23 @@ impl Values {
     }
 
     fn write(&self, database: &Database) {
-        let write = database.begin_write().expect("there is room");
+        let write = database.begin_write().expect("write should succeed");
         {
-            let mut records = write.open_table(RECORDS).expect("it is there");
+            let mut records = write.open_table(RECORDS).expect("table should exist");
             for (revision, value) in &self.records {
-                records.insert(revision, &value[..]).expect("there is room");
+                records.insert(revision, &value[..]).expect("write should succeed");
             }
-            let mut meta = write.open_table(META).expect("it is there");
+            let mut meta = write.open_table(META).expect("table should exist");
             for (name, value) in &self.meta {
-                meta.insert(&name[..], &value[..]).expect("there is room");
+                meta.insert(&name[..], &value[..]).expect("write should succeed");
             }
         }
-        write.commit().expect("there is room");
+        write.commit().expect("write should succeed");
     }
 }
 
-/// A file that is removed on drop. It is in memory if the system has `/dev/shm`, because it is flushed many times.
+/// A file that is removed on drop. It is placed in `/dev/shm` if possible, because it is synced
+/// often.
 struct File(PathBuf);
 
 impl File {

@@ -1,4 +1,4 @@
-//! Targets: the frames on a connection, and the handshake before them.
+//! Targets for the frames on a connection, and for the handshake that precedes them.
 
 use std::io::{self, Read};
 
@@ -13,7 +13,7 @@ use crate::mutate::{mutate, number_at, put_checksum};
 use crate::values::{id, list, message, number};
 
 const HEADER_BYTES: usize = 12;
-/// The size of a connection's read buffer, and the same again for a frame that has only begun.
+/// The size of a connection's read buffer, doubled to allow for a partially received frame.
 const SLACK_BYTES: usize = 256 << 10;
 const BYTES_A_BYTE: usize = 4;
 
@@ -21,10 +21,10 @@ pub fn run_frames(u: &mut Unstructured<'_>) -> Result<()> {
     let messages = list(u, message)?;
     let whole: Vec<Bytes> = messages.iter().map(frame).collect();
     let whole = whole.concat();
-    let read = read_all(&mut ShortReads::new(u, &whole)?, whole.len()).expect("they are intact");
+    let read = read_all(&mut ShortReads::new(u, &whole)?, whole.len()).expect("valid frames should decode");
     let read: Vec<Message> = read
         .into_iter()
-        .map(|payload| Message::from_bytes(payload).expect("it is intact"))
+        .map(|payload| Message::from_bytes(payload).expect("valid message should decode"))
         .collect();
     assert_eq!(read, messages);
     let mut damaged = whole;
@@ -44,7 +44,7 @@ fn read_all(
     within(bound, || frames(source, &Options::default()))
 }
 
-/// Corrects the checksums of all frames, as far as their lengths can still be read.
+/// Recomputes the checksums of all frames, as far as their lengths are readable.
 fn fix(bytes: &mut [u8]) {
     let mut at = 0;
     while at + HEADER_BYTES <= bytes.len() {
@@ -59,7 +59,7 @@ fn fix(bytes: &mut [u8]) {
     }
 }
 
-/// A source that returns its bytes in pieces of any size, as a socket does.
+/// A reader that returns chunks of arbitrary size, like a socket.
 struct ShortReads<'a> {
     rest: &'a [u8],
     pieces: Vec<u16>,
@@ -103,7 +103,7 @@ pub fn run_handshake(u: &mut Unstructured<'_>) -> Result<()> {
         false => Err(text),
     };
     let mut answer = answer(said.clone()).to_vec();
-    let read = read_answer(&answer).expect("it is intact");
+    let read = read_answer(&answer).expect("valid handshake should decode");
     assert_eq!(read.is_ok(), said.is_ok());
     for bytes in [&mut greeting, &mut answer] {
         mutate(u, bytes)?;
@@ -128,7 +128,7 @@ fn hello(u: &mut Unstructured<'_>) -> Result<Hello> {
     })
 }
 
-/// Corrects the length and the checksum of a handshake message.
+/// Recomputes the length and the checksum of a handshake message.
 fn fix_handshake(bytes: &mut [u8]) {
     let Some(rest) = bytes.len().checked_sub(8).filter(|rest| *rest >= 4) else {
         return;

@@ -1,5 +1,5 @@
-//! Parses histories that are written as text: `a 0 9 swap 1 2 = 1` is an operation of client a, called at 0 and ended
-//! at 9.
+//! Parses histories from text. For example, `a 0 9 swap 1 2 = 1` is a swap by client `a` that was
+//! invoked at time 0 and completed at time 9.
 
 use little_raft_history::{Call, Held, Operation};
 
@@ -22,10 +22,10 @@ fn operation(row: &str) -> Operation {
             expected: held(expected),
             value: number(value),
         },
-        _ => panic!("no operation: {row}"),
+        _ => panic!("invalid operation: {row}"),
     };
     Operation {
-        client: u64::from_str_radix(words[0], 16).expect("a client is a hexadecimal number"),
+        client: u64::from_str_radix(words[0], 16).expect("client id should be hexadecimal"),
         key: "k".into(),
         call,
         called: number(words[1]),
@@ -39,5 +39,5 @@ fn held(word: &str) -> Held {
 }
 
 fn number(word: &str) -> u64 {
-    word.parse().expect("a number")
+    word.parse().expect("value should be a number")
 }

@@ -1,4 +1,4 @@
-//! Whether the group is at rest: who its members are, and what is unfinished.
+//! Determines the current leader and members, and whether the cluster has settled.
 
 use std::fmt::Debug;
 
@@ -14,16 +14,17 @@ use super::world::{Due, World};
 use crate::clock::MILLI;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Returns the newest leader, unless one of its members knows a later term. Others may know one by a forged message, and nobody
-    /// tells them if their addition was lost.
+    /// Returns the leader with the highest term, unless one of its members has a later term.
+    /// Non-members are ignored: a forged message may have raised their term, and they are not
+    /// notified if their addition was lost.
     pub(super) fn leader(&self) -> Option<u64> {
         let running = self.seats.values().filter_map(|replica| replica.running.as_ref());
-        // Replicas of a group that was lost may have higher terms.
+        // Replicas left over from before a quorum-loss recovery may have higher terms.
         let ours = running.filter(|replica| replica.raft().config().cluster == self.cluster);
         let ours: Vec<_> = ours.map(Either::raft).collect();
         let leaders = ours.iter().filter(|replica| replica.state() == State::Leader);
         let newest = leaders.max_by_key(|replica| replica.term())?;
-        // The leader never hears a member whose directory was wiped, whatever its term.
+        // The leader ignores a member whose data directory was wiped, regardless of its term.
         let is_member = |config: &Config| {
             let member = newest.membership().member(config.id);
             member.is_some_and(|member| member.may_be(config.directory_id))
@@ -33,20 +34,21 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         (!is_deposed).then_some(newest.config().id.0)
     }
 
-    /// Whether this replica leads, as far as it knows.
+    /// Returns whether this replica considers itself the leader.
     pub(super) fn says_to_lead(&self, id: u64) -> bool {
         let running = self.seats[&id].running.as_ref();
         running.is_some_and(|running| running.progress().state == State::Leader)
     }
 
-    /// Whether this replica says to lead, and another one has committed more than it knows.
+    /// Returns whether this replica considers itself the leader although a newer leader has a
+    /// higher commit index.
     pub(super) fn is_replaced(&self, id: u64) -> bool {
         let running = self.seats[&id].running.as_ref();
         let is_behind = running.is_some_and(|replica| replica.raft().committed() < self.checks.committed());
         is_behind && self.says_to_lead(id) && self.leader().is_some_and(|newest| newest != id)
     }
 
-    /// Returns the members that the newest leader knows to be committed. Without a leader there are none.
+    /// Returns the current leader's committed members, or an empty list if there is no leader.
     pub(super) fn members(&self) -> Vec<u64> {
         let leader = self
             .leader()
@@ -63,7 +65,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         seats.filter_map(|(_, seat)| seat.running.as_ref())
     }
 
-    /// Stops replicas that are no members. Nobody tells them if their addition was lost, so the operator stops them.
+    /// Stops non-members, as an operator would, because a replica is not notified if its addition
+    /// was lost.
     pub(super) fn stop_unknown_peers(&mut self) {
         let members = self.members();
         if members.is_empty() || !self.is_unchanging() {
@@ -76,7 +79,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 seat.running = None;
                 seat.is_gone = true;
             }
-            // It was added again before it heard that it had been removed. The message says what to do.
+            // The replica was added again before it processed its removal. Restart it, as the error
+            // message advises.
             let was_removed = seat.last_words == StopReason::Removed.to_string();
             if members.contains(id) && seat.is_gone && was_removed {
                 seat.is_gone = false;
@@ -92,7 +96,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn check_alike(&self) {
         let digests: Vec<_> = self.members_running().filter_map(Either::digest).collect();
         if digests.iter().any(|digest| *digest != digests[0]) {
-            let text = format!("all have applied the same, and their states are {digests:x?}");
+            let text = format!("all members applied the same entries, but their digests differ: {digests:x?}");
             self.violate("state machine safety", text);
         }
     }
@@ -113,29 +117,29 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     pub(super) fn unsettled(&self) -> String {
         if let Some(DataLoss::Lost(id) | DataLoss::Replaced(id)) = self.data_loss {
-            return format!("replica {id} is not yet removed, or no voter yet");
+            return format!("replica {id} has not been removed or promoted yet");
         }
         if let Some(DataLoss::Damaged(id, _) | DataLoss::Stateless(id, _) | DataLoss::Healing(id)) =
             self.data_loss
         {
-            return format!("replica {id} has not healed");
+            return format!("replica {id} has not been repaired");
         }
         if !self.clients.open.is_empty() || !self.changes.is_empty() {
             let (operations, changes) = (self.clients.open.len(), self.changes.len());
-            return format!("{operations} operations and {changes} changes have not ended");
+            return format!("{operations} operations and {changes} membership changes are still pending");
         }
         if !self.joins.is_empty() {
-            return "a new replica still waits to be accepted".into();
+            return "a new replica is still waiting to join".into();
         }
         if let Some(id) = self.misplaced() {
-            return format!("the group has not recorded where replica {id} is");
+            return format!("the address of replica {id} has not been updated");
         }
         if !self.handovers.is_empty() {
-            return "somebody still waits for another leader".into();
+            return "a leadership transfer is still pending".into();
         }
         let is_down = |id: &u64| self.seats[id].running.is_none();
         if let Some(id) = self.members().into_iter().find(is_down) {
-            return format!("replica {id} does not run");
+            return format!("replica {id} is not running");
         }
         let all: Vec<_> = self
             .members_running()
@@ -145,14 +149,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .iter()
             .find(|(progress, _)| progress.state == State::Leader)
         else {
-            return "nobody leads".into();
+            return "there is no leader".into();
         };
         let is_witness = |id| self.seats[&id].setup.is_witness;
         if self.leader().is_some_and(is_witness) {
-            return "a witness has to hand leadership over".into();
+            return "a witness has not transferred leadership yet".into();
         }
         if let Some(id) = self.preferred() {
-            return format!("replica {id} would rather lead");
+            return format!("replica {id} has a higher priority than the leader");
         }
         let (last, term) = (leader.last, leader.term);
         let lags = all
@@ -160,7 +164,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .find(|(progress, applied)| *applied != last || progress.term != term);
         match lags {
             Some((progress, applied)) => {
-                format!("one has applied {applied} of {last}: {progress:?}")
+                format!("a replica has applied only {applied} of {last} entries: {progress:?}")
             }
             None => String::new(),
         }

@@ -1,5 +1,6 @@
-//! The promises of rule 9 to a caller, besides the right answer. The outcome of its command is unknown for three causes only, each
-//! refusal is true, and the commands that one replica was given keep their order.
+//! Checks the guarantees for proposals beyond a correct response: an outcome is unknown only for
+//! one of three documented causes, every error reports its real cause, and commands submitted to
+//! the same replica are applied in order.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -12,15 +13,15 @@ use super::fault::Fault;
 use super::ledger::{Ledger, Life};
 use super::world::World;
 
-/// The circumstances under which a replica was given a command.
+/// The state of a replica at the time a command was submitted to it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Call {
     pub(super) life: Life,
     /// The time on the replica's monotonic clock.
     at: u64,
-    /// The time that the command may take.
+    /// The command's timeout.
     pub(super) within: Duration,
-    /// How many snapshots the replica had begun to install.
+    /// The number of snapshot installations that the replica had started.
     installs: u64,
     /// The replica's term.
     pub(super) term: u64,
@@ -31,19 +32,19 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// The same call with another time limit.
+    /// Returns this call with a different timeout.
     pub(super) fn lasting(self, within: Duration) -> Self {
         Self { within, ..self }
     }
 
-    /// The same call, perhaps for one term only.
+    /// Returns this call, optionally restricted to one term.
     pub(super) fn only_in(self, only_in: Option<u64>) -> Self {
         Self { only_in, ..self }
     }
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Returns the circumstances of a call to this replica now, if it runs.
+    /// Captures the current state of a replica, or returns `None` if it is not running.
     pub(super) fn call(&self, id: u64) -> Option<Call> {
         let seat = self.seats.get(&id)?;
         let running = seat.running.as_ref()?;
@@ -61,10 +62,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         })
     }
 
-    /// Checks that the cause is true which each error names.
+    /// Checks that each proposal error reports its real cause.
     pub(super) fn look_at_errors(&mut self) {
         for (then, error) in std::mem::take(&mut self.clients.errors) {
-            // The end of the replica explains all.
+            // Any error is acceptable if the replica has stopped since.
             let Some(now) = self.call(then.life.id).filter(|now| now.life == then.life) else {
                 continue;
             };
@@ -72,7 +73,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let is_true = match error {
                 ProposeError::Unknown(UnknownCause::TimeLimit) => is_late,
                 ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > then.installs,
-                // A witness takes no commands.
+                // A witness does not accept commands.
                 ProposeError::NoLeader if self.seats[&then.life.id].setup.is_witness => true,
                 ProposeError::NoLeader | ProposeError::Refused(_) => is_late,
                 ProposeError::OtherTerm { wanted, current } => {
@@ -81,24 +82,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 ProposeError::UpgradeRequired { min_version, .. } => then.version < min_version,
                 ProposeError::DiskFull => self.faults.allows(Fault::FullDisk),
                 ProposeError::Busy => self.environment.has_little_room(),
-                // No command is too large here, or skipped.
+                // Simulated commands are never too large and never skipped.
                 _ => false,
             };
             if !is_true {
                 let invariant = match error {
                     ProposeError::Unknown(_) => "causes of unknown outcomes",
-                    _ => "causes of refusals",
+                    _ => "causes of rejections",
                 };
                 self.violate(
                     invariant,
-                    format!("{} says \"{error}\"; that isn't so", then.life),
+                    format!("{} returned \"{error}\", but that cause does not apply", then.life),
                 );
             }
         }
     }
 }
 
-/// Checks that the commands of each replica were applied in the order of the calls. `calls` has them by their tags, which rise.
+/// Checks that each replica's commands were applied in submission order. `calls` is keyed by tag,
+/// and tags increase over time.
 pub(super) fn check_order(calls: &BTreeMap<u64, Call>, ledger: &mut Ledger) {
     let mut last = BTreeMap::new();
     for (&tag, call) in calls {
@@ -107,8 +109,8 @@ pub(super) fn check_order(calls: &BTreeMap<u64, Call>, ledger: &mut Ledger) {
         };
         if let Some((before, _)) = last.insert(call.life, (tag, at)).filter(|(_, earlier_at)| *earlier_at > at) {
             let (first, second) = (ledger.show(before), ledger.show(tag));
-            let text = format!("{} was given {first}, and then {second}", call.life);
-            ledger.violate("order of calls", text);
+            let text = format!("{} received {first} before {second}, but they were applied in reverse order", call.life);
+            ledger.violate("command order", text);
         }
     }
 }

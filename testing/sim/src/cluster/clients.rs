@@ -1,4 +1,4 @@
-//! The clients: what they ask of replicas, and which answers are right.
+//! Simulated clients, which send requests to replicas and verify the responses.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -20,10 +20,10 @@ use super::upgrade;
 use crate::random::Random;
 use crate::report::Violation;
 
-/// The most sessions in a group that forgets sessions.
+/// The largest session limit in runs that exercise session eviction.
 const FORGOTTEN_MAX: usize = 3;
 
-/// Draws the number of sessions that a group keeps: many, or very few.
+/// Picks the cluster's session limit, which is either large or very small.
 pub(super) fn sessions_max(random: &mut Random) -> usize {
     match random.chance(500) {
         true => 4_096,
@@ -31,7 +31,7 @@ pub(super) fn sessions_max(random: &mut Random) -> usize {
     }
 }
 
-/// An operation without an answer yet.
+/// A pending client operation.
 pub(super) enum Operation<M: RawStateMachine> {
     Command {
         tag: u64,
@@ -46,50 +46,50 @@ pub(super) enum Operation<M: RawStateMachine> {
         pending: Pending<M::Response, ProposeError>,
     },
     Register(Pending<Session, ProposeError>),
-    /// A read of the newest state: when it began, and the last index that was committed anywhere by then.
+    /// A linearizable read, with its start time and the highest commit index at that time.
     Newest(u64, u64, Pending<u64, ReadError>),
-    /// A question to the leader, and the last index that was committed anywhere when it was asked.
+    /// A leader query, with the highest commit index at the time it was sent.
     Ask(u64, Pending<Bytes, ReadError>),
     Read(Read),
 }
 
-/// All operations, and what is known from their answers.
+/// The pending operations of all clients, and the results so far.
 pub(super) struct Clients<M: RawStateMachine> {
     pub(super) open: Vec<Operation<M>>,
     ledger: SharedLedger,
     pub(super) history: History,
     next_tag: u64,
-    /// All commands that were answered are at or below this index.
+    /// The highest index of any acknowledged command.
     answered: u64,
-    /// The last index that any replica has committed.
+    /// The highest index that any replica has committed.
     pub(super) committed: u64,
     /// Commands that were reported as not applied.
     never: Vec<u64>,
     /// The commands without a session, by tag.
     calls: BTreeMap<u64, Call>,
-    /// The calls that have ended with an error whose cause is not checked yet.
+    /// Failed requests whose errors have not been checked yet.
     pub(super) errors: Vec<(Call, ProposeError)>,
     session: Option<Session>,
-    /// The number of sessions that the group keeps.
+    /// The cluster's session limit.
     pub(super) sessions_max: usize,
     /// Whether some commands need the new version of a rolling upgrade.
     upgrades: bool,
-    /// Commands with an unknown outcome. They are tried again.
+    /// Commands with an unknown outcome, to be retried.
     again: Vec<(u64, Once, Bytes)>,
     pub(super) counts: Counts,
-    /// Situations that are counted.
+    /// Coverage points reached.
     pub(super) reached: Vec<&'static str>,
 }
 
-/// How operations ended.
+/// Operation counts by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub(super) applied: u64,
     pub(super) not_applied: u64,
-    /// Those of the refusals for which too much was waiting.
+    /// Rejections caused by backpressure, a subset of `not_applied`.
     pub(super) busy: u64,
     pub(super) unknown: u64,
-    /// Those of the unknown outcomes that a snapshot has hidden.
+    /// Unknown outcomes caused by a snapshot installation, a subset of `unknown`.
     pub(super) overtaken: u64,
     pub(super) reads: u64,
     pub(super) retries: u64,
@@ -116,7 +116,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         }
     }
 
-    /// Returns the next operation for the replica that is called.
+    /// Generates a random request for the replica described by `call`.
     pub(super) fn ask(
         &mut self,
         random: &mut Random,
@@ -148,7 +148,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         event
     }
 
-    /// Returns a read that sees all commands that were answered before it began.
+    /// Returns a linearizable read.
     pub(super) fn read_newest(&mut self) -> EngineInput<Probe<M>> {
         let (pending, task) = look();
         let called = self.history.now;
@@ -172,19 +172,19 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         self.next_tag - 1
     }
 
-    /// Numbers a command of somebody whose answers nobody checks.
+    /// Tags a command whose response is not checked.
     pub(super) fn unheard(&mut self, command: &[u8]) -> Bytes {
         tagged(self.tag(), command)
     }
 
-    /// Returns a read that sees all up to a token. The token may be of the future.
+    /// Returns a read that must observe a given index, which may not be committed yet.
     fn read_by_token(&mut self, random: &mut Random) -> (EngineInput<Probe<M>>, Operation<M>) {
         let index = random.between(self.answered / 2, self.answered + 3);
         let (read, task) = Read::new("reads by token", index);
         (EngineInput::ReadAtLeast(index, task), Operation::Read(read))
     }
 
-    /// Returns a command for any term.
+    /// Returns a command that is not restricted to a term.
     pub(super) fn ask_for_command(
         &mut self,
         random: &mut Random,
@@ -211,7 +211,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         (EngineInput::Propose(proposal), operation)
     }
 
-    /// Returns a command with a session, which may be one to try again, or a request for a new session.
+    /// Returns a new or retried session command, or a session registration.
     fn once(
         &mut self,
         random: &mut Random,
@@ -249,7 +249,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         (EngineInput::Propose(proposal), operation)
     }
 
-    /// Checks all operations that have ended.
+    /// Checks all completed operations.
     pub(super) fn look(&mut self) {
         let mut at = 0;
         while at < self.open.len() {
@@ -281,12 +281,12 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                     self.applied(tag, &response);
                     self.session.iter_mut().for_each(|known| known.settle(once));
                 }
-                // This error does not say whether an earlier attempt was applied.
+                // This error leaves open whether an earlier attempt was applied.
                 Err(ProposeError::SessionExpired { session }) => {
-                    self.reached.push("a session was forgotten");
+                    self.reached.push("session expired");
                     self.session.take_if(|known| known.id() == session);
                     if self.sessions_max > FORGOTTEN_MAX {
-                        let text = format!("session {session} was forgotten, and there are few");
+                        let text = format!("session {session} expired although the session limit was not reached");
                         self.violate("sessions", text);
                     }
                 }
@@ -299,12 +299,13 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                 if let Ok(applied) = pending.wait() {
                     if applied < committed {
                         let text = format!(
-                            "one saw {applied}, and {committed} was committed before it began"
+                            "a read observed index {applied}, but {committed} was committed \
+                             before it started"
                         );
-                        self.violate("fresh reads", text);
+                        self.violate("read freshness", text);
                     }
                     self.counts.reads += 1;
-                    self.reached.push("reads of what is newest");
+                    self.reached.push("linearizable reads");
                     self.history.read(called, applied);
                 }
             }
@@ -313,11 +314,12 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                 if let Some(index) = answer.and_then(|bytes| u64::from_bytes(bytes).ok()) {
                     if index < committed {
                         let text = format!(
-                            "one answered at {index}, and {committed} was committed before it was asked"
+                            "a query was answered at index {index}, but {committed} was committed \
+                             before it was sent"
                         );
-                        self.violate("answers of the leader", text);
+                        self.violate("leader query freshness", text);
                     }
-                    self.reached.push("questions to the leader");
+                    self.reached.push("leader queries");
                 }
             }
             Operation::Read(read) => match read.ended() {
@@ -337,12 +339,12 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         let said = format!("{response:?}");
         let mut ledger = self.ledger.open();
         let problem = match ledger.find(tag) {
-            None => Some("a command was answered, and nobody has applied it".into()),
+            None => Some("a command was acknowledged but never applied".into()),
             Some((at, known)) => {
                 self.answered = self.answered.max(at.index);
                 (known != said).then(|| {
                     let command = ledger.show(tag);
-                    format!("{command} was answered {said}, and applying it gave {known}")
+                    format!("{command} returned {said}, but applying it produced {known}")
                 })
             }
         };
@@ -358,12 +360,12 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         };
         if at.term > self.calls[&tag].term {
             self.reached
-                .push("a command was applied in a later term than its call");
+                .push("command applied in a later term than it was submitted");
         }
         let Some(wanted) = wanted else { return };
-        self.reached.push("the conditions of a command held");
+        self.reached.push("conditional command applied");
         if at.term != wanted {
-            let text = format!("{} was for term {wanted} only", ledger.show(tag));
+            let text = format!("{} was restricted to term {wanted}", ledger.show(tag));
             ledger.violate("conditions", text);
         }
     }
@@ -373,7 +375,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             self.reached.push(upgrade::REJECTED);
         }
         if let ProposeError::OtherTerm { .. } = error {
-            self.reached.push("a condition of a command failed");
+            self.reached.push("conditional command rejected");
         }
         self.errors.push((self.calls[&tags[0]], error.clone()));
         let ProposeError::Unknown(cause) = error else {
@@ -384,7 +386,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         self.counts.unknown += 1;
         if cause == UnknownCause::Snapshot {
             self.counts.overtaken += 1;
-            self.reached.push("a snapshot hid the outcome of a command");
+            self.reached.push("unknown outcome caused by a snapshot");
         }
     }
 
@@ -392,18 +394,18 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         self.ledger.open().violate(invariant, text);
     }
 
-    /// Checks the whole run at its end. No command that was reported as not applied was applied, no answered command is
-    /// lost, and one order explains all answers.
+    /// Runs the end-of-run checks: no rejected command was applied, no acknowledged command was
+    /// lost, and the history is linearizable.
     pub(super) fn check(&self, applied: u64) {
         if applied < self.answered {
             let answered = self.answered;
-            let text = format!("all ends at {applied}, but {answered} was answered: it is lost");
+            let text = format!("acknowledged index {answered} was lost: the final applied index is {applied}");
             self.violate("durability", text);
         }
         let mut ledger = self.ledger.open();
         let lied = self.never.iter().find(|tag| ledger.find(**tag).is_some());
         if let Some(tag) = lied {
-            let text = format!("{} was said not to be applied, and is", ledger.show(*tag));
+            let text = format!("{} was reported as not applied, but it was applied", ledger.show(*tag));
             ledger.violate("outcome", text);
         }
         check_order(&self.calls, &mut ledger);

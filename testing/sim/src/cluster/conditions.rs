@@ -1,4 +1,4 @@
-//! Checks the conditions of membership changes.
+//! Checks conditional membership changes.
 
 use std::fmt::Debug;
 
@@ -9,9 +9,9 @@ use little_raft::raw::RawStateMachine;
 
 use super::world::World;
 
-/// A membership change without an answer yet.
+/// A pending membership change.
 pub(super) struct Change {
-    /// The change may only be made if the membership has this version.
+    /// The membership version that the change requires, if any.
     pub(super) expecting: Option<u64>,
     /// Whether a new member replaces another one.
     pub(super) replaces: bool,
@@ -22,18 +22,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn note_members(&mut self, now: &Membership) {
         let learns = |member: &Member| member.role == Some(Role::Learner) && !member.promote_when_caught_up;
         let met = [
-            (now.timing.is_some(), "all agreed on a timing"),
+            (now.timing.is_some(), "cluster-wide timeouts set"),
             (
                 now.members.iter().any(|member| member.priority > 0),
-                "a replica was preferred",
+                "member priority set",
             ),
-            (now.members.iter().any(learns), "a member only learned"),
+            (now.members.iter().any(learns), "permanent learner present"),
         ];
         let met = met.into_iter().filter(|(is_met, _)| *is_met);
         met.for_each(|(_, what)| self.reach(what));
     }
 
-    /// Checks all membership changes that have ended. At most one change that expected a version is made to that
+    /// Checks all completed membership changes. At most one conditional change may succeed for each
     /// version.
     pub(super) fn look_at_changes(&mut self) {
         let all = std::mem::take(&mut self.changes).into_iter();
@@ -51,12 +51,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             };
             self.note_members(&members);
             if replaces {
-                self.reach("a replica took another's place");
+                self.reach("member replaced");
             }
             let Some(version) = expecting else { continue };
-            self.reach("members of the version expected were changed");
+            self.reach("conditional membership change applied");
             if !self.changed.insert(version) {
-                let text = format!("two changes were made of members at version {version}");
+                let text = format!("two changes succeeded that both expected membership version {version}");
                 self.violate("expected version", text);
             }
         }

@@ -1,20 +1,20 @@
-//! Damage of stored data.
+//! Corruption of stored data.
 
 use std::path::Path;
 
 use super::disk::{SECTOR_BYTES, SimDisk};
 use crate::random::Random;
 
-/// A kind of damage.
+/// A kind of corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Damage {
-    /// A bit flips.
+    /// A bit is flipped.
     Bit,
-    /// A sector becomes zeros.
+    /// A sector is zeroed.
     Zeros,
-    /// A sector becomes garbage.
+    /// A sector is overwritten with random bytes.
     Garbage,
-    /// A file is gone.
+    /// A file is deleted.
     Gone,
     /// A file is truncated.
     Truncated,
@@ -34,16 +34,17 @@ impl Damage {
 
     pub(super) fn name(self) -> &'static str {
         match self {
-            Self::Bit => "a bit rotted",
-            Self::Zeros => "a sector became zeros",
-            Self::Garbage => "a sector became garbage",
-            Self::Gone => "a file was lost",
-            Self::Truncated => "a file was truncated",
-            Self::ZeroedTail => "the tail of a file was zeroed",
+            Self::Bit => "bit flipped",
+            Self::Zeros => "sector zeroed",
+            Self::Garbage => "sector overwritten with random bytes",
+            Self::Gone => "file deleted",
+            Self::Truncated => "file truncated",
+            Self::ZeroedTail => "file tail zeroed",
         }
     }
 
-    /// Damages a place of the file that was written, if there is one. Returns its first byte.
+    /// Corrupts a non-empty part of the file, if there is one, and returns the offset of the
+    /// corruption.
     pub(super) fn befall(self, disk: &SimDisk, path: &Path, random: &mut Random) -> Option<usize> {
         if self == Self::Gone {
             disk.lose(path);

@@ -1,6 +1,8 @@
-//! A disk in memory that fails like a real one. After a power cut, data that was not flushed may be there, lost or
-//! torn. A failed flush loses data that can still be read until then. The name of a file is durable once its directory
-//! was flushed. Operations fail, and the disk can be full.
+//! An in-memory disk with realistic failure modes.
+//!
+//! After a power failure, unsynced data may be intact, lost or torn. A failed sync loses data that
+//! remains readable until then. A file name is durable only after its directory has been synced.
+//! Any operation can fail, and the disk can fill up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,23 +17,23 @@ use little_raft_wal::{Disk, DiskFile, DiskLock};
 use crate::random::{Random, mix};
 
 pub(super) const SECTOR_BYTES: usize = 512;
-/// The directory of the state machines.
+/// The directory for the state machine's files.
 pub(super) const MACHINE_DIR: &str = "machine";
 
-/// How an operation fails.
+/// A kind of disk failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// The power fails. This operation fails, and so do all after it.
+    /// A power failure. This operation and all later ones fail.
     Power,
-    /// Only this operation fails. If it is a flush, some of the data never reaches the disk, and no later flush writes
-    /// it.
+    /// Only this operation fails. If it is a sync, some of the data never reaches the disk, even
+    /// after later syncs.
     Error,
 }
 
 #[derive(Default)]
 struct State {
     files: Vec<File>,
-    /// The names that programs see, and the names that a power cut leaves.
+    /// The directory entries that are currently visible, and those that survive a power failure.
     live: BTreeMap<PathBuf, usize>,
     durable: BTreeMap<PathBuf, usize>,
     locks: BTreeSet<PathBuf>,
@@ -39,34 +41,35 @@ struct State {
     failure: Option<(u64, Failure)>,
     is_dead: bool,
     room: Option<u64>,
-    /// One of this many reads fails.
+    /// One in this many reads fails.
     failing_reads: Option<u64>,
     reads: u64,
     has_failed_to_read: bool,
-    /// Whether an operation has failed since the last start.
+    /// Whether an operation has failed since the last restart.
     is_disturbed: bool,
-    /// How long a flush takes, in real time.
+    /// The duration of a sync, in real time.
     flush_time: Duration,
 }
 
-/// A file. Programs see the pages in memory, and the system writes the changed ones to the disk.
+/// A file, with its content in the page cache and on disk.
 #[derive(Default)]
 struct File {
     bytes: Vec<u8>,
-    /// The data that a power cut leaves for certain.
+    /// The data that is guaranteed to survive a power failure.
     durable: Vec<u8>,
-    /// The sectors that were written since the last flush.
+    /// The sectors written since the last sync.
     dirty: BTreeSet<usize>,
 }
 
-/// The disk of a simulated replica, in memory. Clones are the same disk.
+/// The in-memory disk of a simulated replica. Clones refer to the same disk.
 #[derive(Clone, Default)]
 pub struct SimDisk(Arc<Mutex<State>>);
 
 struct SimFile {
     disk: SimDisk,
     id: usize,
-    /// Reads of a state machine's own files don't fail, because it could not report that while it applies a command.
+    /// False for the state machine's own files, because it cannot report a read error while
+    /// applying a command.
     can_fail_to_read: bool,
 }
 
@@ -86,18 +89,19 @@ impl SimDisk {
         self.state().live.keys().cloned().collect()
     }
 
-    /// Returns the size of all files together, in bytes.
+    /// Returns the total size of all files, in bytes.
     pub fn used(&self) -> u64 {
         self.state().used()
     }
 
-    /// Changes a file without an operation of the disk.
+    /// Modifies a file directly, bypassing fault injection.
     ///
     /// # Panics
-    /// If there is no file at `path`.
+    ///
+    /// Panics if there is no file at `path`.
     pub fn change<T>(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         let mut state = self.state();
-        let id = *state.live.get(path).expect("it is there");
+        let id = *state.live.get(path).expect("file should exist");
         let file = &mut state.files[id];
         let changed = change(&mut file.bytes);
         file.durable.clone_from(&file.bytes);
@@ -105,7 +109,7 @@ impl SimDisk {
         changed
     }
 
-    /// Returns another disk with all that programs see on this one.
+    /// Returns an independent disk with a copy of the currently visible data.
     pub(super) fn copy(&self) -> Self {
         let state = self.state();
         let file = |file: &File| File {
@@ -122,24 +126,26 @@ impl SimDisk {
         Self(Arc::new(Mutex::new(copy)))
     }
 
-    /// Removes a file without an operation of the disk. A program that has it open does not notice.
+    /// Removes a file directly, bypassing fault injection. Open handles remain valid.
     pub(super) fn lose(&self, path: &Path) {
         let mut state = self.state();
         state.live.remove(path);
         state.durable.remove(path);
     }
 
-    /// Sets the length of a file, in bytes. New bytes are zeros.
+    /// Sets the length of a file, in bytes, filling any new space with zeros.
     ///
     /// # Errors
-    /// If there is no room, or the disk fails.
+    ///
+    /// Returns an error if the disk is full or fails.
     ///
     /// # Panics
-    /// If there is no file at `path`.
+    ///
+    /// Panics if there is no file at `path`.
     pub fn set_length(&self, path: &Path, bytes: u64) -> io::Result<()> {
         let mut state = self.state();
         state.begin()?;
-        let id = *state.live.get(path).expect("it is there");
+        let id = *state.live.get(path).expect("file should exist");
         state.grow(id, bytes as usize)?;
         state.files[id].set_length(bytes as usize);
         Ok(())
@@ -157,41 +163,41 @@ impl SimDisk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets an operation fail: the next one after this many.
+    /// Schedules a failure after `operations` more operations.
     pub(super) fn fail_after(&self, operations: u64, failure: Failure) {
         let mut state = self.state();
         state.failure = Some((state.operations + operations, failure));
     }
 
-    /// Cancels a planned failure.
+    /// Cancels a scheduled failure.
     pub(super) fn stay_whole(&self) {
         self.state().failure = None;
     }
 
-    /// Sets the free room, in bytes. `None` is no limit.
+    /// Sets the free space, in bytes. `None` means unlimited.
     pub(super) fn set_room(&self, more: Option<u64>) {
         let mut state = self.state();
         let used = state.used();
         state.room = more.map(|more| used + more);
     }
 
-    /// Lets each flush take so long, in real time. Only for replicas with threads.
+    /// Sets the duration of each sync, in real time. Only for replicas that run on real threads.
     #[cfg(test)]
     pub(super) fn set_flush_time(&self, flush_time: Duration) {
         self.state().flush_time = flush_time;
     }
 
-    /// Lets one of this many reads of the log and of snapshots fail, or none.
+    /// Makes one in `one_in` log and snapshot reads fail. `None` disables read failures.
     pub(super) fn fail_reads(&self, one_in: Option<u64>) {
         self.state().failing_reads = one_in;
     }
 
-    /// Whether a read has failed since the last call.
+    /// Returns whether a read has failed since the last call.
     pub(super) fn has_failed_to_read(&self) -> bool {
         mem::take(&mut self.state().has_failed_to_read)
     }
 
-    /// Cuts the power and restores it. Data that was not flushed is partly there.
+    /// Simulates a power failure and reboot. Only part of the unsynced data survives.
     pub(super) fn cut_power(&self, random: &mut Random) {
         let mut state = self.state();
         let state = &mut *state;
@@ -205,12 +211,13 @@ impl SimDisk {
         state.revive();
     }
 
-    /// Whether an operation has failed since the last start. Then the replica may stop.
+    /// Returns whether an operation has failed since the last restart, in which case the replica is
+    /// allowed to stop.
     pub(super) fn is_disturbed(&self) -> bool {
         self.state().is_disturbed
     }
 
-    /// Cancels a planned power cut. Returns false if the power is already gone.
+    /// Cancels a scheduled power failure. Returns `false` if it has already happened.
     pub(super) fn power_stays(&self) -> bool {
         let mut state = self.state();
         let power = |(_, failure): &mut (u64, Failure)| *failure == Failure::Power;
@@ -222,14 +229,15 @@ impl SimDisk {
         self.state().is_dead
     }
 
-    /// The process ends, but the machine runs on. All that was written is there.
+    /// Simulates a process crash on a host that keeps running, so all written data survives.
     pub(super) fn survive_kill(&self) {
         self.state().revive();
     }
 }
 
 impl File {
-    /// Cuts the power: some of the changed sectors were written to the disk, and perhaps the new length.
+    /// Simulates a power failure: a random subset of the dirty sectors, and possibly the new
+    /// length, reaches the disk.
     fn tear(&mut self, random: &mut Random) {
         let length = random.pick(&[self.durable.len(), self.bytes.len()]);
         for sector in mem::take(&mut self.dirty) {
@@ -241,8 +249,8 @@ impl File {
         self.bytes.clone_from(&self.durable);
     }
 
-    /// Writes to the pages in memory. `chance` decides which of the sectors that were changed before are on the disk
-    /// already.
+    /// Writes to the page cache. `chance` selects which of the affected dirty sectors are written
+    /// back first.
     fn write(&mut self, bytes: &[u8], offset: usize, chance: u64) {
         if bytes.is_empty() {
             return;
@@ -278,7 +286,7 @@ impl File {
         self.durable.resize(self.bytes.len(), 0);
     }
 
-    /// Lets a flush fail: all pages count as written, but some are not.
+    /// Simulates a failed sync: all pages are marked clean, but only some are written.
     fn fail_to_flush(&mut self, chance: u64) {
         mem::take(&mut self.dirty)
             .into_iter()
@@ -302,16 +310,16 @@ impl State {
         self.locks.clear();
     }
 
-    /// Returns an error if the operation is to fail.
+    /// Counts an operation, and returns an error if it is scheduled to fail.
     fn begin(&mut self) -> io::Result<()> {
         self.operations += 1;
         match self.failure {
-            _ if self.is_dead => Err(io::Error::other("the power is gone")),
+            _ if self.is_dead => Err(io::Error::other("simulated power failure")),
             Some((at, failure)) if self.operations > at => {
                 self.failure = None;
                 self.is_dead = failure == Failure::Power;
                 self.is_disturbed = true;
-                Err(io::Error::other("a simulated failure"))
+                Err(io::Error::other("simulated I/O error"))
             }
             _ => Ok(()),
         }
@@ -325,7 +333,7 @@ impl State {
         }
         self.has_failed_to_read = true;
         self.is_disturbed = true;
-        Err(io::Error::other("a simulated failure to read"))
+        Err(io::Error::other("simulated read error"))
     }
 
     fn used(&self) -> u64 {
@@ -414,7 +422,7 @@ impl DiskFile for SimFile {
         let outcome = state.begin();
         let written = match outcome {
             Ok(()) => bytes.len(),
-            // Only a part is written.
+            // A failed write is partial.
             Err(_) => bytes.len() / 2,
         };
         state.grow(self.id, offset + written)?;

@@ -1,5 +1,5 @@
-//! The duties of a leader's server, such as ending leases. A leader that is refused or deposed leaves them to the next one, and none may
-//! be forgotten on the way.
+//! Background tasks that run on the leader, such as expiring leases. If a leader's commands are
+//! rejected or it steps down, the next leader must complete the tasks.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -15,27 +15,32 @@ use super::world::{Due, World};
 use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
 
-/// The time between two looks at what is due.
+/// The interval at which due tasks are polled.
 const INTERVAL: u64 = 50 * MILLI;
-/// How long a group at rest has for its duties.
+/// The time that a fault-free cluster has to complete its tasks.
 const REST: u64 = 15 * SECOND;
 
-/// The duties of one leader in one term. All times are the group's, in nanoseconds since 1970.
+/// The background tasks of one leader in one term. All times are cluster time, in nanoseconds since
+/// the Unix epoch.
 pub trait Duties: Send {
-    /// Begins: this replica leads in `term`, and its state machine has applied all earlier ones.
+    /// Called when this replica is the leader of `term` and its state machine has applied the
+    /// entries of all earlier terms.
     fn lead(&mut self, term: u64, time: u64);
-    /// Returns the commands that are due, each with a number. They count only in this term.
+    /// Returns the commands that are due, each with an identifying number. They are only applied in
+    /// this term.
     fn due(&mut self, time: u64) -> Vec<(u64, Vec<u8>)>;
-    /// Tells how the command with this number ended.
+    /// Reports the outcome of the command with this number.
     fn ended(&mut self, number: u64, outcome: Result<(), ProposeError>);
-    /// Returns what is left to do, if there is something. The group was at rest for fifteen seconds.
+    /// Describes any unfinished work. Called after the cluster has run without faults for 15
+    /// seconds.
     fn left(&self) -> Option<String>;
 }
 
-/// Finds out what a leader has to do, from its state machine.
+/// Creates a leader's background tasks from its state machine.
 pub(super) type Finder<M> = Arc<dyn Fn(&M) -> Box<dyn Duties> + Send + Sync>;
 
-/// A leader on duty. It ends with its replica: what the duties keep open would otherwise change the disk under the next start.
+/// A leader's running tasks. They are dropped with the replica, because files that they hold open
+/// could otherwise modify the disk after a restart.
 pub(super) struct OnDuty<M: RawStateMachine> {
     term: u64,
     found: Option<Pending<Box<dyn Duties>, ReadError>>,
@@ -58,15 +63,15 @@ impl<M: RawStateMachine> ReadTask<Probe<M>> for Find<M> {
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Lets each leader do what is due.
+    /// Proposes the due commands on each leader.
     pub(super) fn attend(&mut self) {
         let Some(finder) = self.finder.clone() else {
             return;
         };
         let running = self.running().filter(|id| !self.seats[id].setup.is_witness);
         for id in running.collect::<Vec<_>>() {
-            let seat = self.seats.get_mut(&id).expect("it is seated");
-            let running = seat.running.as_mut().expect("it runs");
+            let seat = self.seats.get_mut(&id).expect("replica should exist");
+            let running = seat.running.as_mut().expect("replica should be running");
             let (progress, known) = (running.progress(), running.on_duty().take());
             if progress.state != State::Leader {
                 continue;
@@ -92,7 +97,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 }
             };
             let running = self.seats.get_mut(&id).and_then(|seat| seat.running.as_mut());
-            *running.expect("it runs").on_duty() = Some(on_duty);
+            *running.expect("replica should be running").on_duty() = Some(on_duty);
         }
         self.at(INTERVAL, Due::Attend);
     }
@@ -100,7 +105,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn propose_what_is_due(&mut self, id: u64, on_duty: &mut OnDuty<Probe<M>>, time: u64) {
         let duties = on_duty.duties.iter_mut();
         for (number, command) in duties.flat_map(|duties| duties.due(time)) {
-            self.reach("a leader did its duty");
+            self.reach("background task proposed");
             let (answer, pending) = Answer::new();
             let mut submission = Submission::command(self.clients.unheard(&command), answer);
             submission.term = Some(on_duty.term);
@@ -109,7 +114,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Leaves the group at rest until nothing may be left to do.
+    /// Runs the cluster without faults, and then checks that no tasks remain.
     pub(super) fn finish_duties(&mut self) -> Result<(), Violation> {
         if self.finder.is_none() {
             return Ok(());
@@ -120,7 +125,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let leader = leader.and_then(|seat| seat.running.as_mut());
         let on_duty = leader.and_then(|leader| leader.on_duty().as_ref());
         let left = match on_duty.and_then(|on_duty| on_duty.duties.as_ref()) {
-            None => Some("no leader does its duty".into()),
+            None => Some("no leader is running the background tasks".into()),
             Some(duties) => duties.left(),
         };
         left.into_iter()
@@ -137,7 +142,7 @@ impl<M: RawStateMachine> OnDuty<M> {
             self.duties.iter_mut().for_each(|duties| duties.lead(term, time));
         }
         if self.found.is_none() && self.duties.is_none() {
-            // The read has failed. The next look begins anew.
+            // The read failed. Retry at the next poll.
             self.term = 0;
         }
         let all = std::mem::take(&mut self.open).into_iter();

@@ -1,4 +1,4 @@
-//! A replica with a state machine, or a witness, which has none.
+//! A running replica: either a full replica or a witness.
 
 use std::fmt::Debug;
 use std::io::{self, Read};
@@ -22,8 +22,8 @@ use super::progress::Progress;
 use super::replica::{Came, Part, Replica, Setup};
 use crate::random::Random;
 
-/// Takes the place of a witness's state machine, as [`little_raft::cluster::Witness`] does. The response type is that of the
-/// full replicas.
+/// A placeholder for a witness's state machine, like [`little_raft::cluster::Witness`], but with
+/// the response type of the full replicas.
 pub(super) struct Bare<M>(PhantomData<fn(M)>);
 
 pub(super) enum Either<M: RawStateMachine<Response: Debug>> {
@@ -31,12 +31,12 @@ pub(super) enum Either<M: RawStateMachine<Response: Debug>> {
     Witness(Box<Replica<Bare<M>>>),
 }
 
-/// Calls a method that both kinds have.
+/// Evaluates an expression for either variant.
 macro_rules! each {
-    ($either:expr, $it:ident => $what:expr) => {
+    ($either:expr, $replica:ident => $what:expr) => {
         match $either {
-            Either::Full($it) => $what,
-            Either::Witness($it) => $what,
+            Either::Full($replica) => $what,
+            Either::Witness($replica) => $what,
         }
     };
 }
@@ -72,71 +72,72 @@ impl<M: RawStateMachine<Response: Debug>> Either<M> {
     }
 
     pub(super) fn raft(&self) -> &Raft {
-        each!(self, it => it.engine.raft())
+        each!(self, replica => replica.engine.raft())
     }
 
     pub(super) fn progress(&self) -> Progress {
-        each!(self, it => it.progress())
+        each!(self, replica => replica.progress())
     }
 
     pub(super) fn membership(&self) -> &Membership {
-        each!(self, it => it.engine.raft().membership())
+        each!(self, replica => replica.engine.raft().membership())
     }
 
     pub(super) fn installs(&self) -> u64 {
-        each!(self, it => it.installs)
+        each!(self, replica => replica.installs)
     }
 
     pub(super) fn deadline(&self) -> u64 {
-        each!(self, it => it.engine.deadline())
+        each!(self, replica => replica.engine.deadline())
     }
 
-    /// How far the group's time is ahead of the replica's monotonic clock.
+    /// Returns how far the cluster time is ahead of the replica's monotonic clock.
     pub(super) fn time_ahead(&self) -> u64 {
-        each!(self, it => it.engine.time_ahead())
+        each!(self, replica => replica.engine.time_ahead())
     }
 
-    /// The duties of a full replica's server, if the replica leads.
+    /// Returns the background tasks that the replica runs as leader.
     ///
     /// # Panics
-    /// If it is a witness.
+    ///
+    /// Panics if the replica is a witness.
     pub(super) fn on_duty(&mut self) -> &mut Option<OnDuty<Probe<M>>> {
         match self {
-            Self::Full(it) => &mut it.on_duty,
-            Self::Witness(_) => panic!("a witness has no server with duties"),
+            Self::Full(replica) => &mut replica.on_duty,
+            Self::Witness(_) => panic!("a witness has no background tasks"),
         }
     }
 
     pub(super) fn has_work(&self, part: Part) -> bool {
-        each!(self, it => it.has_work(part))
+        each!(self, replica => replica.has_work(part))
     }
 
     pub(super) fn delay_reads(&mut self, are_delayed: bool) {
-        each!(self, it => it.delay_reads(are_delayed));
+        each!(self, replica => replica.delay_reads(are_delayed));
     }
 
     pub(super) fn is_reading(&self) -> bool {
-        each!(self, it => it.is_reading())
+        each!(self, replica => replica.is_reading())
     }
 
     pub(super) fn rest(&mut self) -> Result<(), String> {
-        each!(self, it => it.rest())
+        each!(self, replica => replica.rest())
     }
 
     pub(super) fn stop(self) -> Result<(), String> {
-        each!(self, it => it.stop())
+        each!(self, replica => replica.stop())
     }
 
     pub(super) fn end_in_the_middle(self, disk: &SimDisk, random: &mut Random) {
-        each!(self, it => it.end_in_the_middle(disk, random));
+        each!(self, replica => replica.end_in_the_middle(disk, random));
     }
 
     /// Returns the applied index. For a witness, this is the last index that is committed and durable.
     pub(super) fn applied(&self) -> u64 {
         match self {
-            Self::Full(it) => it.applied(),
-            Self::Witness(it) => {
-                let progress = it.progress();
+            Self::Full(replica) => replica.applied(),
+            Self::Witness(replica) => {
+                let progress = replica.progress();
                 progress.committed.min(progress.durable)
             }
         }
@@ -145,7 +146,7 @@ impl<M: RawStateMachine<Response: Debug>> Either<M> {
     /// Returns the applied cluster version, unless the replica is a witness.
     pub(super) fn cluster_version(&self) -> Option<u32> {
         match self {
-            Self::Full(it) => Some(it.cluster_version()),
+            Self::Full(replica) => Some(replica.cluster_version()),
             Self::Witness(_) => None,
         }
     }
@@ -153,34 +154,34 @@ impl<M: RawStateMachine<Response: Debug>> Either<M> {
     /// Returns the digest of the state, if the state machine has one.
     pub(super) fn digest(&self) -> Option<u64> {
         match self {
-            Self::Full(it) => it.digest(),
+            Self::Full(replica) => replica.digest(),
             Self::Witness(_) => None,
         }
     }
 
     pub(super) fn give(&mut self, input: EngineInput<Probe<M>>) {
         match self {
-            Self::Full(it) => it.give(input),
-            Self::Witness(it) => for_witness(input)
+            Self::Full(replica) => replica.give(input),
+            Self::Witness(replica) => for_witness(input)
                 .into_iter()
-                .for_each(|input| it.give(input)),
+                .for_each(|input| replica.give(input)),
         }
     }
 
-    /// Lets the replica do what is due.
+    /// Signals that the replica's deadline has passed.
     pub(super) fn wake(&mut self) {
-        each!(self, it => it.wake());
+        each!(self, replica => replica.wake());
     }
 
-    /// Reads the local state, after the commands that are being applied.
+    /// Reads the local state after the queued commands have been applied.
     pub(super) fn read_stale(&mut self, task: Box<dyn ReadTask<Probe<M>>>) {
         match self {
-            Self::Full(it) => it.read_stale(task),
+            Self::Full(replica) => replica.read_stale(task),
             Self::Witness(_) => task.fail(ReadError::NoLeader),
         }
     }
 
-    /// Lets one part do its next piece of work. After an error the replica must stop.
+    /// Runs the next work item of one component. The replica must stop after an error.
     pub(super) fn run(
         &mut self,
         part: Part,
@@ -188,8 +189,8 @@ impl<M: RawStateMachine<Response: Debug>> Either<M> {
         random: &mut Random,
     ) -> Result<Came, String> {
         let witness = match self {
-            Self::Full(it) => return it.run(part, now, random),
-            Self::Witness(it) => it,
+            Self::Full(replica) => return replica.run(part, now, random),
+            Self::Witness(replica) => replica,
         };
         let raft = witness.engine.raft();
         let (base, last) = (raft.base().index, raft.last().index);
@@ -198,17 +199,18 @@ impl<M: RawStateMachine<Response: Debug>> Either<M> {
         let hands_over =
             |message: &little_raft::cluster::Message| matches!(message.body, Body::TimeoutNow);
         if came.messages.iter().any(hands_over) {
-            came.noted = Some("a witness handed leadership over");
+            came.noted = Some("witness transferred leadership");
         } else if begins > last {
-            came.noted = Some("a witness was told where to begin");
+            came.noted = Some("witness log reset to snapshot metadata");
         } else if begins > base {
-            came.noted = Some("a witness dropped what was settled");
+            came.noted = Some("witness dropped replicated entries");
         }
         Ok(came)
     }
 }
 
-/// Returns the input for a witness's engine. Nobody can propose to a witness or read from it.
+/// Converts an input for a witness's engine. Proposals and reads fail, because a witness does not
+/// serve them.
 fn for_witness<M: RawStateMachine<Response: Debug>>(
     input: EngineInput<Probe<M>>,
 ) -> Option<EngineInput<Bare<M>>> {
@@ -246,7 +248,7 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Bare<M> {
     const RESPONSE_ENCODING: Option<Encoding<M::Response>> = M::RESPONSE_ENCODING;
 
     fn apply(&mut self, _: Bytes, context: &Context) -> io::Result<M::Response> {
-        unreachable!("a witness applies nothing, not {}", context.index)
+        unreachable!("a witness was asked to apply index {}", context.index)
     }
 
     fn snapshot(&self) -> io::Result<M::Snapshot> {

@@ -1,5 +1,4 @@
-//! The conditions of a run: how much fails, how long everything takes, and how small the limits are. Each seed draws
-//! its own.
+//! The parameters of a run: failure rates, latencies and limits. They are derived from the seed.
 
 use std::time::Duration;
 
@@ -11,20 +10,20 @@ use crate::random::Random;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Environment {
-    /// Whether equal work takes equal time, and all replicas start at the same instant. Then only their random timeouts
-    /// differ.
+    /// Whether all latencies are fixed and all replicas start simultaneously, so that only their
+    /// randomized timeouts differ.
     pub(super) is_symmetric: bool,
-    /// How many of a thousand messages are lost, repeated and late.
+    /// The number of messages per thousand that are lost, duplicated and delayed.
     pub(super) loss: u64,
     pub(super) copies: u64,
     pub(super) late: u64,
     pub(super) delay_max: u64,
     pub(super) late_max: u64,
-    /// The longest time that a disk takes for a write.
+    /// The maximum disk write latency.
     pub(super) flush_max: u64,
-    /// The longest time that a read of the log takes.
+    /// The maximum log read latency.
     pub(super) read_max: u64,
-    /// The longest time until a crashed replica starts again.
+    /// The maximum time before a crashed replica restarts.
     pub(super) down_max: u64,
     pub(super) fault_every: u64,
     message_bytes_max: usize,
@@ -63,7 +62,7 @@ impl Environment {
         }
     }
 
-    /// Draws how long some work takes.
+    /// Picks a duration between `least` and `most`.
     pub(super) fn some(&self, random: &mut Random, least: u64, most: u64) -> u64 {
         match self.is_symmetric {
             true => most,
@@ -71,12 +70,12 @@ impl Environment {
         }
     }
 
-    /// Whether a leader takes so few uncommitted bytes that the clients can fill them.
+    /// Returns whether the limit on uncommitted bytes is low enough for the clients to reach it.
     pub(super) fn has_little_room(&self) -> bool {
         self.uncommitted_bytes_max < 1 << 20
     }
 
-    /// Whether replicas read all committed entries from their disks.
+    /// Returns whether the entry cache is disabled, so that committed entries are read from disk.
     pub(super) fn has_no_cache(&self) -> bool {
         self.cache_bytes_max == 0
     }
@@ -93,7 +92,7 @@ impl Environment {
         }
     }
 
-    /// Returns the same conditions, but each message arrives once, and soon.
+    /// Returns these parameters without message loss, duplication or long delays.
     pub(super) fn without_loss(self) -> Self {
         Self {
             loss: 0,
@@ -103,7 +102,7 @@ impl Environment {
         }
     }
 
-    /// Returns the conditions after all is repaired: only short delays are left.
+    /// Returns the parameters for the fault-free phase, which has only short delays.
     pub(super) fn calm(self) -> Self {
         Self {
             delay_max: self.delay_max.min(2 * MILLI),

@@ -9,23 +9,23 @@ use little_raft_core::Codec;
 use super::world::{Due, World};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Notes an event before it happens. Other events are noted where they happen.
+    /// Logs an event before it runs. Events not handled here are logged where they happen.
     pub(super) fn note(&mut self, due: &Due) {
         let (now, journal) = (self.now, &mut self.journal);
         match due {
             Due::Run(id, _, part) => {
                 journal.count(now, [*id, *part as u64, 0], format_args!("{id} {part:?}"));
             }
-            Due::Wake(id, _) => journal.count(now, [*id, 0, 1], format_args!("{id} wakes")),
+            Due::Wake(id, _) => journal.count(now, [*id, 0, 1], format_args!("{id} wakes up")),
             Due::Repair(id) => journal.note(now, format_args!("{id} is repaired")),
             _ => {}
         }
     }
 
-    /// Encodes and decodes a message, as the network does.
+    /// Encodes and decodes a message, as the real transport does.
     pub(super) fn carried(&mut self, message: &Message) -> Message {
         let bytes = message.to_bytes();
         self.journal.heard(self.now, message, &bytes);
-        Message::from_bytes(bytes).expect("what was encoded can be decoded")
+        Message::from_bytes(bytes).expect("encoded message should decode")
     }
 }

@@ -8,7 +8,7 @@ use crate::random::Random;
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// Messages are lost, repeated and late, all the time.
+    /// Messages are lost, duplicated and delayed throughout the run.
     Loss,
     Kill,
     PowerCut,
@@ -33,19 +33,19 @@ pub(super) enum Fault {
     Bridge,
     WallClock,
     Forgery,
-    /// A partition between the steps of a joint change of members.
+    /// A partition between the steps of a joint membership change.
     TornChange,
-    /// Members are restored from older copies of their directories, last of all.
+    /// Members are restored from outdated backups of their data directories, at the end of the run.
     OlderCopy,
-    /// A majority is wiped, last of all.
+    /// A majority is wiped, at the end of the run.
     WipedMajority,
-    /// A leader loses its place while it reads from its log, and those entries are replaced.
+    /// A leader steps down during a log read, and the entries being read are overwritten.
     LateRead,
-    /// A copy of a data directory runs beside the original.
+    /// A clone of a data directory runs alongside the original.
     Twin,
-    /// Replicas come back at other addresses.
+    /// Replicas restart at different addresses.
     Move,
-    /// A new replica asks a member to accept it.
+    /// A new replica joins through an existing member.
     Join,
 }
 
@@ -96,7 +96,7 @@ impl Fault {
         flag
     }
 
-    /// Whether the fault happens at moments of its own.
+    /// Returns whether the fault is injected by a dedicated scenario instead of at random times.
     fn has_its_time(self) -> bool {
         matches!(
             self,
@@ -106,37 +106,37 @@ impl Fault {
 
     pub(super) fn name(self) -> &'static str {
         match self {
-            Self::Loss => "messages were lost",
-            Self::Kill => "a process was killed",
-            Self::PowerCut => "a replica lost power",
-            Self::AllLosePower => "all lost power",
-            Self::Isolated => "a replica was cut off",
-            Self::OneWay => "a link worked one way",
-            Self::SlowDisk => "a disk was slow",
-            Self::FullDisk => "a disk was to be full",
-            Self::FailedDisk => "an operation of a disk was to fail",
-            Self::Transfer => "leadership was to be handed over",
-            Self::Members => "members were to be changed",
-            Self::Wipe => "a disk was to be wiped",
-            Self::Rot => "data was to rot",
-            Self::LostMajority => "a majority was to be lost",
-            Self::Pause => "a process was paused",
-            Self::HungDisk => "a disk hung",
-            Self::FailedReads => "reads of the log were to fail",
-            Self::Stranded => "a leader was to be cut off while clients read there",
-            Self::Timing => "timing was to be changed",
-            Self::Stop => "a replica was to stop",
-            Self::Split => "the group was split",
-            Self::Bridge => "only one heard the others",
-            Self::WallClock => "a wall clock jumped",
-            Self::Forgery => "a message was to be forged",
-            Self::TornChange => "the group was parted during a change of members",
-            Self::OlderCopy => "the last copy stopped, because the others had lost entries",
-            Self::Twin => "a copy of a directory was to run beside the original",
-            Self::Move => "replicas were to move to other addresses",
-            Self::Join => "a new replica was to join by one address",
-            Self::LateRead => "a leader led again, and got entries that were replaced meanwhile",
-            Self::WipedMajority => "a majority was wiped, and the last copy kept its data",
+            Self::Loss => "fault: message loss",
+            Self::Kill => "fault: process killed",
+            Self::PowerCut => "fault: power failure on one replica",
+            Self::AllLosePower => "fault: power failure on all replicas",
+            Self::Isolated => "fault: replica isolated",
+            Self::OneWay => "fault: one-way partition",
+            Self::SlowDisk => "fault: slow disk",
+            Self::FullDisk => "fault: full disk",
+            Self::FailedDisk => "fault: disk I/O error",
+            Self::Transfer => "fault: leadership transfer",
+            Self::Members => "fault: membership change",
+            Self::Wipe => "fault: wiped disk",
+            Self::Rot => "fault: corruption",
+            Self::LostMajority => "fault: quorum loss",
+            Self::Pause => "fault: process paused",
+            Self::HungDisk => "fault: hung disk",
+            Self::FailedReads => "fault: log read errors",
+            Self::Stranded => "fault: leader partitioned during reads",
+            Self::Timing => "fault: timeout change",
+            Self::Stop => "fault: graceful shutdown",
+            Self::Split => "fault: two-way split",
+            Self::Bridge => "fault: bridge partition",
+            Self::WallClock => "fault: wall clock jump",
+            Self::Forgery => "fault: forged message",
+            Self::TornChange => "fault: partition during membership change",
+            Self::OlderCopy => "fault: restore from outdated backups",
+            Self::Twin => "fault: cloned data directory",
+            Self::Move => "fault: address change",
+            Self::Join => "fault: new replica joins",
+            Self::LateRead => "fault: entries overwritten during a log read",
+            Self::WipedMajority => "fault: wiped majority",
         }
     }
 }
@@ -156,7 +156,7 @@ impl Faults {
         Self(Fault::ALL.into())
     }
 
-    /// Draws the faults of one run.
+    /// Picks a random subset of the faults for one run.
     pub(super) fn some(&self, random: &mut Random) -> Self {
         let drawn = Fault::ALL.into_iter().filter(|_| random.chance(600));
         Self(drawn.filter(|fault| self.allows(*fault)).collect())
@@ -166,7 +166,7 @@ impl Faults {
         self.0.contains(&fault)
     }
 
-    /// Draws a fault that may happen at any time.
+    /// Picks a fault that can be injected at any time.
     pub(super) fn draw(&self, random: &mut Random) -> Option<Fault> {
         let any_time = self.0.iter().filter(|fault| !fault.has_its_time());
         let any_time: Vec<Fault> = any_time.copied().collect();
@@ -185,7 +185,7 @@ impl FromStr for Faults {
             meant.extend(Fault::ALL.into_iter().filter(is_meant));
             if meant.len() == before {
                 return Err(format!(
-                    "no fault is called {name}; there are {}",
+                    "unknown fault {name}; available faults: {}",
                     Self::all()
                 ));
             }

@@ -1,4 +1,4 @@
-//! The faults: how each one begins, and how it is repaired.
+//! Fault injection and repair.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -31,7 +31,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.reach(fault.name());
             self.begin_fault(fault, id);
         }
-        // Operators change members also while other faults last.
+        // Operators also change the membership while other faults are active.
         let may_change = self.faults.allows(Fault::Members) && !self.must_wait(Fault::Members);
         if may_change && self.random.chance(200) {
             let ids: Vec<u64> = self.running().collect();
@@ -46,7 +46,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(after, Due::Fault);
     }
 
-    /// Hits a replica that receives a snapshot, or transfers leadership on all replicas.
+    /// Kills or isolates a replica that is receiving a snapshot, or requests a leadership transfer
+    /// on all replicas.
     pub(super) fn interrupt(&mut self, id: u64) {
         let kinds = [Fault::Kill, Fault::Isolated, Fault::Transfer];
         let fault = self.random.pick(&kinds);
@@ -78,7 +79,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.repair_later(id);
             }
             Fault::SlowDisk => {
-                self.seats.get_mut(&id).expect("it runs").is_slow = true;
+                self.seats.get_mut(&id).expect("replica should be running").is_slow = true;
                 self.repair_later(id);
             }
             Fault::HungDisk => {
@@ -105,7 +106,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let one_in = self.random.pick(&[1, 3, 20]);
                 self.seats[&id].disk.fail_reads(Some(one_in));
                 self.repair_later(id);
-                // A running replica reads little.
+                // Restart the replica sometimes, because most reads happen at startup.
                 if self.random.chance(500) {
                     self.kill(id);
                 }
@@ -122,13 +123,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Fault::Bridge => self.leave_a_bridge(id),
             Fault::WallClock => {
                 let offset = self.random.below(2 * HOUR);
-                self.seats.get_mut(&id).expect("it runs").wall_offset = offset;
+                self.seats.get_mut(&id).expect("replica should be running").wall_offset = offset;
             }
             Fault::Forgery => self.forge(id),
             Fault::Twin => self.start_twin(id),
             Fault::Move => self.move_to_other_addresses(id),
             Fault::Join => self.join_at(id),
-            // They happen at moments of their own, or all the time.
+            // These faults have dedicated scenarios or are always active.
             Fault::LateRead
             | Fault::TornChange
             | Fault::OlderCopy
@@ -137,8 +138,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Gives a replica a message that somebody sends in the name of another: a request for a vote in any term, or the news
-    /// that the replica was removed.
+    /// Delivers a forged message to a replica: either a vote request with an arbitrary term, or a
+    /// removal notice.
     fn forge(&mut self, id: u64) {
         let honest = self.due.values().find_map(|due| match due {
             Due::Arrive(message) if message.to.0 == id => Some(message.clone()),
@@ -163,9 +164,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 last: Position::new(highest, highest),
             });
         }
-        self.reach("a forged message arrived");
-        self.say(format!("{id} gets a forged {:?}", forged.body));
-        // It may come from a later start of its sender than those that were heard.
+        self.reach("forged message delivered");
+        self.say(format!("{id} receives a forged {:?}", forged.body));
+        // The message may be the first one from a new incarnation of its sender.
         self.checks.arrives(self.now, &forged);
         self.give(id, EngineInput::message(forged));
     }
@@ -183,19 +184,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.repair_later(id);
     }
 
-    /// Splits the group in two parts.
+    /// Partitions the cluster into two random sides.
     fn split(&mut self, id: u64) {
         let ids: Vec<u64> = self.seats.keys().copied().collect();
         let sides: Vec<bool> = ids.iter().map(|_| self.random.chance(500)).collect();
         let all = ids.iter().zip(&sides);
-        let (_, ours) = all.clone().find(|(other, _)| **other == id).expect("it runs");
+        let (_, ours) = all.clone().find(|(other, _)| **other == id).expect("replica should be running");
         let ours = all.filter(|(_, side)| *side == ours).map(|(id, _)| *id);
         let ours = ours.collect();
         let after = self.random.between(50 * MILLI, 3 * SECOND);
         self.part(&ours, after);
     }
 
-    /// Cuts all links between these replicas and the others. Those of `ours` are repaired after some time.
+    /// Partitions `ours` from the other replicas, and schedules the repair.
     pub(super) fn part(&mut self, ours: &BTreeSet<u64>, after: u64) {
         let others = self.seats.keys().filter(|id| !ours.contains(id));
         for other in others {
@@ -205,7 +206,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         ours.iter().for_each(|id| self.at(after, Due::Repair(*id)));
     }
 
-    /// Loses the messages that are on their way over links that are cut.
+    /// Drops in-flight messages on partitioned links.
     pub(super) fn lose_what_is_cut(&mut self) {
         let is_lost = |due: &Due| match due {
             Due::Arrive(message) => self.cut.contains(&(message.from.0, message.to.0)),
@@ -214,7 +215,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.due.retain(|_, due| !is_lost(due));
     }
 
-    /// Cuts all links but those of `id`.
+    /// Cuts all links except those of `id`.
     fn leave_a_bridge(&mut self, id: u64) {
         let others: Vec<u64> = self.seats.keys().copied().filter(|other| *other != id).collect();
         let after = self.random.between(50 * MILLI, 3 * SECOND);
@@ -231,7 +232,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn end(&mut self, id: u64) {
-        let seat = self.seats.get_mut(&id).expect("it is seated");
+        let seat = self.seats.get_mut(&id).expect("replica should exist");
         if let Some(running) = seat.running.take() {
             running.end_in_the_middle(&seat.disk, &mut self.random);
         }
@@ -254,17 +255,17 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             seat.disk.set_room(None);
             seat.disk.fail_reads(None);
             seat.running.iter_mut().for_each(|replica| replica.delay_reads(false));
-            self.note_failed_reads(id, "a read failed while a replica ran");
+            self.note_failed_reads(id, "read error while running");
             self.go_on(id);
             self.schedule(id);
         }
     }
 
     pub(super) fn repair_all(&mut self) {
-        self.say("all is repaired".into());
+        self.say("all faults are repaired".into());
         (self.environment, self.strand_until) = (self.environment.calm(), 0);
-        // An earlier plan to repair something would end faults that begin from now on. So would one to break something, as a repair
-        // follows it.
+        // Cancel scheduled repairs, because they would end faults that are injected later. Cancel
+        // scheduled faults too, because each is followed by a repair.
         let is_off = |due: &Due| {
             let breaks = matches!(due, Due::Strand(_) | Due::CutOff(_) | Due::Stop(..));
             breaks || matches!(due, Due::Repair(_) | Due::Rush(_))
@@ -273,13 +274,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let ids: Vec<u64> = self.seats.keys().copied().collect();
         for id in ids {
             self.repair(id);
-            // An idle replica writes so little that the failure would come much later.
+            // An idle replica writes so rarely that a scheduled failure would happen much later.
             self.seats[&id].disk.stay_whole();
             self.at(MILLI, Due::Start(id));
         }
     }
 
-    /// Asks `id` to add a replica, to remove one, or to replace one by another.
+    /// Requests on replica `id` that a member is added, removed or replaced.
     fn change_members(&mut self, id: u64) {
         let running = self.seats[&id].running.as_ref();
         let Some(running) = running.filter(|_| self.data_loss.is_none()) else {
@@ -301,11 +302,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 _ => changes.push(Change::Remove(old)),
             }
         }
-        // With a wrong address, a member that is away could lose the others for good.
+        // With a wrong address, an offline member might never find the others again.
         let may_be_wrong = !self.faults.allows(Fault::Move);
         if may_be_wrong && !members.is_empty() && self.random.chance(200) {
             let moved = ReplicaId(self.random.pick(&members));
-            // The address may be that of another replica.
+            // The address may collide with that of another replica.
             let address = format!("near {}", address(self.random.pick(&members)));
             changes.push(Change::SetAddress(moved, address));
         }
@@ -315,14 +316,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.propose_change(id, changes, expecting);
     }
 
-    /// Draws a change of a member's role or priority.
+    /// Picks a random change to a member's role or priority.
     fn other_part(&mut self, members: &[u64]) -> Option<Change> {
         if members.is_empty() || !self.random.chance(300) {
             return None;
         }
         let id = ReplicaId(self.random.pick(members));
         Some(match self.random.below(5) {
-            // A damaged copy of the member asks.
+            // Simulates a request from a corrupted clone of the member.
             4 => Change::Renew(id, Position::default()),
             0 => Change::SetRole(id, Role::Learner),
             1 => Change::SetRole(id, Role::Voter),
@@ -330,16 +331,17 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         })
     }
 
-    /// Changes the timing of one replica or of all.
+    /// Changes the timeouts of one replica or of the whole cluster.
     fn change_timing(&mut self, id: u64) {
         let mut timing = draw_timing(&mut self.random);
-        // Followers must catch up between two comparisons of digests.
+        // Followers must catch up between two digest comparisons.
         timing.heartbeat = timing.heartbeat.min(self.timing.heartbeat);
-        // Checks that depend on the timing allow for the longest one.
+        // Timing-dependent checks use the longest election timeout.
         self.timing.election = self.timing.election.max(timing.election);
         match self.random.chance(500) {
             true => {
-                // A replica with a timing of its own must work with the others, both as a leader and as a follower.
+                // A replica with its own timeouts must remain compatible with the others, both as
+                // leader and as follower.
                 timing.heartbeat = Duration::from_millis(20);
                 timing.election = self.timing.election;
                 self.give(id, EngineInput::Raft(Input::SetTiming(timing)));
@@ -350,7 +352,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Starts a new replica with an empty disk. It is not a member yet.
     pub(super) fn newcomer(&mut self, is_witness: bool) -> u64 {
-        let new = self.seats.keys().last().expect("some are seated") + 1;
+        let new = self.seats.keys().last().expect("at least one replica should exist") + 1;
         self.seat(new, Vec::new(), is_witness);
         self.start(new);
         new

@@ -1,4 +1,5 @@
-//! A member whose state is damaged keeps its log and its vote. It fetches a snapshot from any member before it starts.
+//! Loss of the state machine's data. The member keeps its log and its vote, and fetches a snapshot
+//! from another member before it starts.
 
 use std::fmt::Debug;
 use std::path::PathBuf;
@@ -13,7 +14,8 @@ use super::lost_data::{DataLoss, SNAPSHOTS_DIR, survives};
 use super::world::World;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Removes the snapshots and the state machine's files. The other members may be in any condition: this one forgets no promise.
+    /// Deletes the snapshots and the state machine's files. This is safe regardless of the other
+    /// members' condition, because the log and the vote are kept.
     pub(super) fn lose_state(&mut self, id: u64) {
         let members = self.members();
         let is_full = members.contains(&id) && !self.seats[&id].setup.is_witness;
@@ -35,7 +37,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.down(id);
     }
 
-    /// Notes that a replica has started. If it had lost its state, its log reaches back to the first entry.
+    /// Records that a replica has started. If it had lost its state, it can rebuild it because its
+    /// log starts at the first entry.
     pub(super) fn has_state(&mut self, id: u64) {
         if self.data_loss == Some(DataLoss::Rotten(id, SNAPSHOTS_DIR.into())) {
             self.checks.regain(id);
@@ -43,7 +46,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Makes one attempt. A durable state machine gives up its files first, unless it `has_state`.
+    /// Makes one attempt to fetch a snapshot. A durable state machine's files are deleted first,
+    /// unless `has_state` is true.
     pub(super) fn fetch_state(&mut self, id: u64, has_state: bool) {
         let Some(from) = self.other_member(id) else {
             return;
@@ -56,11 +60,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let fetched = self.fetch_from(id, from);
         let has_power = self.seats[&id].disk.power_stays();
         if self.seats[&id].disk.is_disturbed() || !has_power {
-            return self.fell(id, "its disk has failed");
+            return self.fell(id, "its disk failed");
         }
         match fetched {
             Ok(()) => self.start_with_fetched_state(id, from),
-            Err(why) => self.say(format!("{id} has no state from {from}: {why}")),
+            Err(why) => self.say(format!("{id} failed to fetch a snapshot from {from}: {why}")),
         }
     }
 
@@ -86,10 +90,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let stored = missing.store(&base, &mut &stream[..]);
         match stored {
             Err(SnapshotRefused::OtherHistory(at)) => {
-                let text = format!("replicas {id} and {from} have committed other entries at {at}");
+                let text = format!("replicas {id} and {from} committed different entries at {at}");
                 self.violate("state machine safety", text);
             }
-            // Its directory was bound after this saved snapshot. A real member gets the newest state; this one is renewed.
+            // The data directory was bound after this snapshot was saved. A real member would fetch
+            // the latest state; the simulated one is re-admitted instead.
             Err(SnapshotRefused::OtherGroup) => {
                 self.data_loss = Some(DataLoss::Damaged(id, false));
             }
@@ -98,13 +103,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         stored.map_err(|error| error.to_string())
     }
 
-    /// From now on the replica must have all that it has ever acknowledged.
+    /// Restarts the replica, which from now on must have everything that it ever acknowledged.
     fn start_with_fetched_state(&mut self, id: u64, from: u64) {
-        self.reach("a state was fetched before a start");
-        self.say(format!("{id} has fetched a state from {from}"));
+        self.reach("snapshot fetched before startup");
+        self.say(format!("{id} fetched a snapshot from {from}"));
         self.checks.regain(id);
         self.data_loss = None;
-        self.seats.get_mut(&id).expect("it is seated").is_gone = false;
+        self.seats.get_mut(&id).expect("replica should exist").is_gone = false;
         self.down(id);
     }
 }

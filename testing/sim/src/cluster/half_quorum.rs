@@ -1,5 +1,5 @@
-//! A leader in a joint membership hears a majority of the new voters, while the old voters elect another leader. It must not
-//! answer reads (rules 5 and 8).
+//! Scenario: a leader in a joint membership can reach a majority of the new voters, while the old
+//! voters elect another leader. The old leader must not serve reads.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -16,7 +16,8 @@ use super::world::World;
 use crate::clock::SECOND;
 use crate::report::Violation;
 
-/// The leader's own timing meanwhile. With that of the others, it nearly always steps down before they have elected another one.
+/// The old leader's timeouts during the scenario. With the normal ones, it almost always steps down
+/// before another leader is elected.
 const PATIENT: Timing = Timing {
     heartbeat: Duration::from_millis(50),
     election: Duration::from_millis(600),
@@ -25,7 +26,7 @@ const PATIENT: Timing = Timing {
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// ```text
     ///   leader, new    are a majority of the new voters
-    ///   old, third     are a majority of the old voters, and never hear that `new` takes the place of `old`
+    ///   old, third     are a majority of the old voters, and never see that `new` replaces `old`
     /// ```
     pub(super) fn read_with_half_a_quorum(&mut self) -> Result<(), Violation> {
         let is_allowed = self.faults.allows(Fault::TornChange) && !self.may_lose_contact();
@@ -35,14 +36,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(leader) = self.leader().filter(|_| is_allowed && are_three) else {
             return Ok(());
         };
-        // The last steps of a run need groups that have their initial members, too.
+        // Skip half of the runs, because the final scenarios need clusters that still have their
+        // initial members.
         if self.random.chance(500) {
             return Ok(());
         }
         others.retain(|id| *id != leader);
         let new = self.begin_replacement(leader, others[0]);
         if self.step_until(|world| world.is_promoting(leader, new))? {
-            self.say(format!("{leader} and {new} are parted from {others:?}"));
+            self.say(format!("{leader} and {new} are partitioned from {others:?}"));
             self.part(&BTreeSet::from([leader, new]), SECOND);
             self.lose_what_is_cut();
             self.read_once_replaced(leader)?;
@@ -51,7 +53,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(())
     }
 
-    /// Returns the replica that is to take the place of `old`.
+    /// Starts replacing `old`, and returns the ID of the new replica.
     fn begin_replacement(&mut self, leader: u64, old: u64) -> u64 {
         let new = self.newcomer(false);
         let mut change = self.joining(new);
@@ -71,13 +73,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn read_once_replaced(&mut self, leader: u64) -> Result<(), Violation> {
         self.give(leader, EngineInput::Raft(Input::SetTiming(PATIENT)));
         self.step_until(|world| world.is_replaced(leader) || !world.says_to_lead(leader))?;
-        // Clients learn with the next step what is committed.
+        // The clients' commit index is updated in the next step.
         self.step()?;
         if self.is_replaced(leader) {
             let read = self.clients.read_newest();
             self.give(leader, read);
             self.step_until(|world| !world.says_to_lead(leader))?;
-            self.reach("a replaced leader of a joint membership was asked to read");
+            self.reach("read on a deposed leader in joint membership");
         }
         self.give(leader, EngineInput::Raft(Input::SetTiming(self.timing)));
         Ok(())

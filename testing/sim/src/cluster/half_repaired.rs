@@ -1,4 +1,5 @@
-//! A group goes on as long as a majority of it works, whatever happens to the other replicas (rule 14).
+//! Checks that the cluster makes progress as long as a majority is healthy, regardless of the other
+//! replicas.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -11,10 +12,11 @@ use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Repairs only a part of the group, and checks that it commits without the others. They may have entries that this
-    /// part lacks.
+    /// Repairs only part of the cluster, and checks that it commits without the other replicas,
+    /// even if those have additional entries.
     pub(super) fn repair_half(&mut self) -> Result<(), Violation> {
-        // A replica that has lost its data may be missing in the majority. So may one through which others find each other.
+        // The majority might depend on a replica that has lost its data, or on one that the others
+        // need for address discovery.
         if self.data_loss.is_some() || self.may_lose_contact() {
             return Ok(());
         }
@@ -26,12 +28,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let broken = self.draw_broken();
         self.repair_all();
-        self.say(format!("but for {broken:?}"));
+        self.say(format!("except for {broken:?}"));
         for id in &broken {
             let kind = self.random.pick(&kinds);
             self.break_down(*id, kind);
         }
-        // After a restart of all, no replica knows a leader.
+        // After all replicas restart, none has a known leader.
         let restarts = self.random.chance(400);
         let well: Vec<u64> = self.seats.keys().copied().collect();
         let well: Vec<u64> = well.into_iter().filter(|id| !broken.contains(id)).collect();
@@ -42,7 +44,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.commit_again(&well, "a majority was repaired")
     }
 
-    /// Draws the replicas that stay broken. Without them the group must be able to go on.
+    /// Picks the replicas that stay faulty, such that the rest can still make progress.
     fn draw_broken(&mut self) -> BTreeSet<u64> {
         let mut ids: Vec<u64> = self.seats.keys().copied().collect();
         let begin = self.random.below(ids.len() as u64) as usize;
@@ -58,7 +60,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         broken
     }
 
-    /// Breaks a replica until all is repaired.
+    /// Injects a fault that lasts until it is explicitly repaired.
     pub(super) fn break_down(&mut self, id: u64, kind: Fault) {
         match kind {
             Fault::Pause => self.standstill(id).is_paused = true,
@@ -69,7 +71,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let starts = |due: &Due| matches!(due, Due::Start(of) if *of == id);
                 self.due.retain(|_, due| !starts(due));
             }
-            // It is heard, and hears nobody.
+            // The replica can send but not receive.
             Fault::OneWay => {
                 let others = self.seats.keys().copied();
                 self.cut.extend(others.map(|other| (other, id)));
@@ -82,12 +84,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Checks that a command is committed within ten of the longest election timeouts. Before that, earlier operations
-    /// may end, and logs may catch up.
+    /// Checks that a command is committed within ten maximum election timeouts, after allowing time
+    /// for earlier operations to finish and for logs to catch up.
     pub(super) fn commit_again(&mut self, well: &[u64], when: &str) -> Result<(), Violation> {
         self.pass(3 * SECOND)?;
         if self.shortest_log(well) == 0 {
-            // An initial member without data waits for those that don't answer.
+            // An initial member without data first waits for unreachable members.
             self.pass(10 * SECOND)?;
         }
         let before = self.clients.counts.applied;
@@ -98,11 +100,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 (since, length) = (self.now, shortest);
             }
             if self.now > since + 20 * self.election_nanos() {
-                // A change of members that was under way may have made others necessary.
+                // A membership change in progress may have changed the quorum.
                 if !self.checks.are_enough(|id| well.contains(&id)) {
                     return Ok(());
                 }
-                let text = format!("{when}, and {well:?} commit nothing");
+                let text = format!("{when}, but {well:?} cannot commit");
                 self.violate("liveness", text);
             }
             well.iter().for_each(|id| self.ask_for_command(*id));
@@ -111,7 +113,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(())
     }
 
-    /// Goes on until this is so. Returns `false` if it isn't after ten seconds.
+    /// Runs until the condition holds. Returns `false` if it does not hold within ten seconds.
     pub(super) fn step_until(&mut self, is_so: impl Fn(&Self) -> bool) -> Result<bool, Violation> {
         let end = self.now + 10 * SECOND;
         while self.now < end && !is_so(self) {

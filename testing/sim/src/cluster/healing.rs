@@ -1,5 +1,6 @@
-//! A member that heals by itself (rule 13). The library does the same with real files and connections, in its module `heal`: a damaged
-//! replica asks any member to renew it, gives up its log after the commit, and starts empty.
+//! Simulated self-healing. A corrupted replica requests re-admission through any member, discards
+//! its log once that is committed, and restarts empty. The library's `heal` module does the same
+//! with real files and connections.
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -18,11 +19,11 @@ use super::lost_data::{DataLoss, LOG_DIR};
 use super::world::{Due, World};
 use crate::clock::MILLI;
 
-/// A request that is not answered yet.
+/// A pending re-admission request.
 pub(super) type Renewal = Pending<Membership, MembersError>;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Asks any other member to let this damaged one only learn.
+    /// Requests through another member that this corrupted member is demoted to learner.
     pub(super) fn ask_for_renewal(&mut self, id: u64) {
         let Some(by) = self.other_member(id).filter(|_| self.renewal.is_none()) else {
             return;
@@ -39,18 +40,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.give(by, EngineInput::ChangeMembers(Box::new(request)));
     }
 
-    /// Returns the change that this replica's directory, or a copy of it, asks for.
+    /// Returns the re-admission request for this replica's data directory or a clone of it.
     pub(super) fn renewal_of(&self, id: u64) -> Change {
         let old = DamagedDirectory::read(&self.seats[&id].disk.copy(), LOG_DIR.as_ref());
-        Change::Renew(ReplicaId(id), old.expect("a copy has no faults").last)
+        Change::Renew(ReplicaId(id), old.expect("copied disk should be readable").last)
     }
 
-    /// Goes on with a repair after each step.
+    /// Advances the current repair. Called after each step.
     pub(super) fn look_at_renewal(&mut self) {
         let answer = self.renewal.take_if(|pending| pending.is_ready());
         let is_member = |id| self.checks.members().member(ReplicaId(id)).is_some();
         match (self.data_loss.clone(), answer.map(Pending::wait)) {
-            // A new member has taken its place meanwhile.
+            // The member has been replaced in the meantime.
             (
                 Some(DataLoss::Damaged(id, _) | DataLoss::Stateless(id, _) | DataLoss::Healing(id)),
                 _,
@@ -63,15 +64,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Gives up the damaged data. A durable state machine keeps its state if that is whole.
+    /// Discards the corrupted data. A durable state machine keeps its state if it is intact.
     fn move_aside(&mut self, id: u64, has_state: bool) {
         if self.checks.members().is_voter(ReplicaId(id)) {
             let text =
-                format!("replica {id} gives up its data, and is a voter by the committed members");
-            return self.violate("ask first, move later", text);
+                format!("replica {id} discards its data while it is a voter in the committed \
+                     membership");
+            return self.violate("demote before discarding", text);
         }
-        self.reach("damaged data was moved aside");
-        self.say(format!("{id} moves its damaged data aside"));
+        self.reach("corrupted data moved aside");
+        self.say(format!("{id} moves its corrupted data aside"));
         let disk = self.seats[&id].disk.copy();
         let paths = disk.paths().into_iter();
         let gone = paths.filter(|path| !has_state || !path.starts_with(MACHINE_DIR));
@@ -79,11 +81,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.begin_healing(id, disk);
     }
 
-    /// Starts a member again on a disk without a log. It begins no group without all members that its mark names.
+    /// Restarts a member on a disk without a log. It does not bootstrap a cluster without all
+    /// members listed in its member file.
     pub(super) fn begin_healing(&mut self, id: u64, disk: SimDisk) {
         let members = self.checks.members().clone();
         self.give_new_directory(id, disk);
-        let setup = &mut self.seats.get_mut(&id).expect("it is seated").setup;
+        let setup = &mut self.seats.get_mut(&id).expect("replica should exist").setup;
         let initial_members = &mut setup.bootstrap.initial_members;
         let is_initial = |id| initial_members.iter().any(|member| member.id == id);
         if !members.members.iter().all(|member| is_initial(member.id)) {
@@ -102,40 +105,43 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         };
         let is_whole = !own.promote_when_caught_up && !members.is_joint();
-        // From now on it counts only for what its new disk holds.
+        // From now on, the cluster depends only on the replica's new disk.
         self.checks.renewed(id, directory_id);
         if is_whole {
-            self.reach("a member has healed");
-            self.say(format!("{id} has healed"));
+            self.reach("member repaired");
+            self.say(format!("{id} has been repaired"));
             self.data_loss = None;
             self.last_change = self.now;
         }
     }
 
-    /// Whether this member has lost its data, and the group does not count on its new disk yet. That disk may be lost, too.
+    /// Returns whether this member is being repaired and the cluster does not depend on its new
+    /// disk yet, so that the new disk can safely be lost too.
     pub(super) fn may_lose_again(&self, id: u64) -> bool {
         let votes = |membership: &Membership| membership.is_voter(ReplicaId(id));
         let is_unbound = self.checks.is_lost(id) || !self.checks.memberships().iter().any(votes);
         self.data_loss == Some(DataLoss::Healing(id)) && is_unbound
     }
 
-    /// Wipes the disk of a member that has found damage, and has not begun anew yet. Returns whether there is one.
+    /// Wipes the disk of a member that has detected corruption but not yet discarded its data.
+    /// Returns whether there was such a member.
     pub(super) fn wipe_before_repair(&mut self) -> bool {
         let Some(DataLoss::Damaged(id, _) | DataLoss::Stateless(id, _)) = self.data_loss else {
             return false;
         };
-        self.reach("a disk was wiped before its damaged data was given up");
+        self.reach("corrupted disk wiped before repair");
         self.renewal = None;
         self.begin_healing(id, SimDisk::default());
         true
     }
 
-    /// Damages the new directory of a member that heals. Returns whether this member is one.
+    /// Corrupts the new data directory if this member is being repaired, and returns whether it
+    /// did.
     pub(super) fn damage_during_repair(&mut self, id: u64) -> bool {
         if !self.may_lose_again(id) {
             return false;
         }
-        self.reach("a disk was damaged during its repair");
+        self.reach("disk corrupted during repair");
         self.kill(id);
         let manifest = Path::new(LOG_DIR).join("manifest");
         self.seats[&id].disk.lose(&manifest);
@@ -144,8 +150,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         true
     }
 
-    /// Notes that a replica has found its damage, and heals. In some runs one with a whole log is renewed, as if its state
-    /// differed.
+    /// Starts the repair of a replica that has detected corruption. A replica with an intact log is
+    /// sometimes re-admitted anyway, as if its state had diverged.
     pub(super) fn found_damage(&mut self, id: u64, has_log: bool, has_state: bool) {
         let fetches = has_log && !self.seats[&id].setup.is_witness && self.random.chance(800);
         self.data_loss = Some(match fetches {

@@ -1,5 +1,5 @@
-//! A healthy leader stays in office, whatever happens to one other replica (rule 6). Without faults nothing else happens, so
-//! an idle leader must stay, too.
+//! Checks that a healthy leader, even an idle one, keeps its leadership regardless of what happens
+//! to one other replica.
 
 use std::fmt::Debug;
 
@@ -10,7 +10,8 @@ use super::world::World;
 use crate::report::Violation;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Lets a replica of a group at rest be away for some election timeouts, and come back. The leader must stay.
+    /// Takes one follower of a settled cluster offline for several election timeouts and brings it
+    /// back. The leader must not change.
     pub(super) fn keep_the_leader(&mut self) -> Result<(), Violation> {
         let Some(leader) = self.leader() else {
             return Ok(());
@@ -29,7 +30,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let mut away = None;
         if !kinds.is_empty() && !spared.is_empty() {
             let (id, kind) = (self.random.pick(&spared), self.random.pick(&kinds));
-            self.say(format!("{kind:?} at {id} while {leader} leads"));
+            self.say(format!("{kind:?} at {id} while {leader} is leader"));
             self.break_down(id, kind);
             away = Some(id);
         }
@@ -37,20 +38,20 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(id) = away {
             self.repair(id);
             self.start(id);
-            self.reach("a replica came back, and its leader stayed");
+            self.reach("follower returned without disrupting the leader");
         }
         self.stays(leader)
     }
 
-    /// Checks that this replica leads on for some election timeouts.
+    /// Checks that this replica remains the leader for several election timeouts.
     fn stays(&mut self, leader: u64) -> Result<(), Violation> {
         let term = self.leaders.keys().last().copied();
         let timeouts = self.random.between(1, 10);
         self.pass(timeouts * self.election_nanos())?;
         let stays = self.leader() == Some(leader) && self.leaders.keys().last().copied() == term;
         if !stays {
-            let text = format!("replica {leader} led a group at rest, and does not any more");
-            self.violate("a healthy leader stays", text);
+            let text = format!("replica {leader} lost the leadership of a settled cluster");
+            self.violate("leader stability", text);
         }
         self.check()
     }

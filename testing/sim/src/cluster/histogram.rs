@@ -1,4 +1,4 @@
-//! A small state machine without mistakes. The command line runs it, and it is an example.
+//! A small, correct state machine that the command-line tool runs. It also serves as an example.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use little_raft::Context;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 
-/// Counts how often each byte was proposed, and answers with the new count.
+/// A state machine that counts how often each byte was proposed, and responds with the new count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram(pub BTreeMap<u8, u64>);
 
@@ -32,7 +32,7 @@ impl RawStateMachine for Histogram {
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;
-        let count = |pair: &[u8]| u64::from_le_bytes(pair[1..].try_into().expect("eight bytes"));
+        let count = |pair: &[u8]| u64::from_le_bytes(pair[1..].try_into().expect("count should be 8 bytes long"));
         let pairs = bytes.chunks(9).map(|pair| (pair[0], count(pair)));
         self.0 = pairs.collect();
         Ok(())

@@ -1,5 +1,5 @@
-//! Checks that all answers are linearizable. The history is that of a register: each command writes its number, and a
-//! read finds the last number.
+//! Checks linearizability. The history is modeled as a single register: each command writes its
+//! tag, and each read returns the last tag written.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,15 @@ use little_raft_history::{Call, Held, Operation, check};
 use super::ledger::Ledger;
 use crate::report::Violation;
 
-/// How many operations before and after a wrong one are printed.
+/// The number of operations printed before and after the offending one.
 const TOLD: usize = 30;
 
-/// The times at which operations began and ended, in simulated nanoseconds.
+/// The start and end times of all operations, in simulated nanoseconds.
 #[derive(Debug, Default)]
 pub(super) struct History {
     pub(super) now: u64,
-    /// The beginning and the end of each command. A command without an end has an unknown outcome.
+    /// The start and end time of each command. A command without an end time has an unknown
+    /// outcome.
     commands: BTreeMap<u64, (u64, Option<u64>)>,
     reads: Vec<Read>,
 }
@@ -24,12 +25,12 @@ pub(super) struct History {
 struct Read {
     called: u64,
     ended: u64,
-    /// The last index that the read saw.
+    /// The last index that the read observed.
     applied: u64,
 }
 
 impl History {
-    /// Notes that a command is proposed for the first time.
+    /// Records the first submission of a command.
     pub(super) fn called(&mut self, tag: u64) {
         self.commands.insert(tag, (self.now, None));
     }
@@ -40,7 +41,7 @@ impl History {
         }
     }
 
-    /// Notes the answer to a read that began at `called`.
+    /// Records the result of a read that started at `called`.
     pub(super) fn read(&mut self, called: u64, applied: u64) {
         let ended = self.now;
         self.reads.push(Read {
@@ -50,8 +51,8 @@ impl History {
         });
     }
 
-    /// Checks the whole history. All replicas agree on the order of the commands, so each command finds the one before
-    /// it.
+    /// Checks the whole history. Because all replicas agree on the order of commands, each
+    /// command's previous value is known.
     pub(super) fn check(&self, ledger: &Ledger) -> Result<(), Violation> {
         let mut held = Held(None);
         let mut indices = Vec::new();
@@ -81,7 +82,7 @@ impl History {
     }
 }
 
-/// Returns an operation of a client that has no other operation.
+/// Creates an operation. Each operation has its own client.
 fn operation(client: usize, call: Call, called: u64, ended: Option<u64>, found: Held) -> Operation {
     Operation {
         client: client as u64,
@@ -93,7 +94,7 @@ fn operation(client: usize, call: Call, called: u64, ended: Option<u64>, found: 
     }
 }
 
-/// Returns the violation without most of the operations that don't matter.
+/// Trims the history to the operations around the violation.
 fn told(mut violation: little_raft_history::Violation) -> Violation {
     violation.history.truncate(violation.at + TOLD);
     let before = violation.at.saturating_sub(TOLD);
@@ -112,7 +113,7 @@ mod tests {
     use super::super::ledger::{Applied, Life};
     use super::*;
 
-    /// Only the first read tells what the second read must see.
+    /// The second read is only wrong because of what the first read observed.
     #[test]
     fn a_read_that_goes_back_behind_another_is_found() {
         let mut ledger = Ledger::default();
@@ -133,7 +134,7 @@ mod tests {
         assert_eq!(history.check(&ledger), Ok(()));
         history.now = 20;
         history.read(11, 4);
-        let violation = history.check(&ledger).expect_err("it saw less");
+        let violation = history.check(&ledger).expect_err("second read should be stale");
         assert_eq!(violation.invariant, "linearizability");
     }
 }

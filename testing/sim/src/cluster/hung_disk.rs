@@ -1,4 +1,5 @@
-//! A disk that hangs forever. The other replicas go on, until the operator kills this one.
+//! Scenario: a disk hangs indefinitely. The other replicas must make progress until the operator
+//! kills the affected one.
 
 use std::fmt::Debug;
 
@@ -9,16 +10,16 @@ use super::world::World;
 use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
 
-/// The time within which the others must commit something.
+/// The deadline for the other replicas to commit a command.
 const WITHOUT_NANOS: u64 = 10 * SECOND;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Hangs the disk of one replica of a group that is at rest and can lose any replica.
+    /// Hangs the disk of one replica in a settled cluster that can tolerate its loss.
     pub(super) fn hang_a_disk(&mut self) -> Result<(), Violation> {
         let members = self.members();
         let mut spared = members.clone();
         spared.retain(|id| self.can_be_spared(*id));
-        // In half of the runs it is the leader.
+        // Target the leader in half of the runs.
         if self.random.chance(500) {
             spared.retain(|id| self.says_to_lead(*id));
         }
@@ -26,16 +27,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return Ok(());
         }
         let id = self.random.pick(&spared);
-        self.say(format!("the disk of {id} hangs for ever"));
+        self.say(format!("the disk of {id} hangs indefinitely"));
         self.standstill(id).disk_hangs = true;
-        // A leader may notice it before there is any work.
+        // A leader may detect the hung disk before any command arrives.
         let until = self.now + self.random.below(400 * MILLI);
         while self.now < until {
             self.step()?;
         }
         let others: Vec<u64> = members.into_iter().filter(|other| *other != id).collect();
         self.commit_without(id, &others)?;
-        self.reach("a disk hung for ever, and the others went on");
+        self.reach("progress despite a permanently hung disk");
         self.cut_power(id);
         Ok(())
     }
@@ -44,7 +45,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let (before, until) = (self.clients.counts.applied, self.now + WITHOUT_NANOS);
         while self.clients.counts.applied == before {
             if self.now > until {
-                let text = format!("the disk of {id} hangs, and {others:?} commit nothing");
+                let text = format!("{others:?} cannot commit while the disk of {id} hangs");
                 self.violate("liveness", text);
             }
             if self.clients.open.is_empty() {

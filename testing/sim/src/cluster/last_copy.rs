@@ -1,8 +1,8 @@
-//! Losses that no code can make good. A majority is wiped, or members are restored from older copies of their directories.
-//! Writes may be lost then, so the usual checks end here, and this happens last in a run.
+//! Unrecoverable data loss: a majority is wiped, or members are restored from outdated backups.
+//! Acknowledged writes may be lost, so these scenarios run last and disable the usual checks.
 //!
-//! One replica still has everything. It keeps its data, stops serving once it sees that the others differ, and names the
-//! cause.
+//! One replica, the last copy, still has all data. It must keep that data, stop serving once it
+//! detects that the others have diverged, and report the cause.
 
 use std::fmt::Debug;
 
@@ -16,13 +16,14 @@ use super::world::{Due, World};
 use crate::clock::{MILLI, SECOND};
 use crate::report::{Violation, ensure};
 
-/// The time within which the others elect a leader, or the last copy notices that they differ.
+/// The deadline for the others to elect a leader, or for the last copy to detect the divergence.
 const PATIENCE: u64 = 20 * SECOND;
-/// Longer than an initial member without data waits for others that don't answer.
+/// A delay longer than the time for which an initial member without data waits for unreachable
+/// members.
 const LATE: u64 = 12 * SECOND;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Lets all replicas but one lose something, in some runs.
+    /// Makes all replicas except one lose data, in some runs.
     pub(super) fn leave_one_copy(&mut self) -> Result<(), Violation> {
         let kinds = [Fault::OlderCopy, Fault::WipedMajority];
         let kinds = kinds.into_iter().filter(|fault| self.faults.allows(*fault));
@@ -53,9 +54,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// ```text
-    ///   1   restored from an older copy     elects a leader together with 2
-    ///   2   was cut off, and is behind
-    ///   3   has everything                  comes back after that
+    ///   1   restored from an old backup     elects a leader together with 2
+    ///   2   was partitioned, and is lagging
+    ///   3   has all data                    restarts after the election
     /// ```
     fn restore_older_copies(&mut self, voters: Vec<u64>) -> Result<(), Violation> {
         let Some(leader) = self.leader().filter(|id| voters.contains(id)) else {
@@ -65,7 +66,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         others.retain(|id| *id != leader);
         let behind = others.split_off(others.len().div_ceil(2));
         let mut restored = self.in_any_order([others, vec![leader]].concat());
-        let last = restored.pop().expect("it has the leader");
+        let last = restored.pop().expect("list should contain the leader");
 
         let disks = restored.iter().map(|id| self.seats[id].disk.copy());
         let copies: Vec<SimDisk> = disks.collect();
@@ -74,7 +75,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
 
         self.say(format!(
-            "{restored:?} get older copies, and {last} has everything"
+            "{restored:?} are restored from outdated backups, and {last} has all data"
         ));
         let kept = self.begin_last_copy(last);
         for (id, copy) in restored.iter().zip(copies) {
@@ -91,28 +92,29 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.pass(20 * MILLI)?;
         }
         self.check_cause(last)?;
-        // It remembers the cause.
+        // The cause must persist across a restart.
         self.start(last);
         self.check_cause(last)?;
         self.reach(Fault::OlderCopy.name());
         self.check_kept(last, &kept)
     }
 
-    /// The wiped initial members must not bootstrap the group again while the last copy answers them.
+    /// Checks that wiped initial members do not bootstrap the cluster again while the last copy is
+    /// reachable.
     fn empty_majority(&mut self, voters: Vec<u64>) -> Result<(), Violation> {
         let majority = voters.len() / 2 + 1;
         let mut wiped = self.in_any_order(voters);
-        let last = wiped.pop().expect("there are three");
+        let last = wiped.pop().expect("there should be at least three voters");
         wiped.retain(|id| !self.seats[id].setup.bootstrap.initial_members.is_empty());
         wiped.truncate(majority);
         if wiped.len() < majority {
             return Ok(());
         }
-        self.say(format!("{wiped:?} are wiped, and {last} has everything"));
+        self.say(format!("{wiped:?} are wiped, and {last} has all data"));
         let kept = self.begin_last_copy(last);
         for id in &wiped {
             let directory_id = self.random.next() | 1;
-            let seat = self.seats.get_mut(id).expect("it is seated");
+            let seat = self.seats.get_mut(id).expect("replica should exist");
             seat.setup.bootstrap.directory_id = directory_id;
             self.replace_disk(*id, SimDisk::default());
         }
@@ -126,16 +128,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let late = self.random.pick(&[0, SECOND, LATE]);
         self.pass(late)?;
         self.start(last);
-        // Initial members ask only each other, and don't wait for ever.
+        // Initial members only contact each other, and only until a timeout.
         let is_initial_member = !self.seats[&last].setup.bootstrap.initial_members.is_empty();
         let is_asked = is_initial_member && late < LATE;
         let until = self.now + LATE;
         while self.now < until {
             self.pass(20 * MILLI)?;
             let initial_member = wiped.iter().find(|id| is_asked && self.says_to_lead(**id));
-            self.ensure(initial_member.is_none(), "bootstrapped once", || {
+            self.ensure(initial_member.is_none(), "single bootstrap", || {
                 format!(
-                    "replica {initial_member:?} was wiped, and leads though {last} has everything"
+                    "wiped replica {initial_member:?} became leader although {last} has all data"
                 )
             })?;
         }
@@ -143,7 +145,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.check_kept(last, &kept)
     }
 
-    /// Stops all replicas and ends the usual checks. Returns the log that the last copy must keep.
+    /// Stops all replicas and disables the usual checks. Returns the log that the last copy must
+    /// keep.
     fn begin_last_copy(&mut self, last: u64) -> Image {
         self.ledger.open().is_closed = true;
         for id in self.seats.keys().copied().collect::<Vec<_>>() {
@@ -156,7 +159,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn replace_disk(&mut self, id: u64, disk: SimDisk) {
-        let seat = self.seats.get_mut(&id).expect("it is seated");
+        let seat = self.seats.get_mut(&id).expect("replica should exist");
         seat.disk = disk;
         seat.durable.forget();
     }
@@ -172,8 +175,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         progress.map_or((0, 0), |progress| (progress.term, progress.committed))
     }
 
-    /// Cuts off those who shall be `behind`, and lets the leader commit three commands. Returns the index that `last` has committed
-    /// then, unless something came in between.
+    /// Partitions the replicas in `behind` and commits three commands on the leader. Returns the
+    /// resulting commit index of `last`, or `None` if the term changed or the commands were not
+    /// committed.
     pub(super) fn leave_behind(
         &mut self,
         behind: &[u64],
@@ -191,7 +195,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok((now == term && committed >= before + 3).then_some(committed))
     }
 
-    /// Waits until one of these replicas has applied another command. Returns whether one has.
+    /// Submits commands to these replicas until one is applied. Returns `false` on timeout.
     pub(super) fn commit_by(&mut self, ids: &[u64]) -> Result<bool, Violation> {
         let (before, until) = (self.clients.counts.applied, self.now + PATIENCE);
         while self.clients.counts.applied == before && self.now < until {
@@ -210,24 +214,24 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         ensure(holds, invariant, what).map_err(|violation| self.told(violation))
     }
 
-    /// Checks that the last copy has stopped, and says that the others have lost entries.
+    /// Checks that the last copy has stopped and reports that the others have lost entries.
     fn check_cause(&self, last: u64) -> Result<(), Violation> {
         let seat = &self.seats[&last];
-        let names_it = seat.last_words.contains("have lost entries");
+        let names_it = seat.last_words.contains("have lost committed entries");
         self.ensure(
             seat.running.is_none() && names_it,
-            "the last copy stops",
+            "last copy stops",
             || {
                 let words = &seat.last_words;
-                format!("the others have lost entries that {last} has, and it says: {words:?}")
+                format!("the others lost entries that {last} has, but its last error is {words:?}")
             },
         )
     }
 
     fn check_kept(&self, last: u64, kept: &Image) -> Result<(), Violation> {
         let now = self.seats[&last].durable.look().clone();
-        self.ensure(now.continues(kept), "the last copy is kept", || {
-            format!("{last} had everything: {kept}. Now it has {now}")
+        self.ensure(now.continues(kept), "last copy preserved", || {
+            format!("{last} had all data ({kept}), but now has {now}")
         })
     }
 }

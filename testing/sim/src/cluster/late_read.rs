@@ -1,5 +1,6 @@
-//! A leader loses its place while it reads entries that are not committed. Others replace them, and it leads again before the
-//! read ends. Then it must not send what it has read.
+//! Scenario: a leader steps down while reading uncommitted entries from its log. The entries are
+//! overwritten, and the replica is re-elected before the read completes. It must not send the stale
+//! entries.
 
 use std::fmt::Debug;
 
@@ -12,7 +13,7 @@ use super::world::World;
 use crate::report::Violation;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Leads a group at rest through these steps. Random faults hardly ever take them all.
+    /// Runs the scenario on a settled cluster. Random faults almost never produce this sequence.
     pub(super) fn replace_what_is_read(&mut self) -> Result<(), Violation> {
         let is_allowed = self.faults.allows(Fault::LateRead) && !self.may_lose_contact();
         let can_be_spared = |leader: &u64| self.checks.are_enough(|other| other != *leader);
@@ -24,7 +25,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let mut others = self.members();
         others.retain(|id| *id != leader);
-        self.say(format!("{leader} is to lose its place while it reads"));
+        self.say(format!("{leader} will step down during a log read"));
         if self.read_uncommitted(leader, &others)?
             && let Some(successor) = self.replace_entries(leader, &others)?
         {
@@ -34,31 +35,32 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(())
     }
 
-    /// Lets the leader begin to read entries that only it has. Returns whether it does. Entries that are not committed are in
-    /// memory until a restart.
+    /// Makes the leader start reading entries that no other replica has, and returns whether that
+    /// worked. This requires a restart, because uncommitted entries otherwise stay in memory.
     fn read_uncommitted(&mut self, leader: u64, others: &[u64]) -> Result<bool, Violation> {
         for id in others.iter().chain([&leader]) {
             self.break_down(*id, Fault::Isolated);
         }
-        // A start always reads the last write into memory, so there are several.
+        // Use several writes, because startup always loads the last one into memory.
         for _ in 0..3 {
             self.ask_for_command(leader);
             self.pass(self.election_nanos() / 6)?;
         }
         self.break_down(leader, Fault::Kill);
-        let seat = self.seats.get_mut(&leader).expect("it led");
+        let seat = self.seats.get_mut(&leader).expect("leader should exist");
         seat.setup.tail_bytes = 0;
         self.start(leader);
         self.delay_reads(leader, true);
-        // The others don't hear each other, so only it can be elected.
+        // The others cannot reach each other, so only this replica can be elected.
         self.cut.retain(|link| link.0 != leader && link.1 != leader);
         let leads = self.step_until(|world| world.says_to_lead(leader))?;
         self.pass(self.election_nanos() / 2)?;
         Ok(leads)
     }
 
-    /// Lets the others elect a successor, which replaces those entries. One follower is cut off before it gets the new ones.
-    /// Returns the successor if all that has happened.
+    /// Waits for a successor to be elected and to overwrite those entries. One follower is
+    /// partitioned before it receives the new entries. Returns the successor if all steps
+    /// succeeded.
     fn replace_entries(&mut self, leader: u64, others: &[u64]) -> Result<Option<u64>, Violation> {
         self.cut.clear();
         self.break_down(leader, Fault::Isolated);
@@ -78,7 +80,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(self.commit_by(&[leader])?.then_some(successor))
     }
 
-    /// Gives leadership back. The leader then reads the same indexes for the follower that was cut off.
+    /// Transfers leadership back. The leader then reads the same indexes again for the partitioned
+    /// follower.
     fn lead_again(&mut self, leader: u64, successor: u64) -> Result<(), Violation> {
         self.delay_reads(leader, false);
         let (answer, pending) = Answer::new();
@@ -91,7 +94,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn delay_reads(&mut self, id: u64, are_delayed: bool) {
-        let seat = self.seats.get_mut(&id).expect("it is seated");
+        let seat = self.seats.get_mut(&id).expect("replica should exist");
         if let Some(running) = &mut seat.running {
             running.delay_reads(are_delayed);
         }

@@ -1,5 +1,5 @@
-//! The commands that replicas have applied. All replicas must agree on each command, its response and the state after
-//! it.
+//! A record of all applied commands. All replicas must agree on each command, its response and the
+//! resulting state.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,27 +10,27 @@ use little_raft::raw::{Bytes, Position};
 use super::upgrade::Observed;
 use crate::report::Violation;
 
-/// The most characters of a command that a violation shows.
+/// The maximum number of characters of a command shown in a violation.
 const SHOWN_MAX: usize = 60;
 
-/// The index of the entry of a command.
+/// The log index of a command.
 pub(super) type Place = u64;
 
-/// A replica from one of its starts to its end.
+/// One incarnation of a replica, from startup until it stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Life {
     pub(super) id: u64,
-    /// The number of the start.
+    /// The incarnation number.
     pub(super) start: u64,
 }
 
 impl fmt::Display for Life {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "replica {} (start {})", self.id, self.start)
+        write!(f, "replica {} (incarnation {})", self.id, self.start)
     }
 }
 
-/// A command that a replica applies, and the outcome.
+/// An applied command and its result.
 #[derive(Debug)]
 pub(super) struct Applied {
     pub(super) term: u64,
@@ -47,16 +47,16 @@ pub(super) struct Applied {
 pub(super) struct Ledger {
     /// The simulated time, in nanoseconds.
     pub(super) now: u64,
-    /// Each command as it was applied first, and when.
+    /// The first application of each command, with its time.
     applied: BTreeMap<Place, (u64, Applied)>,
     places: BTreeMap<u64, Place>,
     pub(super) upgrade: Observed,
     pub(super) violation: Option<Violation>,
-    /// Whether violations count no more, because replicas were made to lose what they had promised to keep.
+    /// Whether violations are ignored, because a scenario has deliberately destroyed durable data.
     pub(super) is_closed: bool,
 }
 
-/// The ledger that all replicas write to.
+/// A ledger shared by all replicas.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SharedLedger(Arc<Mutex<Ledger>>);
 
@@ -68,14 +68,14 @@ impl SharedLedger {
 }
 
 impl Ledger {
-    /// Notes that a replica has applied a command.
+    /// Records that a replica has applied a command.
     pub(super) fn record(&mut self, place: Place, new: Applied) {
         if let Some((at, known)) = self.applied.get(&place) {
             if let Some(what) = known.contradicts(&new) {
                 let (first, second) = (seconds(*at), seconds(self.now));
                 let (known, new) = (known.by, new.by);
                 let text = format!(
-                    "{what}, at {}: {known} applied it after {first}, and {new} after {second}",
+                    "{what}, at index {}: {known} applied it at {first}, and {new} at {second}",
                     place
                 );
                 self.violate("state machine safety", text);
@@ -86,12 +86,13 @@ impl Ledger {
             let (command, by) = (readable(&new.command), new.by);
             let (before, again) = (before, place);
             let text = format!("{by} applied {command} at {before}, and again at {again}");
-            self.violate("applied once", text);
+            self.violate("exactly once", text);
         }
         self.applied.insert(place, (self.now, new));
     }
 
-    /// Compares the state that a replica has restored from a snapshot. It is about to apply the command at `next`.
+    /// Checks the digest of a state restored from a snapshot, just before the command at `next` is
+    /// applied.
     pub(super) fn compare(&mut self, by: Life, next: Place, digest: Option<u64>) {
         let before = self.applied.range(..next).next_back();
         let Some((place, (_, known))) = before else {
@@ -100,29 +101,29 @@ impl Ledger {
         let differs = matches!((known.digest, digest), (Some(known), Some(own)) if known != own);
         if differs {
             let text = format!(
-                "{by} was restored from a snapshot, and its state is not what {} had after {} at {}: the snapshot forgets \
-                 something, or restoring does",
+                "{by} was restored from a snapshot, but its state differs from that of {} after \
+                 {} at {}: the snapshot or the restore code omits some state",
                 known.by,
                 readable(&known.command),
                 place
             );
-            self.violate("snapshots are whole", text);
+            self.violate("snapshot completeness", text);
         }
     }
 
-    /// Returns the last index with a command.
+    /// Returns the index of the last command.
     pub(super) fn last(&self) -> u64 {
         let last = self.applied.last_key_value();
         last.map_or(0, |(index, _)| *index)
     }
 
-    /// Returns the indices and numbers of all commands in their order.
+    /// Returns the index and tag of each command, in log order.
     pub(super) fn commands(&self) -> impl Iterator<Item = (u64, u64)> {
         let applied = self.applied.iter();
         applied.map(|(index, (_, applied))| (*index, applied.tag))
     }
 
-    /// Returns where a command was applied, and its response.
+    /// Returns the log position and response of a command, if it was applied.
     pub(super) fn find(&self, tag: u64) -> Option<(Position, &str)> {
         let place = self.places.get(&tag)?;
         let (_, Applied { term, response, .. }) = self.applied.get(place)?;
@@ -138,7 +139,7 @@ impl Ledger {
         })
     }
 
-    /// Notes a violation. Only the first one of a run counts.
+    /// Records a violation. Only the first one in a run is kept.
     pub(super) fn violate(&mut self, invariant: &'static str, what: String) {
         if !self.is_closed {
             self.violation.get_or_insert(Violation { invariant, what });
@@ -149,33 +150,33 @@ impl Ledger {
 impl Applied {
     fn contradicts(&self, new: &Self) -> Option<String> {
         let (ours, theirs) = (readable(&self.command), readable(&new.command));
-        let cause = "the state machine is not deterministic, or a snapshot forgets something";
+        let cause = "the state machine is not deterministic, or its snapshot is incomplete";
         if self.tag != new.tag {
             return Some(format!("two replicas applied {ours} and {theirs}"));
         }
         if self.version != new.version {
             let (first, second) = (self.version, new.version);
             return Some(format!(
-                "two replicas applied {ours} at the versions {first} and {second}"
+                "two replicas applied {ours} at versions {first} and {second}"
             ));
         }
         if self.response != new.response {
             let (first, second) = (&self.response, &new.response);
             return Some(format!(
-                "two replicas answered {ours} with {first} and {second} ({cause})"
+                "two replicas responded to {ours} with {first} and {second} ({cause})"
             ));
         }
         let differ = self.digest.and(new.digest).is_some() && self.digest != new.digest;
-        differ.then(|| format!("after {ours} the states of two replicas differ ({cause})"))
+        differ.then(|| format!("two replicas diverged after {ours} ({cause})"))
     }
 }
 
-/// Returns a simulated time as text.
+/// Formats a simulated time in seconds.
 fn seconds(nanos: u64) -> String {
     format!("{:.3} s", nanos as f64 / 1e9)
 }
 
-/// Returns the command as text. The end of a long one is left out.
+/// Formats a command, truncating it if it is long.
 fn readable(command: &[u8]) -> String {
     let text = match std::str::from_utf8(command) {
         Ok(text) => text.escape_debug().to_string(),

@@ -1,5 +1,6 @@
-//! The loss of one replica's data: its disk is wiped (rule 13), or a file is damaged (rule 3). The replica heals (`healing.rs`),
-//! or the operator replaces it by a new one, perhaps under the same id. Until then no other replica loses data, and no other member is removed.
+//! Data loss on one replica, through a wiped disk or a corrupted file. The replica either repairs
+//! itself (`healing.rs`) or is replaced by the operator, possibly under the same ID. Until then, no
+//! other replica loses data and no other member is removed.
 
 use std::ffi::OsStr;
 use std::fmt::Debug;
@@ -15,52 +16,54 @@ use super::fault::Fault;
 use super::world::{Due, World, address};
 use crate::clock::{MILLI, SECOND};
 
-/// A group with fewer voters can't lose one.
+/// The minimum number of voters needed to tolerate the loss of one.
 const VOTERS_MIN: usize = 3;
 /// The directory of the log and the snapshots.
 pub(super) const LOG_DIR: &str = "replica";
 pub(super) const SNAPSHOTS_DIR: &str = "replica/snapshots";
-/// A membership change that ended longer ago than this can't have messages on their way.
+/// The time after a membership change by which none of its messages can still be in flight.
 const QUIET_NANOS: u64 = 2 * SECOND;
 
 /// The state of the replica that has lost data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DataLoss {
-    /// This file of this replica is damaged. The replica may not have noticed.
+    /// This file is corrupted. The replica may not have detected it yet.
     Rotten(u64, PathBuf),
-    /// This replica has found its damage, and asks to give up its data. The flag says whether its state machine's files are whole.
+    /// The replica has detected corruption and is requesting re-admission. The flag is true if its
+    /// state machine's files are intact.
     Damaged(u64, bool),
-    /// This replica has found damage to its state only, and fetches a snapshot. The flag is the same.
+    /// Only the replica's state is corrupted, and it is fetching a snapshot. The flag is the same
+    /// as above.
     Stateless(u64, bool),
-    /// This replica has begun anew, and is no voter again yet.
+    /// The replica has restarted empty and has not been promoted to voter yet.
     Healing(u64),
-    /// This replica is to be removed.
+    /// The replica is waiting to be removed.
     Lost(u64),
     /// This replica replaces the lost one.
     Replaced(u64),
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Whether a file of this replica is damaged.
+    /// Returns whether a file of this replica is corrupted.
     pub(super) fn is_rotten(&self, id: u64) -> bool {
         matches!(&self.data_loss, Some(DataLoss::Rotten(rotten, _)) if *rotten == id)
     }
 
-    /// Whether this replica may know less than before. If the only copy of an entry here was a received snapshot,
-    /// damage to that snapshot loses it.
+    /// Returns whether this replica may have lost entries, which happens when their only local copy
+    /// is a received snapshot that has been corrupted.
     pub(super) fn may_forget(&self, id: u64) -> bool {
         let has_arrived = |path: &Path| path.extension().is_some_and(|extension| extension == "part");
         matches!(&self.data_loss, Some(DataLoss::Rotten(rotten, path)) if *rotten == id && has_arrived(path))
     }
 
-    /// Whether the group can go on without `id`, whatever happens to it.
+    /// Returns whether the cluster can tolerate any failure of `id`.
     pub(super) fn can_be_spared(&self, id: u64) -> bool {
         let members = self.members();
         let is_settled = members.contains(&id) && self.is_unchanging();
         let newest = self.checks.members();
         let knows_members = |member: &u64| match self.seats.get(member).map(|seat| &seat.running) {
             Some(Some(running)) => {
-                // A replica forgets a membership that is not durable when it crashes.
+                // A membership that is not durable is lost in a crash.
                 let raft = Some(running.raft()).filter(|raft| raft.durable() >= raft.committed());
                 raft.and_then(Raft::settled_membership) == Some(newest)
             }
@@ -71,32 +74,33 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.data_loss.is_none() && is_settled && all_agree
     }
 
-    /// Whether no membership change is under way, and none that timed out can still be made.
+    /// Returns whether no membership change is in progress, and no timed-out change can still take
+    /// effect.
     pub(super) fn is_unchanging(&self) -> bool {
         self.changes.is_empty()
             && self.joins.is_empty()
             && self.last_change + QUIET_NANOS <= self.now
     }
 
-    /// Replaces the disk by an empty one, and starts the replica again.
+    /// Replaces the disk with an empty one and restarts the replica.
     pub(super) fn wipe(&mut self, id: u64) {
         if self.wipe_before_repair() {
             return;
         }
         if self.may_lose_again(id) {
-            self.reach("a disk was wiped during its repair");
+            self.reach("disk wiped during repair");
         } else if !self.can_be_spared(id) {
             return;
         }
-        self.reach("a disk was wiped");
+        self.reach("disk wiped");
         self.end(id);
         if self.seats[&id].setup.heals {
             return self.begin_healing(id, SimDisk::default());
         }
         self.give_new_directory(id, SimDisk::default());
-        let seat = self.seats.get_mut(&id).expect("it is seated");
+        let seat = self.seats.get_mut(&id).expect("replica should exist");
         if seat.setup.bootstrap.initial_members.len() == 1 {
-            // The only initial member of a group would bootstrap it again. So it is started as a new member.
+            // A sole initial member would bootstrap the cluster again, so start it as a new member.
             seat.setup.bootstrap.initial_members.clear();
         }
         self.data_loss = Some(DataLoss::Lost(id));
@@ -104,12 +108,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(SECOND, Due::Operate);
     }
 
-    /// Gives a replica that doesn't run a disk on which its next start makes a new data directory.
+    /// Gives a stopped replica a disk on which it creates a new data directory at the next startup.
     pub(super) fn give_new_directory(&mut self, id: u64, disk: SimDisk) {
         let directory_id = self.random.next() | 1;
         self.replace_disk(id, disk);
         self.checks.lose(id);
-        let seat = self.seats.get_mut(&id).expect("it is seated");
+        let seat = self.seats.get_mut(&id).expect("replica should exist");
         seat.setup.bootstrap.directory_id = directory_id;
         seat.is_gone = false;
     }
@@ -126,8 +130,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if !self.can_be_spared(id) {
             return;
         }
-        let seat = self.seats.get_mut(&id).expect("it is seated");
-        let running = seat.running.as_mut().expect("it can be spared");
+        let seat = self.seats.get_mut(&id).expect("replica should exist");
+        let running = seat.running.as_mut().expect("replica should be running");
         if running.rest().is_err() {
             return;
         }
@@ -148,16 +152,17 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Starts a damaged replica again. It must find the damage, or have lost nothing.
+    /// Restarts a corrupted replica. It must either detect the corruption or have lost nothing.
     pub(super) fn start_rotten_again(&mut self) {
         if let Some(DataLoss::Rotten(id, _)) = self.data_loss {
-            self.seats.get_mut(&id).expect("it is seated").running = None;
+            self.seats.get_mut(&id).expect("replica should exist").running = None;
             self.seats[&id].disk.survive_kill();
             self.start(id);
         }
     }
 
-    /// Gives up a replica that does not start because of its damage. The error must name the file.
+    /// Handles a replica that cannot start because of corruption. The error must name the corrupted
+    /// file.
     pub(super) fn give_up(&mut self, id: u64, error: &str) {
         let rotten = self.data_loss.take();
         self.data_loss = Some(DataLoss::Lost(id));
@@ -168,12 +173,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(DataLoss::Rotten(_, path)) = rotten
             && !error.contains(&*self.known_as(id, &path).to_string_lossy())
         {
-            let text = format!("replica {id}, whose {} rotted: {error}", path.display());
-            self.violate("damage is named", text);
+            let text = format!("the error of replica {id} does not name the corrupted file {}: {error}", path.display());
+            self.violate("corruption reporting", text);
         }
-        self.reach("damage was found");
-        self.say(format!("{id} is given up: {error}"));
-        let seat = self.seats.get_mut(&id).expect("it is seated");
+        self.reach("corruption detected");
+        self.say(format!("{id} cannot start because of corruption: {error}"));
+        let seat = self.seats.get_mut(&id).expect("replica should exist");
         seat.running = None;
         seat.is_gone = true;
         match seat.setup.heals {
@@ -182,8 +187,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Returns the path that the error must contain. A lost snapshot is only missed in its directory. A received
-    /// snapshot is installed at once, and has its name only then.
+    /// Returns the path that the error must contain. A missing snapshot can only be reported by its
+    /// directory. A received snapshot is renamed when it is installed, so its final name is
+    /// reported.
     fn known_as<'p>(&self, id: u64, path: &'p Path) -> &'p Path {
         let is_gone = !self.seats[&id].disk.paths().iter().any(|existing| existing == path);
         match path.extension().and_then(OsStr::to_str) {
@@ -193,7 +199,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Does the operator's next step.
+    /// Performs the operator's next action.
     pub(super) fn operate(&mut self) {
         let members = self.members();
         let is_busy = !self.changes.is_empty() || members.is_empty();
@@ -206,10 +212,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.change(id, vec![Change::Remove(ReplicaId(id))]);
             }
             Some(DataLoss::Lost(id)) => {
-                let seat = self.seats.get_mut(&id).expect("it is seated");
+                let seat = self.seats.get_mut(&id).expect("replica should exist");
                 (seat.running, seat.is_gone) = (None, true);
                 let is_witness = seat.setup.is_witness;
-                // The operator adds a replica at the first address of its id, and that may be another one's by now.
+                // A replica is added at the original address of its ID, which another replica may
+                // have taken after a move.
                 let new = match self.random.chance(500) && !self.faults.allows(Fault::Move) {
                     true => self.return_under_old_id(id),
                     false => self.newcomer(is_witness),
@@ -225,12 +232,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(after, Due::Operate);
     }
 
-    /// A late message of the old directory may have bound that one again. A replica that doesn't heal is then replaced once more.
+    /// Checks whether the replacement is complete. A delayed message may have bound the old data
+    /// directory again, in which case a replica without self-healing is replaced once more.
     fn look_at_replacement(&mut self, new: u64) {
         let member = self.checks.members().member(ReplicaId(new));
         match member.and_then(|member| member.directory_id) {
             Some(bound_to) if bound_to == self.seats[&new].setup.bootstrap.directory_id => {
-                self.reach("a lost replica was replaced");
+                self.reach("lost replica replaced");
                 self.data_loss = None;
             }
             Some(_) => self.data_loss = Some(DataLoss::Lost(new)),
@@ -238,14 +246,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Starts a new replica under the id of one that was removed, as a server does whose id comes from its address.
+    /// Starts a new replica with the ID of a removed one, like a server that derives its ID from
+    /// its address.
     fn return_under_old_id(&mut self, id: u64) -> u64 {
-        self.reach("a replica returned under its old id");
+        self.reach("replica ID reused");
         self.give_new_directory(id, SimDisk::default());
         let bootstrap = &mut self
             .seats
             .get_mut(&id)
-            .expect("it is seated")
+            .expect("replica should exist")
             .setup
             .bootstrap;
         bootstrap.initial_members.clear();
@@ -262,14 +271,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         })
     }
 
-    /// Asks any member but `about` for this change.
+    /// Requests this change through any member except `about`.
     fn change(&mut self, about: u64, changes: Vec<Change>) {
         if let Some(by) = self.other_member(about) {
             self.propose_change(by, changes, None);
         }
     }
 
-    /// Draws a running member other than this one. A replica that is no member knows no leader.
+    /// Picks a running member other than `id`. Non-members are excluded because they have no
+    /// leader.
     pub(super) fn other_member(&mut self, id: u64) -> Option<u64> {
         let members = self.members();
         let others = self
@@ -280,8 +290,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 }
 
-/// Whether all members know each other's data directories, and enough voters are left without `id`, one of which can
-/// lead.
+/// Returns whether all members are bound to a data directory, and enough voters remain without
+/// `id`, including an eligible leader.
 pub(super) fn survives(settled: &Membership, id: u64, members: &[u64]) -> bool {
     let member = |id: &u64| settled.member(ReplicaId(*id));
     let is_bound = |id: &u64| member(id).is_some_and(|member| member.directory_id.is_some());

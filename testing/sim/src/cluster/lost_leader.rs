@@ -1,4 +1,5 @@
-//! A dead leader costs nobody a call (rule 9): the members that survive it get all their commands applied.
+//! Checks that requests survive leader failover: all commands submitted to the surviving members
+//! are applied.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -11,13 +12,14 @@ use super::world::World;
 use crate::clock::MILLI;
 use crate::report::Violation;
 
-/// How many commands the survivors get before the leader is lost, and how many after it.
+/// The number of commands submitted before the leader fails, and again after.
 const COMMANDS: u64 = 4;
-/// The time of each command. Slow disks and split votes may need several elections.
+/// The timeout of each command. Slow disks and split votes may require several elections.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Takes the leader from a group at rest while the others have commands. Only a snapshot may hide the outcome of one.
+    /// Fails the leader of a settled cluster while the other members have pending commands. Only a
+    /// snapshot installation may cause an unknown outcome.
     pub(super) fn lose_the_leader(&mut self) -> Result<(), Violation> {
         let can_be_spared = |leader: &u64| self.checks.are_enough(|other| other != *leader);
         let Some(leader) = self.leader().filter(can_be_spared) else {
@@ -42,10 +44,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let lost =
             2 * COMMANDS - (now.applied - before.applied) - (now.overtaken - before.overtaken);
         if lost > 0 {
-            let text = format!("the loss of leader {leader} cost the others {lost} commands");
-            self.violate("a dead leader costs no call", text);
+            let text = format!("{lost} commands failed because of the failure of leader {leader}");
+            self.violate("requests survive failover", text);
         }
-        self.reach("a leader was lost, and no call with it");
+        self.reach("failover without failed requests");
         self.repair(leader);
         self.start(leader);
         self.check()

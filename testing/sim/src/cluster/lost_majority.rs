@@ -1,5 +1,6 @@
-//! A majority that is lost for good. The operator recovers the group from the remaining replica (`recover_group`). That
-//! one has all committed entries, so nothing may be lost. Some of the lost replicas come back and find no group.
+//! Quorum-loss recovery. The operator recovers the cluster from the surviving replica with
+//! `recover_group`. That replica has all committed entries, so nothing may be lost. Some of the
+//! lost replicas return later and must not be able to rejoin.
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -16,7 +17,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(survivor) = self.survivor() else {
             return;
         };
-        self.reach("a majority was lost");
+        self.reach("quorum lost");
         let members = self.members();
         let others = members.iter().copied().filter(|id| *id != survivor);
         let running = self.seats[&survivor].running.as_ref();
@@ -28,24 +29,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             if number < back_max {
                 self.down(id);
             } else {
-                self.seats.get_mut(&id).expect("it is seated").is_gone = true;
+                self.seats.get_mut(&id).expect("replica should exist").is_gone = true;
             }
         }
         self.end(survivor);
         self.seats[&survivor].disk.cut_power(&mut self.random);
-        self.say(format!("{survivor} is all that is left"));
+        self.say(format!("{survivor} is the only survivor"));
         self.checks.recovered(survivor);
         self.recover(survivor);
         self.down(survivor);
     }
 
-    /// Returns the leader of a group at rest, if it has a state machine, and has stored all committed entries.
+    /// Returns the leader of a settled cluster, if it is a full replica and its whole log is
+    /// durable.
     fn survivor(&self) -> Option<u64> {
         let leader = self
             .leader()
             .filter(|id| !self.seats[id].setup.is_witness)?;
         let progress = self.seats[&leader].running.as_ref()?.progress();
-        // A leader may not know that it was deposed by a replica that has crashed since.
+        // A leader may be unaware of a higher term on a replica that has since crashed.
         let is_newest = self
             .members_running()
             .all(|replica| replica.progress().term <= progress.term);
@@ -54,7 +56,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         (has_all && self.can_be_spared(leader)).then_some(leader)
     }
 
-    /// Recovers the group. If the power fails meanwhile, it is done again.
+    /// Recovers the cluster, and retries if a power failure interrupts the recovery.
     fn recover(&mut self, id: u64) {
         self.seats[&id].disk.set_room(None);
         self.seats[&id].disk.fail_reads(None);
@@ -65,7 +67,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let mut recovered = self.try_to_recover(id);
         if recovered.is_err() && self.seats[&id].disk.is_disturbed() {
-            self.reach("a recovery was cut short");
+            self.reach("quorum-loss recovery interrupted");
             self.seats[&id].disk.cut_power(&mut self.random);
             recovered = self.try_to_recover(id);
         }
@@ -73,7 +75,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         match recovered {
             Ok(cluster) => {
                 self.cluster = cluster;
-                // Its members are others now.
+                // Recovery has rewritten the membership on disk.
                 self.seats[&id].durable.forget();
             }
             Err(error) => self.violate("recovery", format!("replica {id}: {error}")),

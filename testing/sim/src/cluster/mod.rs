@@ -1,8 +1,8 @@
-//! The simulated cluster: the library's engine, the log in files, snapshots and sessions, with a state machine of
-//! yours.
+//! The simulated cluster, which runs the real engine, WAL, snapshots and sessions with a
+//! user-supplied state machine.
 //!
-//! The module `checks` looks into the algorithm after each step. All other checks see what users and state machines
-//! see.
+//! The `checks` module inspects the algorithm's internal state after each step. All other checks
+//! only use what clients and state machines can observe.
 
 mod at_rest;
 mod calls;
@@ -70,7 +70,8 @@ pub use self::simulation::{Options, Simulation};
 use crate::random::Random;
 use crate::report::Report;
 
-/// The source of chance for a workload. It is the same in every run of a seed.
+/// The random number generator for a workload. It produces the same sequence in every run of a
+/// seed.
 pub struct Chance<'a>(&'a mut Random);
 
 impl Chance<'_> {
@@ -80,7 +81,7 @@ impl Chance<'_> {
     }
 }
 
-/// The sum of many runs without a violation.
+/// Statistics for a set of successful runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Passed {
@@ -88,29 +89,29 @@ pub struct Passed {
     pub seeds: u64,
     /// The simulated time, in nanoseconds.
     pub virtual_nanos: u64,
-    /// The number of commands that were applied and answered.
+    /// The number of commands that were applied and acknowledged.
     pub applied: u64,
     /// The number of commands that were not applied or have an unknown outcome.
     pub refused: u64,
     /// The number of linearizable reads.
     pub reads: u64,
-    /// How often each kind of fault and each situation was reached.
+    /// The number of times each fault and coverage point was reached.
     pub reached: std::collections::BTreeMap<&'static str, u64>,
 }
 
-/// A run with a violation, made as short as possible.
+/// A failed run, shrunk to a minimal reproduction.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Failed {
     /// The seed.
     pub seed: u64,
-    /// The name of the violated invariant: one word or a few.
+    /// The name of the violated invariant.
     pub invariant: &'static str,
     /// The simulated time until the violation, in nanoseconds.
     pub virtual_nanos: u64,
-    /// The details, and the last events before it.
+    /// A description of the violation, followed by the events leading up to it.
     pub what: String,
-    /// The options that repeat the violation.
+    /// The options that reproduce the violation.
     pub options: Options,
 }
 
@@ -125,13 +126,13 @@ impl fmt::Display for Failed {
             "seed {seed}, after {seconds:.3} s: {}: {}",
             self.invariant, self.what
         )?;
-        write!(f, "\nIt takes {rough_ms} ms with no faults but {faults}.")?;
+        write!(f, "\nShrunk to {rough_ms} ms with these faults: {faults}.")?;
         let command = repeat::command(seed, &self.options);
-        write!(f, "\nRepeat it with: {command}")
+        write!(f, "\nReproduce it with: {command}")
     }
 }
 
-/// The same text, so that a test that calls `unwrap` can be read.
+/// Uses the `Display` output, so that the panic message of `unwrap` is readable.
 impl fmt::Debug for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -140,19 +141,22 @@ impl fmt::Debug for Failed {
 
 impl std::error::Error for Failed {}
 
-/// Runs a group of your state machine once for each seed. Replicas crash, messages are lost, links are cut, disks fail
-/// and fill up, members and leaders change. `make` makes a state machine in its first state, and `workload` makes
-/// commands.
+/// Simulates a cluster of your state machine once per seed, with crashes, message loss, partitions,
+/// failing and full disks, membership changes and failovers. `make` creates a state machine in its
+/// initial state, and `workload` generates commands.
 ///
-/// This finds state machines that are not deterministic (they look at a clock, or iterate over a hash map), snapshots
-/// that lack something, and mistakes of the library. If the state machine has a [`digest`], its state is compared after
-/// every command. Otherwise only the responses are compared.
+/// This detects nondeterministic state machines (for example, ones that read a clock or iterate
+/// over a hash map), incomplete snapshots, and bugs in the library. If the state machine has a
+/// [`digest`], the replicas' states are compared after every command. Otherwise, only the responses
+/// are compared.
 ///
 /// [`digest`]: RawStateMachine::digest
 ///
 /// # Errors
-/// The first run with a violation, with as few kinds of faults and as little time as possible. Its text ends with the command
-/// that repeats this run alone in the same test, and prints each event.
+///
+/// Returns the first run that violates an invariant, shrunk to as few fault kinds and as short a
+/// duration as possible. The error message ends with a command that reproduces the run in the same
+/// test and prints each event.
 ///
 /// ```
 /// # use little_raft::raw::Encoding;
@@ -174,7 +178,8 @@ impl std::error::Error for Failed {}
 /// little_raft_sim::simulate(Counter::default, |chance| encode(chance.below(10)), 1..=3).unwrap();
 /// ```
 ///
-/// An invariant of your own is an assertion in `apply`. This state machine is not deterministic:
+/// To check your own invariants, add assertions to `apply`. The following state machine fails
+/// because it is not deterministic:
 ///
 /// ```
 /// # use std::time::SystemTime;
@@ -205,11 +210,13 @@ pub fn simulate<M: RawStateMachine<Response: Debug>>(
     Simulation::new(make, workload).run_all(seeds)
 }
 
-/// Does the same with a state machine that stores its state itself. `make` opens it at each start, on the disk of its
-/// replica. All its paths begin with `machine/`. Its files have the same power cuts and failures as the log.
+/// Like [`simulate`], but for a state machine that persists its own state. `make` opens it on the
+/// replica's disk at each startup. All its paths must start with `machine/`. Its files are subject
+/// to the same power failures and I/O errors as the log.
 ///
 /// # Errors
-/// The same as those of [`simulate`].
+///
+/// See [`simulate`].
 pub fn simulate_durable<M: RawStateMachine<Response: Debug>>(
     make: impl Fn(&SimDisk) -> io::Result<M>,
     workload: impl FnMut(&mut Chance<'_>) -> Vec<u8>,
@@ -231,7 +238,7 @@ impl Passed {
         });
     }
 
-    /// Adds the numbers of `one`.
+    /// Adds the statistics of `one` to `self`.
     pub fn add(&mut self, one: &Self) {
         self.seeds += one.seeds;
         self.virtual_nanos += one.virtual_nanos;

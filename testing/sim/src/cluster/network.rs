@@ -1,5 +1,5 @@
-//! The addresses of replicas. A message finds its way by the search that the library's network uses, so replicas may move:
-//! one to a new address, two to each other's, or a majority at once.
+//! Replica addresses. Messages are routed with the real transport's address discovery, so replicas
+//! can move: one to a new address, two by swapping addresses, or a majority at once.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -16,16 +16,16 @@ use super::fault::Fault;
 use super::world::{Due, World, address};
 use crate::clock::MILLI;
 
-/// Faults after which a member may be gone for good.
+/// Faults that can remove a member permanently.
 const DESTRUCTIVE: [Fault; 4] = [Fault::Members, Fault::Wipe, Fault::Rot, Fault::LostMajority];
 
-/// The addresses of all replicas, and what these know of each other.
+/// The address of each replica, and the addresses that it has for its peers.
 #[derive(Default)]
 pub(super) struct Network {
     homes: BTreeMap<u64, Home>,
     /// The open connections, each with the address that was dialed.
     connections: BTreeMap<(u64, u64), String>,
-    /// The number of addresses that were given out later.
+    /// The number of new addresses assigned by moves.
     new_addresses: u64,
 }
 
@@ -35,7 +35,7 @@ struct Home {
     known: Addresses,
 }
 
-/// A replica that has asked a member to accept it, and hasn't started yet.
+/// A replica that has requested to join and has not started yet.
 pub(super) struct Joining {
     id: u64,
     asked: u64,
@@ -62,7 +62,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         seat.is_some_and(|seat| seat.running.is_some())
     }
 
-    /// Forgets what the replica knew before its start, and tells it where it is.
+    /// Resets the connections and known addresses of a restarted replica, and reports its own
+    /// address to it.
     pub(super) fn settle_in(&mut self, id: u64) {
         if !self.has_addresses() {
             return;
@@ -75,8 +76,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.give(id, found);
     }
 
-    /// Returns whether a message finds the other replica. The sender has connections to all members, whether it has something to
-    /// say to them or not: a new learner may be the only one that all others find.
+    /// Returns whether `from` can reach `to`. The sender connects to all members, even those that
+    /// it has no messages for, because a new learner may be the only member that all others can
+    /// reach.
     pub(super) fn finds(&mut self, from: u64, to: u64) -> bool {
         if !self.has_addresses() {
             return true;
@@ -89,7 +91,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.connect(from, to)
     }
 
-    /// Dials the other replica, unless there is a connection. Returns whether there is one now.
+    /// Connects to the other replica if necessary, and returns whether a connection exists.
     fn connect(&mut self, from: u64, to: u64) -> bool {
         if self.network.connections.contains_key(&(from, to)) && self.runs(to) {
             return true;
@@ -105,14 +107,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.greet(from, to);
         let is_elsewhere = self.network.home(from).known.recorded(ReplicaId(to)) != Some(&found);
         if is_elsewhere {
-            self.reach("a replica was found at an address that was not recorded");
+            self.reach("replica discovered at an unrecorded address");
         }
         self.network.connections.insert((from, to), found.clone());
         self.give(from, EngineInput::Found(ReplicaId(to), found));
         true
     }
 
-    /// Takes over the addresses that the group has recorded, and closes connections to other ones. Returns the members.
+    /// Adopts the addresses in the membership, closes connections to outdated addresses, and
+    /// returns the member IDs.
     fn look_up_members(&mut self, from: u64) -> Vec<u64> {
         let Some(running) = self.seats.get(&from).and_then(|seat| seat.running.as_ref()) else {
             return Vec::new();
@@ -158,7 +161,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         found.map(|(_, address)| address)
     }
 
-    /// A replica that can't find another asks those that it finds where all are.
+    /// Requests addresses from all reachable members when `to` cannot be found.
     fn ask_others(&mut self, from: u64, to: u64) {
         let others = self.look_up_members(from).into_iter();
         let others: Vec<u64> = others.filter(|other| *other != from && *other != to).collect();
@@ -169,7 +172,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// The dialer says where it is, and hears who else has moved.
+    /// Performs the handshake: the dialer sends its address and receives those of replicas that
+    /// have moved.
     fn greet(&mut self, from: u64, to: u64) {
         let report = Report {
             replica: ReplicaId(from),
@@ -190,7 +194,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Returns a member that a running member knows at another address than its own.
+    /// Returns a member whose address is outdated in the membership of a running member.
     pub(super) fn misplaced(&self) -> Option<u64> {
         if !self.has_addresses() {
             return None;
@@ -207,23 +211,24 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         misplaced.map(|member| member.id.0)
     }
 
-    /// Whether a fault must wait until the group has recorded all moves. It could take away the only member that all others
-    /// find.
+    /// Returns whether a fault must wait until all address changes are recorded, because it could
+    /// remove the only member that all others can reach.
     pub(super) fn must_wait(&self, fault: Fault) -> bool {
         DESTRUCTIVE.contains(&fault) && self.may_lose_contact()
     }
 
-    /// Whether some members may only find each other through a certain other one.
+    /// Returns whether some members may depend on one particular member to find each other.
     pub(super) fn may_lose_contact(&self) -> bool {
         self.has_addresses() && (self.members().is_empty() || self.misplaced().is_some())
     }
 
-    /// Whether all members run, and have the same members on their disks.
+    /// Returns whether all members are running and have the same durable membership.
     fn know_each_other(&self, members: &[u64]) -> bool {
         let version = |id: &u64| {
             let raft = self.seats[id].running.as_ref()?.raft();
             let settled = raft.settled_membership()?;
-            // The leader still completes a change: a learner may take the place of the only one that stays.
+            // A promotion is still pending, and the learner may replace the only member that does
+            // not move.
             let is_complete = !settled.members.iter().any(|member| member.promote_when_caught_up);
             (raft.durable() >= raft.committed() && is_complete).then_some(settled.version)
         };
@@ -232,8 +237,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         first.is_some() && versions.all(|version| version == first)
     }
 
-    /// Stops replicas and starts them at other addresses. An operator lets the group record one move before the next: who is
-    /// away while all others move can't find them.
+    /// Restarts replicas at different addresses. Each move must be recorded before the next one
+    /// starts, because a replica that is offline while all others move cannot find them.
     pub(super) fn move_to_other_addresses(&mut self, id: u64) {
         let members = self.members();
         let is_whole = self.data_loss.is_none()
@@ -250,7 +255,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let ours = self.network.home(id).address.clone();
                 let theirs = std::mem::replace(&mut self.network.home(other).address, ours);
                 self.network.home(id).address = theirs;
-                self.reach("two replicas swapped their addresses");
+                self.reach("two replicas swapped addresses");
                 vec![id, other]
             }
             1 if others.len() >= 2 => {
@@ -270,21 +275,21 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Lets a new replica ask this one to accept it. It starts once it is a member.
+    /// Makes a new replica join through `asked`. It starts once it is a member.
     pub(super) fn join_at(&mut self, asked: u64) {
         let members = self.members();
         if self.data_loss.is_some() || !members.contains(&asked) || members.len() >= 6 {
             return;
         }
         let is_witness = self.draws_witness();
-        let new = self.seats.keys().last().expect("some are seated") + 1;
+        let new = self.seats.keys().last().expect("at least one replica should exist") + 1;
         self.seat(new, Vec::new(), is_witness);
         self.ask_to_join(new, asked);
     }
 
     fn ask_to_join(&mut self, id: u64, asked: u64) {
         let Change::Add(newcomer) = self.joining(id) else {
-            unreachable!("it is to be added");
+            unreachable!("`joining` returns `Change::Add`");
         };
         let (answer, pending) = Answer::new();
         let request = ChangeRequest {
@@ -298,7 +303,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.give(asked, EngineInput::ChangeMembers(Box::new(request)));
     }
 
-    /// Starts the replicas that were accepted. Whoever got no clear answer asks again, as an operator would.
+    /// Starts the replicas that were accepted, and retries failed join requests as an operator
+    /// would.
     pub(super) fn look_at_joins(&mut self) {
         let all = std::mem::take(&mut self.joins).into_iter();
         let (ended, open): (Vec<_>, Vec<_>) = all.partition(|join| join.pending.is_ready());
@@ -308,7 +314,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             match pending.wait() {
                 Ok(_) => self.accept(id),
                 Err(error) if may_be_expected(&error) && self.is_expected(id, asked) => {
-                    self.reach("a replica that asked again was expected");
+                    self.reach("retried join already accepted");
                     self.accept(id);
                 }
                 Err(_) => self.ask_again(id),
@@ -317,7 +323,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn accept(&mut self, id: u64) {
-        self.reach("a replica joined by one address");
+        self.reach("replica joined through a member");
         self.at(MILLI, Due::Start(id));
     }
 
@@ -334,7 +340,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let running: Vec<u64> = self.running().filter(|other| members.contains(other)).collect();
         if self.data_loss.is_some() || running.is_empty() || !self.is_rough {
-            // The operator gives up. A member that never starts is removed by hand.
+            // The operator stops retrying. A member that never starts would be removed manually.
             return self.at(MILLI, Due::Start(id));
         }
         let asked = self.random.pick(&running);

@@ -1,4 +1,5 @@
-//! A member gets a new data directory while another replica is away. Then the two need each other for a majority (rules 13 and 14).
+//! Scenario: a member gets a new data directory while another replica is offline. Afterward, both
+//! are needed for a majority.
 
 use std::fmt::Debug;
 
@@ -13,7 +14,7 @@ use crate::report::Violation;
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// ```text
     ///   lost     is wiped, and returns under its old id; only it has the newest entry
-    ///   away     knows it by its old directory
+    ///   away     still expects the old data directory of `lost`
     ///   behind   lacks the newest entry
     ///   the other two are killed
     /// ```
@@ -31,7 +32,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if !is_allowed || !are_all_full || !self.can_be_spared(lost) {
             return Ok(());
         }
-        self.say(format!("{lost} is wiped while {away} is away"));
+        self.say(format!("{lost} is wiped while {away} is offline"));
         self.break_down(away, Fault::Isolated);
         self.wipe(lost);
         let until = self.now + 60 * SECOND;
@@ -39,7 +40,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.pass(20 * MILLI)?;
         }
         self.pass(3 * SECOND)?;
-        // An operator may have taken another id.
+        // The operator may have used a different ID for the replacement.
         if self.data_loss.is_none() && self.checks.members().is_voter(ReplicaId(lost)) {
             self.break_down(behind, Fault::Isolated);
             self.commit_by(&[lost])?;
@@ -49,9 +50,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.cut.clear();
             self.commit_again(
                 &[lost, away, behind],
-                "one was away while another got a new directory",
+                "one replica was offline while another got a new data directory",
             )?;
-            self.reach("a new directory was needed by a replica that was away");
+            self.reach("quorum with a member re-admitted while a peer was offline");
         }
         self.repair_all();
         Ok(())

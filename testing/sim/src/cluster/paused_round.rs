@@ -1,5 +1,6 @@
-//! A leader is paused while a majority confirms that it leads. When it goes on, clients have asked meanwhile, and the answers are
-//! late. They confirm nothing for those clients: another replica may lead.
+//! Scenario: a leader is paused during a read confirmation round. When it resumes, it receives both
+//! the delayed replies and new reads. The replies must not confirm those reads, because another
+//! leader may have been elected.
 
 use std::fmt::Debug;
 
@@ -11,21 +12,21 @@ use super::fault::Fault;
 use super::world::{Due, World};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Pauses this replica in some cases, if it begins a round of read confirmation by these messages.
+    /// Occasionally pauses this replica if `sends` starts a read confirmation round.
     pub(super) fn pause_in_round(&mut self, id: u64, sends: &[Message]) {
         let rounds = sends.iter().filter_map(|message| match &message.body {
             Body::Heartbeat(heartbeat) => Some(heartbeat.stamp.round),
             _ => None,
         });
         let round = rounds.max().unwrap_or(0);
-        let seat = self.seats.get_mut(&id).expect("it runs");
+        let seat = self.seats.get_mut(&id).expect("replica should be running");
         let begins = round > seat.read_round;
         seat.read_round = seat.read_round.max(round);
         let may_be = self.is_rough && self.faults.allows(Fault::Pause);
         if !begins || !may_be || !self.random.chance(10) {
             return;
         }
-        self.say(format!("{id} is paused while it is confirmed"));
+        self.say(format!("{id} is paused during a read confirmation round"));
         self.standstill(id).is_paused = true;
         let timeout = self.election_nanos();
         let end = self.random.between(3, 6) * timeout;
@@ -34,10 +35,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(end - 1, Due::EndOfPause(id));
     }
 
-    /// Counts a pause during which another leader has committed something.
+    /// Records a coverage point if another leader committed entries during the pause.
     pub(super) fn end_of_pause(&mut self, id: u64) {
         if self.standstill(id).is_paused && self.is_replaced(id) {
-            self.reach("a leader was replaced while it was confirmed");
+            self.reach("leader deposed during read confirmation");
         }
     }
 }

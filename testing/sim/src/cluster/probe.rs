@@ -1,4 +1,4 @@
-//! Wraps a user's state machine and notes what it does.
+//! A wrapper that records the behavior of the user's state machine.
 
 use std::fmt::Debug;
 use std::io::{self, Read};
@@ -14,7 +14,8 @@ use super::disk::SimDisk;
 use super::ledger::{Applied, Life, SharedLedger};
 use super::stored::Stored;
 
-/// Each command begins with a number of its own. The user's state machine does not see it.
+/// The length of the unique tag that prefixes each command. The user's state machine does not see
+/// it.
 const TAG_BYTES: usize = 8;
 
 pub(super) struct Probe<M> {
@@ -24,7 +25,7 @@ pub(super) struct Probe<M> {
     life: Life,
     ledger: SharedLedger,
     is_restored: bool,
-    /// How the state is stored, if it is not in memory only.
+    /// The on-disk state, if the state is persisted.
     kept: Option<Stored>,
 }
 
@@ -45,7 +46,7 @@ impl<M: RawStateMachine> Probe<M> {
         &self.machine
     }
 
-    /// Stores the state on this disk, once in `every` commits.
+    /// Persists the state on `disk`, once per `every` commits.
     pub(super) fn kept(mut self, disk: SimDisk, every: u64) -> io::Result<Self> {
         let kept = Stored::open(disk, every, &mut self.machine)?;
         self.is_restored = true;
@@ -54,7 +55,7 @@ impl<M: RawStateMachine> Probe<M> {
     }
 }
 
-/// Returns the command with its number.
+/// Prefixes a command with its tag.
 pub(super) fn tagged(tag: u64, command: &[u8]) -> Bytes {
     [&tag.to_le_bytes(), command].concat().into()
 }
@@ -74,7 +75,7 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
             let digest = self.machine.digest();
             self.ledger.open().compare(self.life, place, digest);
         }
-        let tag = u64::from_le_bytes(*tagged.first_chunk().expect("it has a tag"));
+        let tag = u64::from_le_bytes(*tagged.first_chunk().expect("command should start with a tag"));
         self.ledger
             .open()
             .check_version(self.life, self.version, tag, context);
@@ -112,7 +113,7 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
         self.machine.wake(context);
     }
 
-    /// Tells how fresh the state must be.
+    /// Returns the query's read index, so that the client can check it.
     fn answer(&self, question: &Question) -> Bytes {
         question.index.to_bytes()
     }

@@ -1,4 +1,4 @@
-//! The progress of a replica in numbers.
+//! A summary of a replica's state.
 
 use little_raft_core::{Raft, ReplicaId, State};
 
@@ -12,13 +12,14 @@ pub(super) struct Progress {
     pub(super) last: u64,
     pub(super) durable: u64,
     pub(super) committed: u64,
-    /// When the replica last heard its group, on its monotonic clock, or zero if it has not since its start.
+    /// The replica's last contact with the cluster on its monotonic clock, or zero if there was
+    /// none since startup.
     pub(super) contact: u64,
 }
 
 impl Progress {
-    /// Returns the progress of a replica that started at `began`. Until it hears its group, the algorithm counts from
-    /// there.
+    /// Returns the progress of a replica that started at `began`. The core reports that time as the
+    /// last contact until real contact is made.
     pub(super) fn of(raft: &Raft, began: u64) -> Self {
         let contact = raft.last_contact();
         Self {

@@ -1,4 +1,4 @@
-//! Reads of all kinds, and what each of them must see.
+//! The kinds of reads, and the state that each must observe.
 
 use std::fmt::Debug;
 
@@ -14,21 +14,21 @@ use super::world::World;
 use crate::clock::MILLI;
 use crate::report::Violation;
 
-/// Messages and slow disks take up to this time.
+/// The allowance for message and disk latency.
 const SLACK_NANOS: u64 = 100 * MILLI;
 
-/// A read without an answer yet. It must see all up to an index.
+/// A pending read that must observe a minimum index.
 pub(super) struct Read {
     /// The invariant that a wrong answer violates.
     invariant: &'static str,
-    /// The last index that it must see.
+    /// The minimum index that the read must observe.
     floor: u64,
     pending: Pending<u64, ReadError>,
 }
 
 struct Look(Answer<u64, ReadError>);
 
-/// Returns a read that reports the last index that it sees.
+/// Creates a read that returns the applied index it observes.
 pub(super) fn look<M>() -> (Pending<u64, ReadError>, Box<dyn ReadTask<Probe<M>>>) {
     let (answer, pending) = Answer::new();
     (pending, Box::new(Look(answer)))
@@ -47,7 +47,7 @@ impl<M> ReadTask<Probe<M>> for Look {
 }
 
 impl Read {
-    /// Returns a read that must see all up to `floor`.
+    /// Creates a read that must observe at least index `floor`.
     pub(super) fn new<M>(
         invariant: &'static str,
         floor: u64,
@@ -65,13 +65,13 @@ impl Read {
         self.pending.is_ready()
     }
 
-    /// Returns the name of a read that was served, or nothing if it failed. If it did not see all that it must, that is
-    /// a violation.
+    /// Returns the read's coverage label if it succeeded, `None` if it failed, or a violation if it
+    /// observed too old a state.
     pub(super) fn ended(self) -> Result<Option<&'static str>, Violation> {
         let (invariant, floor) = (self.invariant, self.floor);
         match self.pending.wait() {
             Ok(applied) if applied < floor => {
-                let what = format!("one saw all up to {applied}, and must see {floor}");
+                let what = format!("a read observed index {applied}, but must observe at least {floor}");
                 Err(Violation { invariant, what })
             }
             ended => Ok(ended.is_ok().then_some(invariant)),
@@ -80,9 +80,11 @@ impl Read {
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Reads the local state, as `read_stale` does. The read must not be staler than it says.
+    /// Reads the local state, as `read_stale` does, and checks that the replica does not understate
+    /// its staleness.
     pub(super) fn read_stale(&mut self, id: u64) {
-        // A leader counts as in contact since its election. Its disk may have delayed that after the votes arrived.
+        // A leader's last contact starts at its election, which a slow disk may have delayed until
+        // after the votes arrived.
         let campaign = 2 * self.election_nanos();
         let Some(seat) = self.seats.get_mut(&id) else {
             return;
@@ -98,7 +100,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if contact > heard + campaign + SLACK_NANOS && !is_alone {
             let late = (contact - heard) / MILLI;
             let text =
-                format!("replica {id} says to be in contact, {late} ms after it heard anybody");
+                format!("replica {id} reports contact {late} ms after its last received message");
             self.violate("stale reads", text);
         }
         self.clients.open.push(Operation::Read(read));

@@ -1,8 +1,9 @@
-//! A replica with its real threads, on a disk that forgets what was not flushed.
+//! Tests a replica with real threads, on a disk that loses unsynced data.
 //!
-//! All other simulations run a replica's parts in one thread, so no write begins before the one before it has ended. Here
-//! many commands are under way at a time: while one flush runs, the next writes queue up behind it. Then the power fails.
-//! A run can't be repeated exactly, but every command that was acknowledged must be there at the next start.
+//! The other simulations run all components of a replica on one thread, so writes never overlap.
+//! Here many commands are in flight, and new writes queue up while a sync is running. Then the
+//! power fails. Runs are not reproducible, but every acknowledged command must be present after the
+//! restart.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use super::disk::{Failure, SimDisk};
 use super::histogram::Histogram;
 use crate::random::Random;
 
-/// How many commands are under way at a time.
+/// The number of concurrent commands.
 const UNDER_WAY: usize = 64;
 const FLUSH_TIME: Duration = Duration::from_micros(200);
 
@@ -33,7 +34,7 @@ fn start(disk: &SimDisk) -> Replica<Histogram> {
         .cluster(MemoryCluster::new().link(1))
         .options(|options| options.snapshot_entries = 1000)
         .start(Histogram::default)
-        .expect("it starts after each power cut")
+        .expect("replica should start after a power failure")
 }
 
 /// Proposes until the replica stops. Returns the highest count that it acknowledged.
@@ -59,14 +60,14 @@ fn what_was_acknowledged_is_there_after_each_power_cut() {
     for life in 1..=50 {
         let replica = start(&disk);
         let count = |machine: &Histogram| machine.0.get(&0).copied().unwrap_or(0);
-        let there = replica.read(count).wait().expect("it leads alone");
+        let there = replica.read(count).wait().expect("single replica should serve reads");
         assert!(
             there >= acknowledged,
-            "life {life} has {there} of {acknowledged} commands"
+            "incarnation {life} has only {there} of {acknowledged} commands"
         );
         disk.fail_after(random.below(200), Failure::Power);
         acknowledged = acknowledged.max(propose_until_it_stops(&replica));
-        replica.stop().wait().expect_err("its disk has failed");
+        replica.stop().wait().expect_err("replica should report the disk failure");
         disk.cut_power(&mut random);
     }
     assert!(

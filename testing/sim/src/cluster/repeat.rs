@@ -1,14 +1,15 @@
-//! Repeats the run that a test has found to fail, by an environment variable. So the test need not be changed for it.
+//! Reproduces a failed run through an environment variable, so that the test does not have to be
+//! modified.
 
 use std::env;
 use std::thread;
 
 use super::simulation::Options;
 
-/// The variable that holds the seed, the faults, the time and the number of replicas.
+/// The environment variable that holds the seed, faults, duration and number of replicas.
 const VARIABLE: &str = "LITTLE_RAFT_REPEAT";
 
-/// Returns the command that repeats this run of the present test or program, and prints each event.
+/// Returns a command that reproduces this run in the current test or binary, with tracing enabled.
 pub(super) fn command(seed: u64, options: &Options) -> String {
     let run = encode(seed, options);
     let package = env::var("CARGO_PKG_NAME");
@@ -24,14 +25,15 @@ pub(super) fn command(seed: u64, options: &Options) -> String {
     }
 }
 
-/// Returns the run that the variable asks for.
+/// Returns the run specified by the environment variable, if it is set.
 ///
 /// # Panics
-/// If its value is not one that was printed.
+///
+/// Panics if the value is malformed.
 pub(super) fn wanted() -> Option<(u64, Options)> {
     let run = env::var(VARIABLE).ok()?;
     let decoded = decode(&run);
-    Some(decoded.unwrap_or_else(|| panic!("{VARIABLE}={run} is not what a failed run has printed")))
+    Some(decoded.unwrap_or_else(|| panic!("invalid {VARIABLE}={run}; use the value printed by a failed run")))
 }
 
 fn encode(seed: u64, options: &Options) -> String {
@@ -62,13 +64,13 @@ mod tests {
     fn the_printed_run_is_the_one_that_is_repeated() {
         let mut options = Options {
             replicas: Some((3, 5)),
-            faults: "kill,all-lose-power".parse().expect("they exist"),
+            faults: "kill,all-lose-power".parse().expect("fault names should be valid"),
             rough_ms: 5_333,
             trace: true,
             ..Options::default()
         };
         assert_eq!(decode(&encode(7, &options)), Some((7, options.clone())));
-        (options.replicas, options.faults) = (None, "none".parse().expect("there are none"));
+        (options.replicas, options.faults) = (None, "none".parse().expect("`none` should be valid"));
         assert_eq!(decode(&encode(8, &options)), Some((8, options)));
         assert_eq!(decode("7"), None);
     }

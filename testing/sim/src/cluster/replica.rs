@@ -1,5 +1,6 @@
-//! One replica: the library's engine, log writer, file reader and applier, each with one piece of work at a time. In
-//! production they run in threads. Here the simulator decides their order.
+//! A simulated replica, made of the real engine, log writer, file reader and applier. In production
+//! these components run on separate threads. Here the simulator schedules them, one work item at a
+//! time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -32,7 +33,7 @@ use super::fault::Fault;
 use super::progress::Progress;
 use crate::random::Random;
 
-/// A part of a replica that does work.
+/// A separately scheduled component of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
     Core,
@@ -48,25 +49,26 @@ pub(super) enum Part {
 pub(super) struct Setup {
     pub(super) bootstrap: Identity,
     pub(super) is_witness: bool,
-    /// Whether it heals by itself. If not, an operator replaces it.
+    /// Whether self-healing is enabled. If not, the operator replaces a replica that loses data.
     pub(super) heals: bool,
-    /// Whether a mark tells that a member has lived in its directory before.
+    /// Whether a member file shows that the directory was used by a member before.
     pub(super) is_marked: bool,
-    /// Whether its record is kept.
+    /// Whether its flight recording is kept.
     pub(super) is_recorded: bool,
     pub(super) engine: EngineConfig,
     pub(super) applier: ApplierConfig,
     pub(super) segment_bytes: u64,
     pub(super) tail_bytes: usize,
     pub(super) piece_bytes: usize,
-    /// The state machine stores its state once in this many commits. Zero is a state machine in memory.
+    /// The state machine persists its state once in this many commits. Zero means that it is in
+    /// memory only.
     pub(super) stored_every: u64,
-    /// The longest pause before a piece of a snapshot is sent. It limits the rate.
+    /// The maximum delay before each snapshot chunk, which limits the transfer rate.
     pub(super) piece_pause_max: u64,
 }
 
 impl Setup {
-    /// Returns the replica's storage on this disk. `durable` hears what is written.
+    /// Returns the replica's storage on this disk. All writes are recorded in `durable`.
     pub(super) fn storage(&self, disk: &SimDisk, durable: &Durable) -> Box<dyn Storage> {
         let options = Options {
             segment_bytes: self.segment_bytes,
@@ -87,48 +89,49 @@ pub(super) struct Replica<M: RawStateMachine> {
     applier: Applier<M>,
     snapshots: Arc<dyn SnapshotFiles>,
     piece_bytes: usize,
-    /// When it started, on its monotonic clock.
+    /// The startup time, on the replica's monotonic clock.
     began: u64,
     inbox: VecDeque<EngineInput<M>>,
-    /// Whether a deadline has come.
+    /// Whether a deadline has passed.
     is_woken: bool,
     writes: Vec<LogWork>,
     to_files: VecDeque<FileWork>,
-    /// Entries that were read from the log. The algorithm gets them later, and the log may change until then.
+    /// Entries read from the log but not yet delivered to the core. The log may change in the
+    /// meantime.
     fetched: Option<Read>,
-    /// The reads that ended after this replica had lost leadership, by follower. Each counts as still under way until the same is
-    /// read again.
+    /// Reads that finished after this replica lost leadership, by follower. Each is held back until
+    /// the same entries are requested again.
     late_reads: BTreeMap<ReplicaId, Read>,
-    /// Whether all reads become late ones, and none ends.
+    /// Whether all reads are held back in `late_reads`.
     delays_reads: bool,
     to_apply: VecDeque<ApplyWork<M>>,
     saving: Option<(Base, FullSnapshot<M::Snapshot>)>,
-    /// The snapshots that are sent to followers.
+    /// The snapshots being sent to followers.
     readers: Vec<(ReplicaId, Reader)>,
-    /// The sender of the newest piece of a snapshot.
+    /// The sender of the latest snapshot chunk.
     received_from: Option<ReplicaId>,
     is_full: bool,
-    /// How many snapshots it has begun to install.
+    /// The number of snapshot installations started.
     pub(super) installs: u64,
     /// The applied index that was last reported to the engine.
     reported: Option<u64>,
-    /// The duties of its server, if it leads.
+    /// The background tasks that the replica runs as leader.
     pub(super) on_duty: Option<OnDuty<M>>,
-    /// Does from the record what the algorithm does.
+    /// Replays the flight recording to verify that it matches the core's behavior.
     player: Player,
 }
 
-/// A snapshot that is sent to a follower.
+/// A snapshot being sent to a follower.
 struct Reader {
     label: Label,
     stream: Bytes,
-    /// The offsets of the pieces that the engine wants.
+    /// The offsets of the chunks that the engine has requested.
     wanted: Receiver<u64>,
     next: Option<u64>,
 }
 
 impl Reader {
-    /// Takes the next offset. Returns false once the engine has given up the snapshot.
+    /// Takes the next offset. Returns `false` once the engine has canceled the transfer.
     fn is_needed(&mut self) -> bool {
         match self.wanted.try_recv() {
             Ok(offset) => self.next = Some(offset),
@@ -143,27 +146,28 @@ impl Reader {
 struct Read {
     to: ReplicaId,
     first: u64,
-    /// The term in which the read began.
+    /// The term in which the read started.
     term: u64,
     entries: Vec<Entry>,
 }
 
-/// The results of a piece of work.
+/// The output of one work item.
 #[derive(Default)]
 pub(super) struct Came {
     pub(super) messages: Vec<Message>,
     pub(super) write: Option<Write>,
-    /// The next part of its record.
+    /// The next part of the flight recording.
     pub(super) record: Option<Recording>,
-    /// Why the replica stops, if it does.
+    /// The reason for stopping, if the replica stops.
     pub(super) stop: Option<StopReason>,
-    /// A situation to count.
+    /// A coverage point.
     pub(super) reached: Option<&'static str>,
-    /// Whether it begins to receive a snapshot.
+    /// Whether the replica started to receive a snapshot.
     pub(super) begins_snapshot: bool,
-    /// The leader that it has left to campaign, though it had heard that one within an election timeout.
+    /// The leader that the replica campaigned against despite contact within the last election
+    /// timeout.
     pub(super) deserted: Option<ReplicaId>,
-    /// Another situation to count.
+    /// A second coverage point.
     pub(super) noted: Option<&'static str>,
 }
 
@@ -190,7 +194,8 @@ impl<M: RawStateMachine> Replica<M> {
             snapshots,
             ..
         } = begun.map_err(|error| error.to_string())?;
-        // To play it costs as much as the algorithm does, so not all have one.
+        // Only some replicas are recorded, because replay costs as much CPU time as the core
+        // itself.
         if setup.is_recorded || setup.bootstrap.replica.0.is_multiple_of(3) {
             engine.record(now);
         }
@@ -245,7 +250,7 @@ impl<M: RawStateMachine> Replica<M> {
         self.applier.machine().digest()
     }
 
-    /// Returns a whole snapshot for a member that has lost its state.
+    /// Returns a complete snapshot for a member that has lost its state.
     pub(super) fn snapshot_for(&self, wanted: SourceWanted) -> Option<(Base, Vec<u8>)> {
         let (mut source, mut stream) = (self.applier.source(wanted)?, Vec::new());
         source.write_from(0, &mut stream).ok()?;
@@ -268,7 +273,8 @@ impl<M: RawStateMachine> Replica<M> {
         }
     }
 
-    /// Begins or ceases to delay all reads of the log. The delayed reads that the algorithm still waits for end.
+    /// Starts or stops delaying log reads. When the delay stops, the reads that the core is still
+    /// waiting for complete.
     pub(super) fn delay_reads(&mut self, are_delayed: bool) {
         self.delays_reads = are_delayed;
         let term = self.engine.raft().term();
@@ -281,12 +287,12 @@ impl<M: RawStateMachine> Replica<M> {
         }
     }
 
-    /// Whether a read of the log has begun and not ended.
+    /// Returns whether a log read is in progress.
     pub(super) fn is_reading(&self) -> bool {
         self.fetched.is_some()
     }
 
-    /// Lets one part do its next piece of work. After an error the replica must stop.
+    /// Runs the next work item of one component. The replica must stop after an error.
     pub(super) fn run(
         &mut self,
         part: Part,
@@ -311,7 +317,7 @@ impl<M: RawStateMachine> Replica<M> {
         Ok(Came::default())
     }
 
-    /// Runs the engine as the library does: first all inputs, then what is due, then the outputs.
+    /// Runs the engine as the real runtime does: inputs first, then timers, then outputs.
     fn run_core(&mut self, now: Now) -> Came {
         let election_before = self.engine.raft().config().timing.election;
         for event in mem::take(&mut self.inbox) {
@@ -323,7 +329,7 @@ impl<M: RawStateMachine> Replica<M> {
         if let Some(part) = &outputs.record {
             let bytes = part.bytes.clone();
             let played = self.player.play(bytes, part.begins_piece, &mut |_, _| {});
-            assert!(played.is_ok(), "the record says something else");
+            assert!(played.is_ok(), "replay diverged from the flight recording");
         }
         let mut came = Came {
             messages: outputs
@@ -365,7 +371,7 @@ impl<M: RawStateMachine> Replica<M> {
         came
     }
 
-    /// Reads the pieces that the engine wants to send.
+    /// Reads the snapshot chunks that the engine has requested.
     fn read_pieces(&mut self) {
         for (to, reader) in &mut self.readers {
             let Some(offset) = reader.next.take() else {
@@ -380,7 +386,7 @@ impl<M: RawStateMachine> Replica<M> {
         }
     }
 
-    /// The log may have changed since the read began.
+    /// Completes a log read. The log may have changed since the read started.
     fn end_read(&mut self, read: Read) -> Came {
         let mut came = Came::default();
         let raft = self.engine.raft();
@@ -390,13 +396,14 @@ impl<M: RawStateMachine> Replica<M> {
         }
         let is_in_log = |entry: &Entry| raft.term_at(entry.position.index) == Some(entry.position.term);
         if raft.state() == State::Leader && !read.entries.iter().all(is_in_log) {
-            came.noted = Some("a leader got entries that its log had dropped meanwhile");
+            came.noted = Some("fetched entries no longer in the log");
         }
         self.give(EngineInput::Raft(Input::Fetched(read.to, read.entries)));
         came
     }
 
-    /// Ends each late read if the same is read again. Returns a situation to count.
+    /// Completes each delayed read whose entries are requested again, and returns any coverage
+    /// point reached.
     fn end_late_reads(&mut self, work: &[FileWork]) -> Option<&'static str> {
         let mut reached = None;
         for work in work {
@@ -407,7 +414,7 @@ impl<M: RawStateMachine> Replica<M> {
             if self.delays_reads || late.is_none_or(|read| read.first != fetch.first) {
                 continue;
             }
-            let read = self.late_reads.remove(&fetch.to).expect("looked at above");
+            let read = self.late_reads.remove(&fetch.to).expect("delayed read should exist");
             let is_replaced = |entry: &Entry| {
                 let term = self.engine.raft().term_at(entry.position.index);
                 term.is_some_and(|term| term != entry.position.term)
@@ -450,12 +457,12 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     fn run_log(&mut self, random: &mut Random) -> Result<Came, String> {
-        // The flush has taken its time. The last writes may have come meanwhile, and wait for the next one.
+        // The last writes may have arrived during the sync, so they wait for the next one.
         let waiting = self.writes.len() as u64;
         let later = self
             .writes
             .split_off(random.between(waiting.min(1), waiting) as usize);
-        let noted = (!later.is_empty()).then_some("a write began during a flush");
+        let noted = (!later.is_empty()).then_some("write issued during sync");
         let writes = mem::replace(&mut self.writes, later);
         let outcome = self.log.run(writes).map_err(|error| error.to_string())?;
         self.is_full = outcome.retry;
@@ -466,7 +473,7 @@ impl<M: RawStateMachine> Replica<M> {
         Ok(Came {
             messages: Vec::from_iter(outcome.acknowledgement.map(|reply| *reply)),
             noted,
-            reached: self.is_full.then_some("a write waited for room"),
+            reached: self.is_full.then_some("write blocked by a full disk"),
             ..Came::default()
         })
     }
@@ -484,7 +491,8 @@ impl<M: RawStateMachine> Replica<M> {
         if let Some(applied) = done.applied {
             let before = self.reported.replace(applied.index);
             self.give(EngineInput::Applied(applied));
-            // The algorithm allows for late reports. So an old report may come again after a newer one.
+            // The core must tolerate delayed reports, so occasionally repeat an old one after a
+            // newer one.
             let late = before.filter(|_| random.chance(20));
             let late = late.map(|index| EngineInput::Raft(Input::Applied(index)));
             self.inbox.extend(late);
@@ -506,7 +514,7 @@ impl<M: RawStateMachine> Replica<M> {
         Ok(())
     }
 
-    /// Reads a whole snapshot. The engine gets its pieces later.
+    /// Reads a whole snapshot into memory. The engine requests its chunks later.
     fn open(&mut self, to: ReplicaId, mut source: Source<M::Snapshot>) -> io::Result<Reading> {
         let mut stream = Vec::new();
         source.write_from(0, &mut stream)?;
@@ -536,8 +544,8 @@ impl<M: RawStateMachine> Replica<M> {
         self.log.maintain().map_err(|error| error.to_string())
     }
 
-    /// Stops in order, as the library does. All writes are stored, all committed entries are applied, and all waiting
-    /// users get an answer.
+    /// Shuts down gracefully, as the real runtime does: stores all writes, applies all committed
+    /// entries and completes all pending requests.
     pub(super) fn stop(mut self) -> Result<(), String> {
         let written = self.log.run(self.writes).and_then(|_| self.log.maintain());
         written.map_err(|error| error.to_string())?;
@@ -547,7 +555,7 @@ impl<M: RawStateMachine> Replica<M> {
         Ok(())
     }
 
-    /// Ends the process in the middle of a piece of work. The disk takes up to six more operations.
+    /// Crashes the process in the middle of a work item, after up to six more disk operations.
     pub(super) fn end_in_the_middle(mut self, disk: &SimDisk, random: &mut Random) {
         disk.fail_after(random.below(6), Failure::Power);
         let parts = [Part::Log, Part::Applier, Part::Store, Part::Saver];
@@ -556,17 +564,17 @@ impl<M: RawStateMachine> Replica<M> {
             let nobody_hears_of_it = self.run(random.pick(&busy), Now::default(), random);
             drop(nobody_hears_of_it);
         }
-        // A state machine can't close its files either.
+        // Prevent the state machine from writing when it is dropped.
         disk.fail_after(0, Failure::Power);
     }
 }
 
-/// Returns what the follower's answer says about an earlier transfer.
+/// Returns the coverage point for a snapshot transfer that starts or resumes at `length`.
 fn begun(length: u64, before: Option<ReplicaId>, from: ReplicaId) -> &'static str {
     match before {
-        _ if length == 0 => "a snapshot was begun",
-        None => "a snapshot was gone on with after a restart",
-        Some(before) if before == from => "a snapshot was gone on with",
-        Some(_) => "a snapshot was gone on with from another sender",
+        _ if length == 0 => "snapshot transfer started",
+        None => "snapshot transfer resumed after restart",
+        Some(before) if before == from => "snapshot transfer resumed",
+        Some(_) => "snapshot transfer resumed from another sender",
     }
 }

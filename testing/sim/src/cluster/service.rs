@@ -1,4 +1,5 @@
-//! A group without faults refuses nothing, and its time goes on, whatever the wall clocks show.
+//! Checks that a fault-free cluster accepts all commands, and that cluster time advances steadily
+//! when wall clocks jump.
 
 use std::fmt::Debug;
 
@@ -9,11 +10,12 @@ use super::world::World;
 use crate::clock::{HOUR, MILLI, SECOND};
 use crate::report::Violation;
 
-/// How many commands a group at rest gets.
+/// The number of commands submitted to the settled cluster.
 const COMMANDS: u64 = 20;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Gives commands to the members of a group at rest. All must be applied: no fault explains another outcome.
+    /// Submits commands to the members of a settled cluster. All must be applied, because no fault
+    /// is active.
     pub(super) fn serve_all(&mut self) -> Result<(), Violation> {
         let is_full = |id: &u64| !self.seats[id].setup.is_witness;
         let members: Vec<u64> = self.members().into_iter().filter(is_full).collect();
@@ -30,20 +32,23 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.pass(2 * SECOND)?;
         let now = self.clients.counts;
         let applied = now.applied - before.applied;
-        // A few commands at once can fill a leader with little room. `look_at_errors` checks that this is one.
+        // A few concurrent commands can reach a low limit on uncommitted bytes. `look_at_errors`
+        // checks that the limit is low in this run.
         let busy = (now.busy - before.busy).min(COMMANDS / 4);
         if applied + busy < COMMANDS {
             let refused = now.not_applied - before.not_applied;
             let unknown = now.unknown - before.unknown;
             let text = format!(
-                "a group without faults applied {applied} of {COMMANDS} commands, and refused {refused}; {unknown} are unknown"
+                "a fault-free cluster applied {applied} of {COMMANDS} commands ({refused} \
+                 rejected, {unknown} unknown)"
             );
             self.violate("service", text);
         }
         self.check()
     }
 
-    /// Lets all wall clocks jump, and asks for another leader. The times of entries may only follow slowly.
+    /// Makes all wall clocks jump and transfers leadership. Entry timestamps must only adjust
+    /// gradually.
     pub(super) fn keep_the_time(&mut self) -> Result<(), Violation> {
         let Some(leader) = self
             .leader()
@@ -68,7 +73,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let gone = self.checks.newest_time().saturating_sub(earlier);
         if gone > passed * 5 / 4 + SECOND {
             let seconds = gone / SECOND;
-            let text = format!("entries are {seconds} s later after the wall clocks have jumped");
+            let text = format!("entry timestamps advanced by {seconds} s after the wall clocks jumped");
             self.violate("times", text);
         }
         self.check()

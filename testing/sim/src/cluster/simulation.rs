@@ -1,4 +1,4 @@
-//! Runs seeds, and makes a run with a violation shorter.
+//! Runs seeds and shrinks failing runs.
 
 use std::fmt::Debug;
 use std::io;
@@ -20,18 +20,19 @@ use crate::random::Random;
 use crate::report::Violation;
 use crate::report::{Report, text_of};
 
-/// How a seed is run.
+/// The options for a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The fewest and the most initial members. If this is `None`, each seed draws between one and seven.
+    /// The minimum and maximum number of initial members. If `None`, each seed picks between one
+    /// and seven.
     pub replicas: Option<(u64, u64)>,
-    /// The kinds of faults. Each seed draws its own mix.
+    /// The allowed faults. Each seed picks its own subset.
     pub faults: Faults,
-    /// How long faults happen before all is repaired, in simulated milliseconds.
+    /// The duration of the fault phase, in simulated milliseconds.
     pub rough_ms: u64,
     /// Whether to print each event.
     pub trace: bool,
-    /// Whether to keep the records of all replicas, in [`Report::records`].
+    /// Whether to keep the flight recordings of all replicas in [`Report::records`].
     pub record: bool,
     /// Whether the replicas go through a rolling upgrade between two simulated versions, which
     /// replace the version of the state machine.
@@ -51,7 +52,7 @@ impl Default for Options {
     }
 }
 
-/// Runs a group of your state machine as [`simulate`](crate::simulate) does, with options.
+/// A configurable version of [`simulate`](crate::simulate).
 ///
 /// ```
 /// use little_raft_sim::{Histogram, Simulation};
@@ -62,7 +63,7 @@ impl Default for Options {
 /// assert!(simulation.run(7).violation.is_none());
 /// ```
 pub struct Simulation<'a, M> {
-    /// How each seed is run.
+    /// The options for each run.
     pub options: Options,
     make: Box<dyn Fn(&SimDisk) -> io::Result<M> + 'a>,
     workload: Box<dyn FnMut(&mut Random) -> Vec<u8> + 'a>,
@@ -70,7 +71,7 @@ pub struct Simulation<'a, M> {
 }
 
 impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
-    /// Takes the same as [`simulate`](crate::simulate).
+    /// Creates a simulation. See [`simulate`](crate::simulate) for the arguments.
     pub fn new(
         make: impl Fn() -> M + 'a,
         workload: impl FnMut(&mut Chance<'_>) -> Vec<u8> + 'a,
@@ -78,7 +79,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         Self::durable(move |_| Ok(make()), workload)
     }
 
-    /// Takes the same as [`simulate_durable`](crate::simulate_durable).
+    /// Creates a simulation of a durable state machine. See
+    /// [`simulate_durable`](crate::simulate_durable) for the arguments.
     pub fn durable(
         make: impl Fn(&SimDisk) -> io::Result<M> + 'a,
         mut workload: impl FnMut(&mut Chance<'_>) -> Vec<u8> + 'a,
@@ -91,7 +93,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         }
     }
 
-    /// Gives each leader duties, which `find` finds out from its state machine. The run fails if some are left at its end.
+    /// Adds background tasks, which `find` creates from each leader's state machine. A run fails if
+    /// any task is unfinished at the end.
     pub fn with_duties(
         mut self,
         find: impl Fn(&M) -> Box<dyn Duties> + Send + Sync + 'static,
@@ -100,11 +103,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         self
     }
 
-    /// Runs these seeds until there is a violation. If the variable `LITTLE_RAFT_REPEAT` names a run, only that one happens,
-    /// and each event is printed.
+    /// Runs these seeds, stopping at the first violation. If the environment variable
+    /// `LITTLE_RAFT_REPEAT` is set, runs only the specified run and prints each event.
     ///
     /// # Errors
-    /// The run with the violation, with as few kinds of faults and as little time as possible.
+    ///
+    /// Returns the failed run, shrunk to as few fault kinds and as short a duration as possible.
     pub fn run_all(&mut self, mut seeds: RangeInclusive<u64>) -> Result<Passed, Failed> {
         let mut passed = Passed::default();
         if let Some((seed, options)) = repeat::wanted() {
@@ -137,7 +141,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         });
         let counts = world.clients.counts;
         let mut coverage = coverage(&world.reached);
-        coverage.count("a command was tried again", counts.retries);
+        coverage.count("command retried", counts.retries);
         Report {
             seed,
             replicas,
@@ -155,7 +159,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         }
     }
 
-    /// Returns the shortest run of this seed with the same violation, if the report has one.
+    /// Shrinks a failed run while preserving its violation. Returns `None` if the report has no
+    /// violation.
     pub fn shrink(&mut self, report: &Report) -> Option<Failed> {
         let violation = report.violation.clone()?;
         let before = self.options.clone();

@@ -1,4 +1,4 @@
-//! Replicas that stand still, because their process is paused or their disk hangs. Their events wait.
+//! Stalled replicas, whose process is paused or whose disk hangs. Their events are deferred.
 
 use std::fmt::Debug;
 use std::mem;
@@ -9,7 +9,7 @@ use super::replica::Part;
 use super::world::{Due, World};
 use crate::clock::MILLI;
 
-/// Why a replica stands still, and which events wait.
+/// The reason why a replica is stalled, and its deferred events.
 #[derive(Default)]
 pub(super) struct Standstill {
     pub(super) is_paused: bool,
@@ -30,10 +30,10 @@ impl Standstill {
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn standstill(&mut self, id: u64) -> &mut Standstill {
-        &mut self.seats.get_mut(&id).expect("it is seated").standstill
+        &mut self.seats.get_mut(&id).expect("replica should exist").standstill
     }
 
-    /// Returns the event if it can happen now. Otherwise it waits.
+    /// Returns the event if it can run now, and defers it otherwise.
     pub(super) fn unless_held_up(&mut self, due: Due) -> Option<Due> {
         let id = match &due {
             Due::Run(id, ..) | Due::Wake(id, _) | Due::Stop(id, _) => *id,
@@ -51,7 +51,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         None
     }
 
-    /// The waiting events happen in any order, because many threads handle them.
+    /// Resumes a stalled replica. Deferred events run in random order, because in production they
+    /// are handled by different threads.
     pub(super) fn go_on(&mut self, id: u64) {
         let Some(seat) = self.seats.get_mut(&id) else {
             return;

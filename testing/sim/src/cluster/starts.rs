@@ -1,4 +1,4 @@
-//! How replicas start on their disks, and which faults happen then.
+//! Replica startup, and the faults injected during it.
 
 use little_raft_engine::raw::Kind;
 use std::fmt::Debug;
@@ -31,7 +31,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         seat.wake_at = u64::MAX;
         seat.standstill = Standstill::default();
         seat.clock.offset = self.random.below(1 << 40);
-        self.note_failed_reads(id, "a read failed while a replica ran");
+        self.note_failed_reads(id, "read error while running");
         self.endanger(id);
         self.install_binary(id);
         let seat = &self.seats[&id];
@@ -39,15 +39,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let opened = self
             .open(id, seed, &seat.disk, &seat.durable, now)
             .and_then(|running| self.survived(id, running));
-        self.note_failed_reads(id, "a read failed at a start");
+        self.note_failed_reads(id, "read error during startup");
         match opened {
             Ok(running) => self.started(id, running),
             Err(error) if self.seats[&id].disk.is_disturbed() => self.fell(id, &error),
             Err(error) if self.is_too_old(&error) => self.lock_out(id),
             Err(error) if self.is_rotten(id) => self.give_up(id, &error),
             Err(error) => {
-                self.violate("starting again", format!("replica {id} does not: {error}"));
-                self.seats.get_mut(&id).expect("it is seated").last_words = error;
+                self.violate("restart", format!("replica {id} failed to start: {error}"));
+                self.seats.get_mut(&id).expect("replica should exist").last_words = error;
             }
         }
     }
@@ -58,7 +58,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Plans a power cut during the start, in some cases.
+    /// Occasionally schedules a power failure during startup.
     pub(super) fn endanger(&mut self, id: u64) {
         let may_be = self.is_rough && self.faults.allows(Fault::PowerCut);
         if may_be && self.random.chance(100) {
@@ -67,15 +67,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Checks that the power did not fail during the start. The replica may not have noticed it.
+    /// Returns an error if the power failed during startup, even if the replica did not detect it.
     fn survived(&self, id: u64, running: Either<M>) -> Result<Either<M>, String> {
         match self.seats[&id].disk.power_stays() {
             true => Ok(running),
-            false => Err("the power went".into()),
+            false => Err("simulated power failure".into()),
         }
     }
 
-    /// Opens this replica on its disk or on a copy.
+    /// Opens this replica on its own disk or on a clone.
     pub(super) fn open(
         &self,
         id: u64,
@@ -116,24 +116,24 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     fn started(&mut self, id: u64, running: Either<M>) {
         let may_forget = self.may_forget(id);
-        let seat = self.seats.get_mut(&id).expect("it is seated");
+        let seat = self.seats.get_mut(&id).expect("replica should exist");
         let difference = seat.durable.take_difference();
         seat.running = Some(running);
         if let Some(what) = difference.filter(|_| !may_forget) {
-            self.violate("nothing is forgotten", format!("replica {id}: {what}"));
+            self.violate("crash recovery", format!("replica {id}: {what}"));
         }
         self.checks.started(id);
         self.has_state(id);
         let start = self.seats[&id].start;
-        self.say(format!("{id} starts (start {start})"));
+        self.say(format!("{id} starts (incarnation {start})"));
         self.settle_in(id);
         self.wake(id);
     }
 
-    /// Stops a replica after a failure of its disk. If only the process ends, all that was written is still in the
-    /// machine's memory.
+    /// Stops a replica after a disk failure. Unless the power failed, all written data remains in
+    /// the page cache.
     pub(super) fn fell(&mut self, id: u64, error: &str) {
-        self.reach("a disk failed");
+        self.reach("replica stopped by a disk failure");
         self.say(format!("{id} stops: {error}"));
         let was_starting = self.seats[&id].running.is_none();
         self.down(id);
@@ -143,7 +143,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         disk.cut_power(&mut self.random);
         if was_starting {
-            self.reach("the power went during a start");
+            self.reach("power failure during startup");
         }
     }
 

@@ -1,4 +1,5 @@
-//! A durable state machine around one in memory. State and position are in one file, which is replaced as a whole.
+//! Makes an in-memory state machine durable. The state and its log position are stored in one file,
+//! which is replaced atomically.
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -17,7 +18,7 @@ pub(super) struct Stored {
     disk: SimDisk,
     /// The state that survives a crash.
     stored: (Position, LibraryState),
-    /// The state is stored once in this many commits.
+    /// The number of commits between two writes of the state.
     every: u64,
     since: u64,
 }
@@ -40,12 +41,12 @@ impl Stored {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(kept),
             other => other?,
         };
-        // A killed process may have left the file and its name in the system's memory only.
+        // After a process crash, the file and its directory entry may exist only in the page cache.
         file.sync_data()?;
         kept.disk.sync_dir(Path::new(MACHINE_DIR))?;
         let mut bytes = vec![0; file.length()? as usize];
         file.read_at(&mut bytes, 0)?;
-        let damaged = |_: DecodeError| io::Error::other(format!("{} is damaged", path.display()));
+        let damaged = |_: DecodeError| io::Error::other(format!("{} is corrupted", path.display()));
         let (position, library, state) = parse(bytes.into()).map_err(damaged)?;
         machine.restore(&mut state.reader() as &mut dyn Read)?;
         kept.stored = (position, LibraryState(library));

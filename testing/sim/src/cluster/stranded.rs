@@ -1,5 +1,6 @@
-//! Leaders that are cut off while clients stay with them. Their answers must stay correct when another replica leads,
-//! and entries that only they have must not disturb it.
+//! Scenario: a leader is partitioned while its clients keep sending requests. Its responses must
+//! remain correct after another leader is elected, and its unreplicated entries must not disrupt
+//! the new leader.
 
 use std::fmt::Debug;
 
@@ -9,7 +10,8 @@ use super::world::{Due, World};
 use crate::clock::{MICRO, MILLI, SECOND};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// First the network to the leader is slow. So answers from before the cut arrive after it.
+    /// Delays messages to the leader and schedules the partition, so that replies sent before the
+    /// partition arrive after it.
     pub(super) fn strand_leader(&mut self) {
         let Some(id) = self.leader() else {
             return;
@@ -17,24 +19,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.random.chance(300) {
             self.strand_until = self.now + self.random.below(3 * SECOND);
         }
-        self.seats.get_mut(&id).expect("it leads").is_far = true;
+        self.seats.get_mut(&id).expect("leader should exist").is_far = true;
         let after = self.random.between(5 * MILLI, 50 * MILLI);
         self.at(after, Due::Strand(id));
     }
 
-    /// In half of the cases it has just transferred leadership, because no election is faster.
+    /// Partitions the leader. In half of the cases it first transfers leadership, which is the
+    /// fastest way to elect a successor.
     pub(super) fn strand(&mut self, id: u64) {
         if self.random.chance(500) {
             self.hand_over(id);
         }
         let after = self.random.below(5 * MILLI);
         self.at(after, Due::CutOff(id));
-        // In this time another leader is elected and this one notices it.
+        // Enough time for another leader to be elected and for this one to step down.
         let until = self.now + after + 2 * self.election_nanos();
         self.at(after, Due::ReadOn(id, until));
     }
 
-    /// Sends the next request of the clients that stay with this replica as long as it leads.
+    /// Sends the next request to this replica, as long as it considers itself the leader.
     pub(super) fn read_on(&mut self, id: u64, until: u64) {
         if !self.is_rough || self.now > until || !self.says_to_lead(id) {
             return;

@@ -1,5 +1,5 @@
-//! A member is restored from an older copy of its directory, and its leader tells it what it has lost (rule 1). It must remember that
-//! under the leaders that follow, which don't know it.
+//! Scenario: a member is restored from an outdated backup, and its leader notifies it that it has
+//! lost entries. The member must remember the loss under later leaders, which are unaware of it.
 
 use std::fmt::Debug;
 
@@ -13,12 +13,13 @@ use crate::report::Violation;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// ```text
-    ///   first    has everything, leads again after a restart, and fails
-    ///   second   was cut off, and is behind
-    ///   third    restored from an older copy, and was told so before the restart
+    ///   first    has all data, is re-elected after a restart, and then fails
+    ///   second   was partitioned, and is lagging
+    ///   third    restored from a backup, and notified of its loss before the restart
     /// ```
     ///
-    /// Then the second and the third are a majority, and neither may lead: some committed entries would be lost.
+    /// The second and third replicas then form a majority, but neither may become leader, because
+    /// committed entries would be lost.
     pub(super) fn remember_a_loss(
         &mut self,
         [first, second, third]: [u64; 3],
@@ -28,9 +29,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return Ok(());
         };
         self.say(format!(
-            "{third} gets an older copy, and {second} is cut off"
+            "{third} is restored from an outdated backup, and {second} is partitioned"
         ));
-        // A restored copy breaks what the usual checks take for granted.
+        // Restoring a backup violates the assumptions of the usual checks.
         self.ledger.open().is_closed = true;
         self.break_down(third, Fault::Kill);
         self.replace_disk(third, copy);
@@ -60,15 +61,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let leads = [second, third]
                 .into_iter()
                 .find(|id| self.says_to_lead(*id));
-            self.ensure(leads.is_none(), "a loss is remembered", || {
-                format!("{leads:?} leads, and only {first} has all that is committed")
+            self.ensure(leads.is_none(), "data loss tracking", || {
+                format!("{leads:?} became leader, but only {first} has all committed entries")
             })?;
         }
-        self.reach("a loss was remembered under the next leader");
+        self.reach("data loss remembered under the next leader");
         Ok(())
     }
 
-    /// Ends a replica. What it has sent doesn't arrive: the entries that the other lacks would be among that.
+    /// Kills a replica and drops its in-flight messages, which would contain the entries that the
+    /// restored member lacks.
     fn silence(&mut self, id: u64) {
         self.break_down(id, Fault::Kill);
         let is_its = |due: &Due| matches!(due, Due::Arrive(message) if message.from.0 == id);

@@ -1,5 +1,5 @@
-//! A partition between the steps of a joint change of members. The leader's side has a majority of the old voters or of the
-//! new ones, or the leader is alone. The other side may commit meanwhile.
+//! A partition between the steps of a joint membership change. The leader is either alone, or with
+//! a majority of the old or the new voters. The other side may commit in the meantime.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -13,7 +13,7 @@ use crate::clock::{MILLI, SECOND};
 use crate::random::Random;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Plans a partition if this leader has begun a joint change.
+    /// Schedules a partition if this leader has started a joint membership change.
     pub(super) fn endanger_change(&mut self, leader: u64) {
         if !self.is_rough || !self.faults.allows(Fault::TornChange) {
             return;
@@ -30,7 +30,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(after, Due::TearChange(leader));
     }
 
-    /// Parts the group, if the change is still under way.
+    /// Partitions the cluster if the change is still in progress.
     pub(super) fn tear_change(&mut self, leader: u64) {
         let running = self.seats[&leader].running.as_ref();
         let raft = running.map(|replica| replica.raft());
@@ -42,24 +42,24 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let ours = side_of(leader, &members, &mut self.random);
         self.reach(Fault::TornChange.name());
         self.say(format!(
-            "{ours:?} are parted from the others during a change of members"
+            "{ours:?} are partitioned from the others during a membership change"
         ));
         let after = self.random.between(50 * MILLI, 3 * SECOND);
         self.part(&ours, after);
         self.at(after - 1, Due::EndOfTear(leader, committed));
     }
 
-    /// Counts a partition in which the other side has committed something.
+    /// Records a coverage point if the other side committed entries during the partition.
     pub(super) fn end_of_tear(&mut self, leader: u64, committed: u64) {
         let running = self.seats[&leader].running.as_ref();
         let ours = running.map_or(committed, |replica| replica.raft().committed());
         if ours == committed && self.checks.committed() > committed {
-            self.reach("the other side committed during a change of members");
+            self.reach("other partition committed during membership change");
         }
     }
 }
 
-/// Draws the replicas on the leader's side.
+/// Picks the replicas on the leader's side.
 fn side_of(leader: u64, members: &Membership, random: &mut Random) -> BTreeSet<u64> {
     let votes = |member: &Member| member.role == Some(Role::Voter);
     let will_vote = |member: &Member| member.next_role == Some(Role::Voter);
@@ -73,7 +73,8 @@ fn side_of(leader: u64, members: &Membership, random: &mut Random) -> BTreeSet<u
     };
     let others = members.members.iter().filter(|member| member.id.0 != leader);
     let mut others: Vec<&Member> = others.filter(belongs).collect();
-    // The voters that only this half has come first, so that the other side keeps a majority of its half.
+    // Prefer voters that are only in this half, so that the other side keeps a majority of the
+    // other half.
     others.sort_by_key(|member| votes(member) && will_vote(member));
     let majority = others.len().div_ceil(2);
     let count = random.pick(&[0, majority]);

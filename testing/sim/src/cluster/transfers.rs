@@ -1,4 +1,4 @@
-//! Leadership transfers, and replicas that stop in order.
+//! Leadership transfers and graceful shutdowns.
 
 use std::fmt::Debug;
 
@@ -11,11 +11,11 @@ use little_raft_engine::{Answer, EngineInput, TransferRequest};
 use super::world::{Due, World};
 use crate::clock::MILLI;
 
-/// A leadership transfer without an answer yet, and the replica that was asked for it.
+/// A pending leadership transfer, with the replica that it was requested on.
 pub(super) type Handover = (u64, Pending<ReplicaId, TransferError>);
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Asks this replica to transfer leadership, perhaps to a replica that can't lead.
+    /// Requests a leadership transfer on this replica, possibly to an ineligible target.
     pub(super) fn hand_over(&mut self, id: u64) {
         let (answer, pending) = Answer::new();
         self.handovers.push((id, pending));
@@ -29,23 +29,24 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         );
     }
 
-    /// Checks all transfers that have ended. The new leader has led, and it is another replica.
+    /// Checks all completed transfers. The reported successor must be a different replica that has
+    /// actually been leader.
     pub(super) fn look_at_handovers(&mut self) {
         let all = std::mem::take(&mut self.handovers).into_iter();
         let (ended, open): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
         self.handovers = open;
         for (id, pending) in ended {
             let Ok(leader) = pending.wait() else { continue };
-            self.reach("another was heard to lead");
+            self.reach("leadership transfer completed");
             let leads = self.leaders.values().any(|known| *known == leader.0);
             if !leads || leader.0 == id {
-                let text = format!("replica {leader} is said to lead after {id}, and never did");
-                self.violate("who is followed leads", text);
+                let text = format!("replica {leader} was reported as the successor of {id}, but did not take over");
+                self.violate("valid leader", text);
             }
         }
     }
 
-    /// Stops a replica in order. A leader first transfers leadership and waits for its successor.
+    /// Starts a graceful shutdown. A leader first transfers leadership and waits for its successor.
     pub(super) fn begin_to_stop(&mut self, id: u64) {
         let mut after = 0;
         if self.says_to_lead(id) {
@@ -57,12 +58,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn stop(&mut self, id: u64, start: u64) {
-        let seat = self.seats.get_mut(&id).expect("it is seated");
+        let seat = self.seats.get_mut(&id).expect("replica should exist");
         let running = seat.running.take_if(|_| seat.start == start);
         let Some(running) = running else { return };
         match running.stop() {
             Ok(()) => {
-                self.reach("a replica stopped in order");
+                self.reach("graceful shutdown completed");
                 self.seats[&id].disk.survive_kill();
                 self.down(id);
             }

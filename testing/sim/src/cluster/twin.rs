@@ -1,5 +1,7 @@
-//! A copy of a data directory that runs beside the original, on another machine. Its messages arrive, and the others send
-//! theirs to the original. All usual rules hold, and the original must not be ignored. A copy that finds itself damaged asks for a renewal.
+//! A clone of a data directory that runs on another host alongside the original. The clone's
+//! messages are delivered, but all messages to its ID go to the original. All invariants must still
+//! hold, and the original must not be ignored. The clone may also request re-admission, as if it
+//! were corrupted.
 
 use std::fmt::Debug;
 
@@ -15,7 +17,7 @@ use super::world::{Due, World, time};
 use crate::clock::{Clock, MILLI, SECOND};
 use crate::report::Violation;
 
-/// The replica that runs on the copy.
+/// A replica that runs on a cloned disk.
 pub(super) struct Twin<M: RawStateMachine<Response: Debug>> {
     running: Either<M>,
     clock: Clock,
@@ -23,7 +25,7 @@ pub(super) struct Twin<M: RawStateMachine<Response: Debug>> {
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Copies the disk of this replica and starts the copy. There is one copy at a time.
+    /// Clones this replica's disk and starts the clone. Only one clone runs at a time.
     pub(super) fn start_twin(&mut self, id: u64) {
         if self.twin.is_some() {
             return;
@@ -50,15 +52,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// The group renews the original if that has been silent for long. It is promoted again when it is back.
+    /// Sends a re-admission request from the clone. The cluster grants it only if the original has
+    /// been unreachable for a long time, and promotes the original again when it returns.
     fn let_copy_ask(&mut self, id: u64) {
         if let Some(by) = self.other_member(id) {
-            self.reach("a copy of a directory asked for a renewal");
+            self.reach("clone requested re-admission");
             self.propose_change(by, vec![self.renewal_of(id)], None);
         }
     }
 
-    /// Checks in a healthy group that a copy's request changes nothing.
+    /// Checks that a clone's re-admission request has no effect in a healthy cluster.
     pub(super) fn refuse_a_copy(&mut self) -> Result<(), Violation> {
         let is_voter = |id: &u64| self.checks.members().is_voter(ReplicaId(*id));
         let follows = |id: &u64| is_voter(id) && self.leader() != Some(*id);
@@ -70,13 +73,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let votes = |world: &Self| world.checks.members().is_voter(ReplicaId(id));
         self.step_until(|world| world.changes.is_empty() || !votes(world))?;
         if !votes(self) {
-            let text = format!("replica {id} has lost its vote, because its copy has asked");
-            self.violate("a member that answers is not renewed", text);
+            let text = format!("replica {id} was demoted at the request of its clone");
+            self.violate("no re-admission of active members", text);
         }
         self.check()
     }
 
-    /// Lets the copy do what is due. It hears nobody, so it only asks for votes.
+    /// Runs the clone's timers. It receives no messages, so it only sends vote requests.
     pub(super) fn run_twin(&mut self) {
         let Some(twin) = self.twin.as_mut().filter(|_| self.is_rough) else {
             self.twin = None;
@@ -92,7 +95,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let is_over = wake > twin.until;
         let messages = came.map(|came| came.messages).unwrap_or_default();
         if !messages.is_empty() {
-            self.reach("a copy of a directory asked for votes");
+            self.reach("clone requested votes");
         }
         messages.into_iter().for_each(|message| self.send(message));
         match is_over {

@@ -18,10 +18,10 @@ use crate::report::Violation;
 pub(super) const OLD: u32 = 1;
 pub(super) const NEW: u32 = 2;
 
-const RAISED: &str = "the version rose during faults";
-const ROLLED_BACK: &str = "a replica was rolled back";
-const LOCKED_OUT: &str = "a binary was too old";
-pub(super) const REJECTED: &str = "a command needed a newer version";
+const RAISED: &str = "version raised during faults";
+const ROLLED_BACK: &str = "replica rolled back";
+const LOCKED_OUT: &str = "outdated binary rejected";
+pub(super) const REJECTED: &str = "command required a newer version";
 
 /// The binary that is installed for a replica.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub(super) struct Binary {
     was_new: bool,
 }
 
-/// What the state machines have seen of the upgrade.
+/// The progress of the upgrade, as observed by the state machines.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
     /// The highest version under which a command was applied.
@@ -73,7 +73,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         let is_new = !self.is_rough || self.random.chance(800);
-        let binary = &mut self.seats.get_mut(&id).expect("it is seated").binary;
+        let binary = &mut self.seats.get_mut(&id).expect("replica should exist").binary;
         binary.was_new |= is_new;
         if std::mem::replace(&mut binary.is_new, is_new) && !is_new {
             self.reach(ROLLED_BACK);
@@ -119,11 +119,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn lock_out(&mut self, id: u64) {
         self.reach(LOCKED_OUT);
         self.holdout.take_if(|holdout| *holdout == id);
-        self.say(format!("{id} is too old"));
+        self.say(format!("the binary of {id} is too old"));
         let seat = &self.seats[&id];
         if !seat.binary.was_new && !seat.setup.bootstrap.initial_members.is_empty() {
-            let text = format!("the version rose, but replica {id} has never run the new binary");
-            self.violate("the version waits for all members", text);
+            let text = format!("the version increased, but replica {id} has never run the new binary");
+            self.violate("version gating", text);
         }
         self.seats[&id].disk.survive_kill();
         self.down(id);
@@ -150,7 +150,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let versions = self.members_running().filter_map(|replica| replica.cluster_version());
         if let Some(version) = versions.min().filter(|version| *version < NEW) {
             let text = format!("all members are upgraded, but the version is still {version}");
-            self.violate("the upgrade completes", text);
+            self.violate("upgrade completion", text);
         }
         self.check()
     }
@@ -169,7 +169,7 @@ mod tests {
         for seed in 1..=12 {
             let report = simulation.run(seed);
             if let Some(Violation { invariant, what }) = report.violation {
-                panic!("{invariant}: {what}\nRepeat it with `--upgrade --start {seed} --seeds 1`.");
+                panic!("{invariant}: {what}\nReproduce it with `--upgrade --start {seed} --seeds 1`.");
             }
             coverage.add(&report.coverage);
         }

@@ -1,4 +1,4 @@
-//! The cluster: replicas, the network between them, clients, and the events in simulated time.
+//! The simulated world: replicas, the network, clients and the event queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -41,53 +41,53 @@ use crate::journal::Journal;
 use crate::random::Random;
 use crate::report::Violation;
 
-/// How long the group has to recover after all is repaired.
+/// The time that the cluster has to recover after all faults are repaired.
 const RECOVERY_NANOS: u64 = 60 * SECOND;
 const SAY_LAST: usize = 60;
-/// The most events that wait at the same time. There are more only if messages cause ever more messages.
+/// The maximum number of scheduled events. Only a message storm exceeds it.
 const DUE_MAX: usize = 50_000;
-/// After how many entries a replica takes a snapshot.
+/// The choices for the number of entries between snapshots.
 const SNAPSHOT_ENTRIES: [u64; 5] = [3, 10, 30, 100, 200];
 const WITNESSES_SEED: u64 = 0x7769_746e_6573_7365;
 const ENVIRONMENT_SEED: u64 = 0x7765_6174_6865_7221;
 
-/// An event.
+/// A scheduled event.
 pub(super) enum Due {
     Run(u64, u64, Part),
     Wake(u64, u64),
     Arrive(Box<Message>),
-    /// A replica learns that its messages to another one may be lost.
+    /// A replica is notified that its messages to a peer may have been lost.
     Unreachable(u64, u64),
     Ask,
     Fault,
-    /// A fault hits a replica that receives a snapshot.
+    /// A fault is injected into a replica that is receiving a snapshot.
     Interrupt(u64),
     Start(u64),
     Strand(u64),
     CutOff(u64),
-    /// Clients continue to use this replica until this time.
+    /// Clients keep sending requests to this replica until the given time.
     ReadOn(u64, u64),
-    /// A client that waited for a leader sends a request.
+    /// A client that was waiting for a leader sends a request.
     Rush(u64),
     Repair(u64),
-    /// A replica stops in order, unless it has already stopped since this start.
+    /// A replica shuts down gracefully, unless this incarnation has already stopped.
     Stop(u64, u64),
     Operate,
-    /// A leader that was paused during a round of read confirmation goes on.
+    /// A leader that was paused during a read confirmation round resumes.
     EndOfPause(u64),
-    /// Each leader does what its server has to do.
+    /// Each leader runs its background tasks.
     Attend,
     /// The next replica of a rolling upgrade restarts.
     Upgrade,
-    /// The copy of a directory does what is due.
+    /// The clone of a replica runs its timers.
     Twin,
-    /// The group is parted during this leader's change of members.
+    /// The cluster is partitioned during this leader's membership change.
     TearChange(u64),
-    /// The partition ends. The leader had committed the entries up to this index when it began.
+    /// The partition ends. Contains the leader and its commit index at the start of the partition.
     EndOfTear(u64, u64),
 }
 
-/// A replica or the place of one. Its disk outlives the process.
+/// The host of a replica. Its disk outlives the replica's process.
 pub(super) struct Seat<M: RawStateMachine<Response: Debug>> {
     pub(super) disk: SimDisk,
     /// The log that must be on its disk.
@@ -95,23 +95,23 @@ pub(super) struct Seat<M: RawStateMachine<Response: Debug>> {
     pub(super) setup: Setup,
     pub(super) binary: Binary,
     pub(super) running: Option<Either<M>>,
-    /// The number of the start. Events of an earlier start are ignored.
+    /// The incarnation number. Events for earlier incarnations are ignored.
     pub(super) start: u64,
     pub(super) busy: BTreeSet<Part>,
     pub(super) wake_at: u64,
     pub(super) clock: Clock,
-    /// How much its wall clock is ahead of the simulated time.
+    /// The offset of its wall clock from the simulated time.
     pub(super) wall_offset: u64,
-    /// The newest round of read confirmation that it has begun.
+    /// The latest read confirmation round that it has started.
     pub(super) read_round: u64,
     pub(super) is_slow: bool,
-    /// Whether messages to it are late.
+    /// Whether messages to it are delayed.
     pub(super) is_far: bool,
     pub(super) standstill: Standstill,
     pub(super) is_gone: bool,
-    /// When a message last arrived.
+    /// The arrival time of the last message.
     pub(super) heard: u64,
-    /// Why it last stopped by itself.
+    /// The error with which the replica last stopped.
     pub(super) last_words: String,
 }
 
@@ -124,11 +124,11 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) workload: &'a mut dyn FnMut(&mut Random) -> Vec<u8>,
     pub(super) seats: BTreeMap<u64, Seat<M>>,
     pub(super) initial_members: Vec<Member>,
-    /// The identity of the cluster that new replicas join.
+    /// The ID of the cluster that new replicas join.
     pub(super) cluster: u64,
     pub(super) faults: Faults,
     pub(super) environment: Environment,
-    /// The links that are cut: from, to.
+    /// The partitioned links, as (from, to).
     pub(super) cut: BTreeSet<(u64, u64)>,
     pub(super) ledger: SharedLedger,
     pub(super) checks: Checks,
@@ -137,40 +137,40 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) joins: Vec<Joining>,
     pub(super) network: Network,
     pub(super) handovers: Vec<Handover>,
-    /// Finds the duties of leaders, if they have some.
+    /// Creates the leaders' background tasks, if there are any.
     pub(super) finder: Option<Finder<M>>,
-    /// The versions of the membership that a change expected and was made to.
+    /// The membership versions for which a conditional change has succeeded.
     pub(super) changed: BTreeSet<u64>,
     pub(super) last_change: u64,
-    /// The newest version of a joint membership for which a partition was planned.
+    /// The latest joint membership version for which a partition was scheduled.
     pub(super) endangered_change: u64,
     pub(super) data_loss: Option<DataLoss>,
-    /// The request of a damaged replica to give up its data.
+    /// The pending re-admission request of a corrupted replica.
     pub(super) renewal: Option<Renewal>,
     pub(super) twin: Option<Twin<M>>,
-    /// The replicas that got a forged message about their removal.
+    /// The replicas that received a forged removal notice.
     pub(super) deceived: BTreeSet<u64>,
     pub(super) leaders: BTreeMap<u64, u64>,
-    /// Draws which replicas are witnesses, if the run has any.
+    /// The random number generator that selects witnesses, if the run has any.
     pub(super) witnesses: Option<Random>,
-    /// The replicas' records, if they are kept.
+    /// The replicas' flight recordings, if enabled.
     pub(super) records: BTreeMap<u64, Record>,
     is_recorded: bool,
     /// Whether the run includes a rolling upgrade.
     pub(super) upgrades: bool,
     /// A replica that keeps the old binary until all others are upgraded and all faults have ended.
     pub(super) holdout: Option<u64>,
-    /// How often durable state machines store their state: see [`Setup`].
+    /// How often durable state machines persist their state. See [`Setup`].
     stored_every: u64,
     pub(super) timing: Timing,
-    /// The greatest error of the clocks, in millionths. Leases, if there are any, allow for it.
+    /// The maximum clock drift, in parts per million. Leases, if enabled, allow for it.
     drift: u64,
     pub(super) leases: Option<Leases>,
-    /// After how many entries all replicas take snapshots. If this is `None`, each replica has its own number.
+    /// The number of entries between snapshots. If `None`, each replica picks its own.
     snapshot_entries: Option<u64>,
-    /// Until this time each new leader is cut off soon after its election.
+    /// Until this time, each new leader is partitioned soon after its election.
     pub(super) strand_until: u64,
-    /// When the last message arrives on each link, since all was repaired.
+    /// The arrival time of the last message on each link, tracked after the fault phase.
     arrivals: BTreeMap<(u64, u64), u64>,
     pub(super) is_rough: bool,
     pub(super) journal: Journal,
@@ -197,7 +197,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let leases = random.chance(300).then(|| leases(drift));
         let sessions_max = sessions_max(&mut random);
         let ledger = SharedLedger::default();
-        // Witnesses have a random source of their own, so that other runs stay the same without them.
+        // Witnesses use a separate random number generator, so that they do not affect runs without
+        // witnesses.
         let mut other = Random::new(seed ^ WITNESSES_SEED);
         let mut witnesses = other.chance(250).then_some(other);
         let initial_members = initial_members(replicas, witnesses.as_mut());
@@ -260,13 +261,13 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         world
     }
 
-    /// Runs the whole simulation: first faults, then repairs and the last checks.
+    /// Runs the whole simulation: the fault phase, the repairs, and the final scenarios and checks.
     pub(super) fn run(&mut self, rough_nanos: u64) -> Result<(), Violation> {
         if self.drift > 0 {
-            self.reach("clocks ran at different speeds");
+            self.reach("clock drift enabled");
         }
         if self.leases.is_some() {
-            self.reach("reads were allowed to rely on clocks");
+            self.reach("lease reads enabled");
         }
         for id in self.seats.keys().copied().collect::<Vec<_>>() {
             self.start(id);
@@ -283,7 +284,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.repair_all();
         self.settle()?;
         let members = self.members();
-        self.commit_again(&members, "all was repaired")?;
+        self.commit_again(&members, "all faults were repaired")?;
         self.settle()?;
         self.finish_upgrade()?;
         self.serve_all()?;
@@ -321,7 +322,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 let unsettled = self.unsettled();
                 self.violate(
                     "liveness",
-                    format!("a minute after all was repaired, {unsettled}"),
+                    format!("one minute after all faults were repaired, {unsettled}"),
                 );
             }
             self.step()?;
@@ -331,9 +332,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     pub(super) fn step(&mut self) -> Result<(), Violation> {
         if self.due.len() > DUE_MAX {
-            self.violate("no storms", format!("{DUE_MAX} things are under way"));
+            self.violate("no message storms", format!("more than {DUE_MAX} events are scheduled"));
         }
-        let ((time, _), due) = self.due.pop_first().expect("something is always due");
+        let ((time, _), due) = self.due.pop_first().expect("event queue should never be empty");
         self.now = time;
         self.clients.history.now = time;
         self.ledger.open().now = time;
@@ -400,7 +401,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         violation.map_or(Ok(()), |violation| Err(self.told(violation)))
     }
 
-    /// Adds the last events to a violation.
+    /// Appends the most recent events to a violation's description.
     pub(super) fn told(&self, Violation { invariant, what }: Violation) -> Violation {
         let from = self.story.len().saturating_sub(SAY_LAST);
         let what = format!("{what}\n  {}", self.story[from..].join("\n  "));
@@ -441,9 +442,10 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             is_recorded: self.is_recorded,
             engine: EngineConfig {
                 timeout: Duration::from_secs(2),
-                // As many of the smallest entries.
+                // Room for 10 to 300 empty entries.
                 held_bytes_max: random.between(10, 300) * Entry::OVERHEAD_BYTES as u64,
-                // Followers learn the committed index with the next heartbeat, and must catch up between two digests.
+                // Followers receive the commit index with the next heartbeat, and must catch up
+                // between two digests.
                 digest_interval: self.timing.heartbeat * random.pick(&[10, 50, 1_000]),
                 tail_entries: random.pick(&[0, 10, 100]),
                 tail_bytes: sizes.pick(&[1 << 10, 64 << 20]),
@@ -485,7 +487,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.seats.insert(id, seat);
     }
 
-    /// Draws whether the next replica is a witness.
+    /// Decides randomly whether the next replica is a witness.
     pub(super) fn draws_witness(&mut self) -> bool {
         let random = self.witnesses.as_mut();
         random.is_some_and(|random| random.chance(400))
@@ -504,7 +506,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         (seat.start == start && seat.running.is_some()).then_some(seat)
     }
 
-    /// Lets a replica do what is due.
+    /// Signals that a replica's deadline has passed.
     pub(super) fn wake(&mut self, id: u64) {
         let running = self
             .seats
@@ -527,7 +529,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         }
     }
 
-    /// Plans when each part of a replica does its next work.
+    /// Schedules the next work item of each of a replica's components.
     pub(super) fn schedule(&mut self, id: u64) {
         let Some(seat) = self.seats.get_mut(&id) else {
             return;
@@ -537,7 +539,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         };
         let slow = if seat.is_slow { 40 } else { 1 };
         let environment = self.environment;
-        // At a low rate, a snapshot could never catch up with a log that grows and is compacted.
+        // At a low transfer rate, a snapshot might never catch up with a log that keeps growing and
+        // being compacted.
         let pause = if self.is_rough {
             seat.setup.piece_pause_max
         } else {
@@ -565,7 +568,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         }
         let deadline = running.deadline();
         let wake = seat.clock.reaches(deadline);
-        // The engine checks its deadline itself when it has other work.
+        // A busy engine checks its deadline without being woken.
         if deadline != u64::MAX && wake < seat.wake_at && !seat.busy.contains(&Part::Core) {
             seat.wake_at = wake;
             todo.push((wake.saturating_sub(self.now), Due::Wake(id, seat.start)));
@@ -601,8 +604,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             });
         }
         if let Some(leader) = came.deserted {
-            let text = format!("{id} campaigns, and has just heard its leader {leader}");
-            return self.violate("a live leader is not left", text);
+            let text = format!("{id} campaigns despite recent contact with its leader {leader}");
+            return self.violate("no disruptive campaigns", text);
         }
         if let Some(reason) = came.stop {
             return self.ended(id, &reason);
@@ -643,45 +646,46 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         }
     }
 
-    /// Handles a replica whose algorithm tells it to stop.
+    /// Handles a stop requested by the replica's engine.
     fn ended(&mut self, id: u64, reason: &StopReason) {
         let is_removed = *reason == StopReason::Removed;
         if is_removed && self.deceived.remove(&id) {
-            self.reach("a replica was told falsely that it was removed");
+            self.reach("replica stopped by a forged removal notice");
             return self.kill(id);
         }
-        let seat = self.seats.get_mut(&id).expect("it ran");
+        let seat = self.seats.get_mut(&id).expect("replica should exist");
         seat.running = None;
         seat.last_words = reason.to_string();
         self.say(format!("{id} stops: {reason}"));
         if is_removed {
-            self.seats.get_mut(&id).expect("it ran").is_gone = true;
-            self.reach("a replica was removed");
+            self.seats.get_mut(&id).expect("replica should exist").is_gone = true;
+            self.reach("replica removed");
         } else {
-            self.violate("going on", format!("replica {id} stops: {reason}"));
+            self.violate("no unexpected stops", format!("replica {id} stops: {reason}"));
         }
     }
 
-    /// Handles a replica that stops by itself. Only a failed or damaged disk is a reason for that.
+    /// Handles a replica that stopped with an error. Only a disk failure, corruption or an outdated
+    /// binary justifies that.
     pub(super) fn broke(&mut self, id: u64, error: &str) {
         match self.seats[&id].disk.is_disturbed() {
             true => self.fell(id, error),
             false if self.is_too_old(error) => self.lock_out(id),
             false if self.is_rotten(id) => self.give_up(id, error),
-            false => self.violate("going on", format!("replica {id} stops: {error}")),
+            false => self.violate("no unexpected stops", format!("replica {id} stops: {error}")),
         }
     }
 
     fn leads(&mut self, id: u64, term: u64) {
         match self.leaders.insert(term, id) {
             Some(other) if other != id => {
-                let text = format!("replicas {other} and {id} both lead term {term}");
+                let text = format!("replicas {other} and {id} are both leader of term {term}");
                 self.violate("election safety", text);
             }
             Some(_) => {}
             None => {
-                self.reach("a leader was elected");
-                self.say(format!("{id} leads term {term}"));
+                self.reach("leader elected");
+                self.say(format!("{id} becomes leader of term {term}"));
                 if self.now < self.strand_until {
                     let most = self.random.pick(&[MILLI, 20 * MILLI, 200 * MILLI]);
                     let after = self.random.below(most);
@@ -702,7 +706,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             false => self.environment.without_loss(),
         };
         let is_cut = self.cut.contains(&(from, to));
-        // A sender can't know whether its messages arrive if there are no answers.
+        // The sender cannot tell which direction of a link has failed.
         let is_doubted = is_cut || self.cut.contains(&(to, from));
         if is_doubted && self.random.chance(300) {
             let after = self.random.below(50 * MILLI);
@@ -721,7 +725,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             };
             let mut after = environment.some(&mut self.random, 20 * MICRO, most);
             if !self.is_rough {
-                // A link without faults keeps the order.
+                // A fault-free link preserves message order.
                 let last = self.arrivals.entry((from, to)).or_default();
                 after = after.max(last.saturating_sub(self.now) + 1);
                 *last = self.now + after;
@@ -747,7 +751,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.at(after, Due::Ask);
     }
 
-    /// Lets clients that have waited for a leader send their requests.
+    /// Schedules a burst of requests from clients that were waiting for a leader.
     fn rush_to(&mut self, id: u64) {
         let clients = u64::from(self.is_rough) * self.random.below(4);
         for _ in 0..clients {
@@ -756,7 +760,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         }
     }
 
-    /// Lets a client send a request to this replica, if it runs.
+    /// Sends a random client request to this replica, if it is running.
     pub(super) fn ask_of(&mut self, id: u64) {
         if let Some(call) = self.call(id) {
             let input = self
@@ -787,7 +791,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
     }
 }
 
-/// Returns the initial members. At most half of them are witnesses.
+/// Returns the initial members, at most half of which are witnesses.
 fn initial_members(replicas: u64, witnesses: Option<&mut Random>) -> Vec<Member> {
     let count = witnesses.map_or(0, |random| {
         random.between(replicas.min(2) - 1, replicas / 2)
@@ -803,7 +807,7 @@ pub(super) fn address(id: u64) -> String {
     format!("replica {id}")
 }
 
-/// Returns what the clocks of a replica show.
+/// Returns the current readings of a replica's clocks.
 pub(super) fn time<M: RawStateMachine<Response: Debug>>(now: u64, seat: &Seat<M>) -> Now {
     Now {
         monotonic: seat.clock.shows(now),

@@ -1,5 +1,5 @@
-//! A large store of our server and of etcd, one after the other: the time of a restart, of a backup, and until a new member has all
-//! data.
+//! Compares our server with etcd on a large data set. Measures the time to restart, to take a
+//! backup, and for a new member to catch up.
 //!
 //! `large --etcd path [--little-raft path] [--gigabytes 8] [--only-restart] [--dir path] [--json]`
 
@@ -17,20 +17,20 @@ use tokio::task::JoinSet;
 
 const WRITERS: usize = 16;
 const VALUE_BYTES: usize = 15_000;
-/// The keys that one transaction puts.
+/// The number of keys per transaction.
 const TOGETHER: usize = 50;
 
-/// The seconds of each work, by name.
+/// The name and duration in seconds of each step.
 type Times = Vec<(&'static str, f64)>;
 
 fn main() -> ExitCode {
     let options = Options::from_command_line();
-    let etcd: String = options.find("--etcd").expect("--etcd names etcd's binary");
+    let etcd: String = options.find("--etcd").expect("--etcd must be the path of the etcd binary");
     let default = "../../target/release/little-raft".to_owned();
     let ours = options.or("--little-raft", default);
     let ours = format!("{ours} serve");
     let mut report = Report::new("large", &options);
-    let runtime = Runtime::new().expect("the runtime starts");
+    let runtime = Runtime::new().expect("runtime should start");
     let [ours, theirs] = [("little-raft", ours), ("etcd", etcd)].map(|(name, program)| {
         let times = runtime.block_on(measure(&program, &options));
         for (what, seconds) in &times {
@@ -69,7 +69,7 @@ async fn measure(program: &str, options: &Options) -> Times {
         note("a backup");
         let second = free_url();
         let added = client.member_add([&second[..]], None).await;
-        added.expect("nothing disturbs it");
+        added.expect("member should be added");
         let others = format!("first={peer}");
         let second = Member::start(program, &dir, "second", &second, &others);
         second.ready(keys as i64).await;
@@ -78,19 +78,19 @@ async fn measure(program: &str, options: &Options) -> Times {
     times
 }
 
-/// Writes values that can't be compressed.
+/// Writes incompressible values.
 async fn write(member: &Member, keys: usize) {
     member.ready(0).await;
     let mut writing = JoinSet::new();
     for writer in 0..WRITERS {
         let client = Client::connect([&member.client], None).await;
-        let mut client = client.expect("it listens").kv_client();
+        let mut client = client.expect("server should accept connections").kv_client();
         writing.spawn(async move {
             for first in (writer * TOGETHER..keys).step_by(WRITERS * TOGETHER) {
                 let numbers = first..keys.min(first + TOGETHER);
                 let puts = numbers.map(|n| TxnOp::put(format!("key/{n:08}"), value(n), None));
                 let txn = Txn::new().and_then(puts.collect::<Vec<_>>());
-                client.txn(txn).await.expect("nothing disturbs it");
+                client.txn(txn).await.expect("transaction should succeed");
             }
         });
     }
@@ -110,11 +110,11 @@ fn value(seed: usize) -> Vec<u8> {
 
 async fn backup(client: &mut Client, path: &Path) {
     use std::io::Write;
-    let mut file = std::fs::File::create(path).expect("there is room");
-    let mut pieces = client.snapshot().await.expect("nothing disturbs it");
-    while let Some(piece) = pieces.message().await.expect("nothing disturbs it") {
-        file.write_all(piece.blob()).expect("there is room");
+    let mut file = std::fs::File::create(path).expect("backup file should be writable");
+    let mut pieces = client.snapshot().await.expect("snapshot download should succeed");
+    while let Some(piece) = pieces.message().await.expect("snapshot download should succeed") {
+        file.write_all(piece.blob()).expect("backup file should be writable");
     }
-    file.sync_all().expect("there is room");
-    std::fs::remove_file(path).expect("it is there");
+    file.sync_all().expect("backup file should be writable");
+    std::fs::remove_file(path).expect("backup file should be removable");
 }

@@ -1,4 +1,4 @@
-//! One server process with its data, which takes etcd's flags.
+//! A server process that accepts etcd's flags, and its data directory.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{Client, GetOptions};
 
-/// Longer than a server needs to read 20 GB.
+/// The readiness timeout, which is enough for a server to read 20 GB.
 const BOUND: Duration = Duration::from_secs(1200);
 
-/// A server; its process and its data are gone when this is.
+/// A running server. Dropping it kills the process and deletes its data.
 pub struct Member {
     command: Vec<String>,
     process: Child,
@@ -19,7 +19,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Starts `program`, which has words before its flags. It joins the `others`, if there are any.
+    /// Starts `program`, which may include a subcommand. The server joins `others` unless that is
+    /// empty.
     pub fn start(program: &str, parent: &Path, name: &str, peer: &str, others: &str) -> Self {
         let dir = parent.join(format!("large-{}-{name}", std::process::id()));
         let client = free_url();
@@ -62,7 +63,7 @@ impl Member {
         let _ = self.process.wait();
     }
 
-    /// Returns a client, once the server has so many keys and answers reads.
+    /// Waits until the server serves reads and has at least `keys` keys, and returns a client.
     pub async fn ready(&self, keys: i64) -> Client {
         let (begun, count) = (Instant::now(), GetOptions::new().with_prefix());
         let count = count.with_count_only().with_serializable();
@@ -75,7 +76,7 @@ impl Member {
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        panic!("{} isn't ready in time", self.command[0]);
+        panic!("timed out waiting for {} to become ready", self.command[0]);
     }
 }
 
@@ -91,11 +92,11 @@ fn spawn(command: &[String]) -> Child {
     process.args(&command[1..]);
     process.stdout(Stdio::null()).stderr(Stdio::null());
     let process = process.spawn();
-    process.unwrap_or_else(|error| panic!("{} does not start: {error}", command[0]))
+    process.unwrap_or_else(|error| panic!("failed to start {}: {error}", command[0]))
 }
 
-/// Returns one with a port that was free a moment ago.
+/// Returns a URL with a currently unused port.
 pub fn free_url() -> String {
-    let socket = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    format!("http://{}", socket.local_addr().expect("it is bound"))
+    let socket = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
+    format!("http://{}", socket.local_addr().expect("socket should be bound"))
 }

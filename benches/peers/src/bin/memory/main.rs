@@ -1,12 +1,16 @@
-//! Three replicas in one process, all in memory, empty commands, each client waiting for its write: the work of
-//! openraft's own `minimal` benchmark, for openraft and for us in turn.
+//! Compares Little Raft with openraft on the workload of openraft's `minimal` benchmark: three
+//! in-memory replicas in one process, empty commands, and clients that wait for each write.
 //!
-//! Clients are tasks of one runtime on both sides. As in that benchmark it has one thread, and openraft's tasks have another
-//! of 16. With `--one-runtime` all share one with a thread for each core, which suits openraft best where there are few.
+//! On both sides, the clients are tasks on one runtime. As in openraft's benchmark, that runtime
+//! has one thread, and openraft's own tasks run on a second runtime with 16 threads. With
+//! `--one-runtime`, all tasks share a runtime with one thread per core, which is openraft's best
+//! configuration on hosts with few cores.
 //!
-//! It prints both rates and their ratio. There is no bar: most applications wait for disks and networks, not for this.
+//! The benchmark prints both throughputs and their ratio. It has no pass threshold, because most
+//! applications are limited by disk and network latency.
 //!
-//! `memory [--rounds 5] [--seconds 2] [--clients COUNT] [--one-runtime] [--only ours|openraft] [--json]`
+//! `memory [--rounds 5] [--seconds 2] [--clients COUNT] [--one-runtime] [--only ours|openraft]
+//! [--json]`
 
 mod openraft_side;
 mod our_side;
@@ -17,7 +21,7 @@ use std::time::{Duration, Instant};
 use little_raft_benches::{Options, Report, Spread};
 use tokio::runtime::{Builder, Runtime};
 
-/// How many clients write at the same time.
+/// The numbers of concurrent clients.
 const CLIENTS: [u64; 3] = [1, 64, 4096];
 
 fn main() -> ExitCode {
@@ -56,7 +60,7 @@ fn main() -> ExitCode {
 
 struct Runtimes {
     clients: Runtime,
-    /// openraft's own, if it is not the clients'.
+    /// A separate runtime for openraft, unless it shares the clients' runtime.
     openraft: Option<Runtime>,
 }
 
@@ -65,7 +69,7 @@ impl Runtimes {
         let of = |threads: Option<usize>| {
             let mut builder = Builder::new_multi_thread();
             threads.map(|count| builder.worker_threads(count));
-            builder.enable_all().build().expect("a runtime starts")
+            builder.enable_all().build().expect("runtime should start")
         };
         Self {
             clients: of((!is_shared).then_some(1)),
@@ -94,7 +98,7 @@ trait Client: Clone + Send + Sync + 'static {
     fn write(&self) -> impl Future<Output = ()> + Send;
 }
 
-/// Writes a second of so many clients, each a task.
+/// Returns the throughput of `clients` concurrent tasks, in writes per second.
 async fn rate(clients: u64, time: Duration, client: impl Client) -> f64 {
     let begun = Instant::now();
     let tasks: Vec<_> = (0..clients)
@@ -112,7 +116,7 @@ async fn rate(clients: u64, time: Duration, client: impl Client) -> f64 {
         .collect();
     let mut count = 0;
     for task in tasks {
-        count += task.await.expect("no client panics");
+        count += task.await.expect("client should not panic");
     }
     count as f64 / begun.elapsed().as_secs_f64()
 }

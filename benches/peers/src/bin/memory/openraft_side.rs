@@ -1,5 +1,5 @@
-//! Three openraft replicas in this process: log and network in memory, each as light as its traits allow, with the
-//! settings of openraft's own `minimal` benchmark.
+//! Three in-process openraft replicas with a minimal in-memory log and network, configured as in
+//! openraft's `minimal` benchmark.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Debug};
@@ -26,7 +26,7 @@ use openraft::{
 
 use crate::Client;
 
-/// The types openraft wants to be told, those of its own benchmark.
+/// The type configuration from openraft's benchmark.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Types;
 
@@ -46,7 +46,7 @@ impl RaftTypeConfig for Types {
     type ErrorSource = openraft::AnyError;
 }
 
-/// A command, and its answer.
+/// An empty command or response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Nothing;
 
@@ -58,7 +58,7 @@ impl fmt::Display for Nothing {
 
 type Replica = Raft<Types, Machine>;
 
-/// The group; its first replica leads.
+/// The cluster. Its first replica is the leader.
 pub struct Group {
     replicas: Vec<Replica>,
 }
@@ -66,7 +66,8 @@ pub struct Group {
 impl Group {
     pub async fn start() -> Self {
         let config = Config {
-            // Ten times as long as there: on two busy cores it loses its leader otherwise.
+            // Ten times the value in openraft's benchmark, because the leader would otherwise time
+            // out on two busy cores.
             election_timeout_min: 2000,
             election_timeout_max: 4000,
             purge_batch_size: 1024,
@@ -76,7 +77,7 @@ impl Group {
         let config = Arc::new(
             config
                 .validate()
-                .expect("these settings are openraft's own"),
+                .expect("config should be valid"),
         );
         let hub = Hub::default();
         let mut replicas = Vec::new();
@@ -88,15 +89,15 @@ impl Group {
                 Log::default(),
                 Machine::default(),
             );
-            let replica = replica.await.expect("it starts");
+            let replica = replica.await.expect("replica should start");
             hub.replicas.lock().unwrap().insert(id, replica.clone());
             replicas.push(replica);
         }
         let members: BTreeMap<u64, ()> = (0..3).map(|id| (id, ())).collect();
-        replicas[0].initialize(members).await.expect("it is new");
+        replicas[0].initialize(members).await.expect("cluster should initialize");
         let wait = replicas[0].wait(Some(Duration::from_secs(20)));
-        wait.current_leader(0, "it leads").await.expect("in time");
-        // It takes writes once a majority has answered it.
+        wait.current_leader(0, "replica 0 is leader").await.expect("leader should be elected in time");
+        // The leader accepts writes once a majority has replied to it.
         while replicas[0].client_write(Nothing).await.is_err() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -109,29 +110,29 @@ impl Group {
 
     pub async fn stop(self) {
         for replica in self.replicas {
-            replica.shutdown().await.expect("it ends");
+            replica.shutdown().await.expect("replica should shut down");
         }
     }
 }
 
-/// A client's way in.
+/// A client's handle to the leader.
 #[derive(Clone)]
 pub struct Leader(Replica);
 
 impl Client for Leader {
     async fn write(&self) {
         let written = self.0.client_write(Nothing).await;
-        written.expect("nothing disturbs it");
+        written.expect("write should succeed");
     }
 }
 
-/// Everyone's way to everyone.
+/// The in-memory network that connects all replicas.
 #[derive(Clone, Default)]
 struct Hub {
     replicas: Arc<Mutex<BTreeMap<u64, Replica>>>,
 }
 
-/// A call's way to one replica.
+/// A connection to one replica.
 struct Link {
     to: Replica,
 }
@@ -178,7 +179,7 @@ impl RaftNetworkV2<Types> for Link {
     }
 }
 
-/// A log that remembers nothing after the process.
+/// An in-memory log.
 #[derive(Clone, Default)]
 struct Log {
     inner: Arc<Mutex<LogInner>>,
@@ -188,7 +189,7 @@ struct Log {
 struct LogInner {
     vote: Option<VoteOf<Types>>,
     purged: Option<LogIdOf<Types>>,
-    /// Without gaps, beginning after `purged`.
+    /// Consecutive entries, starting after `purged`.
     entries: VecDeque<EntryOf<Types>>,
 }
 
@@ -275,7 +276,7 @@ impl RaftLogStorage<Types> for Log {
     }
 }
 
-/// A machine that knows only how far it is.
+/// A state machine that only tracks its applied position.
 #[derive(Clone, Default)]
 struct Machine {
     inner: Arc<Mutex<MachineInner>>,

@@ -1,4 +1,4 @@
-//! Three replicas of ours in this process, with the library's own cluster and storage in memory.
+//! Three in-process Little Raft replicas with the built-in in-memory transport and storage.
 
 use std::io::{self, Read};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use little_raft::{Context, Replica};
 
 use crate::Client;
 
-/// The group.
+/// The cluster.
 pub struct Group {
     replicas: Vec<Replica<Machine>>,
 }
@@ -25,7 +25,7 @@ impl Group {
                 .storage(MemoryStorage::new())
                 .cluster(hub.link(id))
                 .start(|| Machine(0))
-                .expect("it starts")
+                .expect("replica should start")
         });
         let replicas = replicas.collect();
         let group = Self { replicas };
@@ -36,7 +36,7 @@ impl Group {
     }
 
     pub fn leader(&self) -> Leader {
-        Leader(self.find_leader().expect("nothing disturbs it"))
+        Leader(self.find_leader().expect("cluster should have a leader"))
     }
 
     fn find_leader(&self) -> Option<Replica<Machine>> {
@@ -47,18 +47,18 @@ impl Group {
     }
 }
 
-/// A client's way in.
+/// A client's handle to the leader.
 #[derive(Clone)]
 pub struct Leader(Replica<Machine>);
 
 impl Client for Leader {
     async fn write(&self) {
         let written = self.0.propose(Bytes::new()).await;
-        written.expect("nothing disturbs it");
+        written.expect("write should succeed");
     }
 }
 
-/// A machine that knows only how far it is.
+/// A state machine that only counts commands.
 pub struct Machine(u64);
 
 impl RawStateMachine for Machine {

@@ -1,4 +1,5 @@
-//! Three server processes that are one cluster, with etcd's flags, which ours has too.
+//! A cluster of three server processes, configured with etcd's flags, which our server also
+//! accepts.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -8,12 +9,12 @@ use std::time::{Duration, Instant};
 use etcd_client::Client;
 
 const MEMBERS: usize = 3;
-/// Longer than a busy machine needs to start three servers.
+/// The startup timeout, which is enough for three servers on a busy host.
 const BOUND: Duration = Duration::from_secs(60);
-/// The unit of processor times that Linux shows.
+/// The unit in which Linux reports CPU time.
 const TICK: Duration = Duration::from_millis(10);
 
-/// A running cluster; its processes and its directory are gone when this is.
+/// A running cluster. Dropping it kills the processes and deletes their data.
 pub struct Cluster {
     processes: Vec<Child>,
     clients: Vec<String>,
@@ -21,7 +22,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `program` three times, with `first` before etcd's flags.
+    /// Starts three instances of `program`, passing `first` before etcd's flags.
     pub fn start(name: &str, program: &Path, first: &[&str], parent: &Path) -> Self {
         let dir = parent.join(format!("{name}-{}", std::process::id()));
         let (clients, peers) = (free_urls(), free_urls());
@@ -44,7 +45,7 @@ impl Cluster {
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn()
-                .unwrap_or_else(|error| panic!("{} does not start: {error}", program.display()))
+                .unwrap_or_else(|error| panic!("failed to start {}: {error}", program.display()))
         });
         let processes = processes.collect();
         Self {
@@ -54,12 +55,12 @@ impl Cluster {
         }
     }
 
-    /// The processor time that all processes have taken since they began.
+    /// Returns the total CPU time used by all processes.
     pub fn processor_time(&self) -> Duration {
         self.processes.iter().map(processor_time).sum()
     }
 
-    /// The leader's client URL, once there is one that takes writes.
+    /// Waits for a leader that accepts writes, and returns its client URL.
     pub async fn leader(&self) -> String {
         let begun = Instant::now();
         loop {
@@ -68,7 +69,7 @@ impl Cluster {
                     return url.clone();
                 }
             }
-            assert!(begun.elapsed() < BOUND, "no leader in time");
+            assert!(begun.elapsed() < BOUND, "timed out waiting for a leader");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
@@ -76,11 +77,11 @@ impl Cluster {
 
 fn processor_time(process: &Child) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", process.id()));
-    let stat = stat.expect("it runs, on Linux");
-    // The name of the program comes before this, in parentheses, and may have spaces.
-    let (_, fields) = stat.rsplit_once(')').expect("it has a name");
+    let stat = stat.expect("/proc/PID/stat should be readable");
+    // Skip the process name, which is in parentheses and may contain spaces.
+    let (_, fields) = stat.rsplit_once(')').expect("stat should contain the process name");
     let ticks = fields.split_whitespace().skip(11).take(2);
-    let ticks: u32 = ticks.map(|field| field.parse::<u32>().expect("a number")).sum();
+    let ticks: u32 = ticks.map(|field| field.parse::<u32>().expect("CPU time should be a number")).sum();
     TICK * ticks
 }
 
@@ -105,10 +106,10 @@ impl Drop for Cluster {
     }
 }
 
-/// On ports that were free a moment ago.
+/// Returns URLs with currently unused ports.
 fn free_urls() -> Vec<String> {
     let sockets: Vec<TcpListener> = (0..MEMBERS)
-        .map(|_| TcpListener::bind("127.0.0.1:0").expect("a port is free"))
+        .map(|_| TcpListener::bind("127.0.0.1:0").expect("a port should be free"))
         .collect();
     let addresses = sockets.iter().map(|s| s.local_addr().expect("bound"));
     addresses

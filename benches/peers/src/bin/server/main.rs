@@ -1,7 +1,8 @@
-//! Puts a second of our server and of etcd, three processes each, on this machine's disk, by the same client in turn.
+//! Compares the put throughput of our server and etcd. Each runs as three processes on the local
+//! disk, and the same client measures them alternately.
 //!
-//! `server --etcd path [--little-raft path] [--rounds 5] [--seconds 5] [--clients 256] [--connections 16] [--bytes 256]
-//! [--only little-raft|etcd] [--dir path] [--json]`
+//! `server --etcd path [--little-raft path] [--rounds 5] [--seconds 5] [--clients 256]
+//! [--connections 16] [--bytes 256] [--only little-raft|etcd] [--dir path] [--json]`
 
 mod cluster;
 
@@ -16,12 +17,12 @@ use tokio::runtime::Runtime;
 
 const BAR: f64 = 1.5;
 const COST_BAR: f64 = 0.5;
-/// Keys that are written again and again.
+/// The number of distinct keys.
 const KEYS: u64 = 10_000;
 const OURS: &str = "little-raft";
 const THEIRS: &str = "etcd";
 
-/// How the load is made.
+/// The workload parameters.
 #[derive(Clone, Copy)]
 struct Load {
     clients: u64,
@@ -30,12 +31,12 @@ struct Load {
     time: Duration,
 }
 
-/// One round of one side.
+/// The results of one round for one server.
 struct Round {
     rate: f64,
     p50_ms: f64,
     p99_ms: f64,
-    /// The processor time of the three servers for each put.
+    /// The CPU time of all three servers per put.
     processor_us: f64,
 }
 
@@ -49,7 +50,7 @@ fn main() -> ExitCode {
     };
     let rounds: usize = options.or("--rounds", 5);
     let mut report = Report::new("server", &options);
-    let runtime = Runtime::new().expect("the runtime starts");
+    let runtime = Runtime::new().expect("runtime should start");
     let sides = clusters(&options);
     let mut measured: Vec<Vec<Round>> = sides.iter().map(|_| Vec::new()).collect();
     for _ in 0..rounds {
@@ -74,20 +75,20 @@ fn clusters(options: &Options) -> Vec<(&'static str, Cluster)> {
         sides.push((OURS, Cluster::start(OURS, &ours, &["serve"], &dir)));
     }
     if only.as_deref().is_none_or(|only| only == THEIRS) {
-        let etcd: PathBuf = options.find("--etcd").expect("--etcd names etcd's binary");
+        let etcd: PathBuf = options.find("--etcd").expect("--etcd must be the path of the etcd binary");
         sides.push((THEIRS, Cluster::start(THEIRS, &etcd, &[], &dir)));
     }
     sides
 }
 
-/// All clients write to the leader, each waiting for its put before the next.
+/// Runs one round. All clients write to the leader, with one put in flight each.
 async fn measure(cluster: &Cluster, load: Load) -> Round {
     let leader = cluster.leader().await;
     let mut connections = Vec::new();
     for _ in 0..load.connections {
         let client = Client::connect([&leader], None)
             .await
-            .expect("the leader listens");
+            .expect("leader should accept connections");
         connections.push(client.kv_client());
     }
     let before = cluster.processor_time();
@@ -100,7 +101,7 @@ async fn measure(cluster: &Cluster, load: Load) -> Round {
         .collect();
     let mut millis = Vec::new();
     for task in tasks {
-        millis.extend(task.await.expect("no client panics"));
+        millis.extend(task.await.expect("client should not panic"));
     }
     let rate = millis.len() as f64 / begun.elapsed().as_secs_f64();
     let taken = cluster.processor_time() - before;
@@ -127,7 +128,7 @@ async fn put_until(mut client: KvClient, seed: u64, bytes: usize, until: Instant
             .wrapping_add(1);
         let key = format!("key/{:05}", (state >> 33) % KEYS);
         let put = client.put(key, value.clone(), None).await;
-        put.expect("nothing disturbs it");
+        put.expect("put should succeed");
         millis.push(begun.elapsed().as_secs_f64() * 1e3);
     }
 }
@@ -153,7 +154,7 @@ fn tell(report: &mut Report, sides: &[(&str, Cluster)], measured: &[Vec<Round>],
             of(|r| r.p99_ms),
         );
         report.figure(
-            &format!("{name}, {clients} clients: processor time"),
+            &format!("{name}, {clients} clients: CPU time"),
             "us/put",
             of(|r| r.processor_us),
         );
@@ -163,7 +164,7 @@ fn tell(report: &mut Report, sides: &[(&str, Cluster)], measured: &[Vec<Round>],
         report.bar("little-raft over etcd", "times", ratio, Bound::AtLeast(BAR));
         let costs = |rounds: &[Round]| rounds.iter().map(|r| r.processor_us).collect::<Vec<f64>>();
         let ratio = Spread::of_ratios(&costs(ours), &costs(theirs));
-        let name = "little-raft over etcd: processor time";
+        let name = "little-raft over etcd: CPU time";
         report.bar(name, "times", ratio, Bound::AtMost(COST_BAR));
     }
 }

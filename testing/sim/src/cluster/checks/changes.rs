@@ -1,6 +1,6 @@
-//! Changes of members (rule 5). A membership counts as soon as it is in the log. There is one change at a time, and a
-//! leader makes none before it has committed an entry of its own term. A log that begins after a snapshot begins with
-//! the membership at that index.
+//! Checks membership changes. A membership takes effect as soon as it is appended. Only one change
+//! is in progress at a time, and a leader makes none until it has committed an entry in its own
+//! term. A log that follows a snapshot starts with the membership at the snapshot's index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -17,18 +17,18 @@ use crate::report::{Violation, ensure};
 
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    /// Each membership that was ever in a log.
+    /// Every membership that has appeared in any log.
     seen: BTreeMap<Position, Membership>,
-    /// The committed memberships, by index. The first one is that of the initial members.
+    /// The committed memberships by index, starting with the initial membership.
     committed: BTreeMap<u64, Membership>,
-    /// The group was recovered, and the replica that is left hasn't started yet.
+    /// Whether a quorum-loss recovery has run and the surviving replica has not started yet.
     is_recovered: bool,
 }
 
 impl Changes {
-    /// Notes the memberships in the log that a replica starts with.
+    /// Records the memberships in the log that a replica starts with.
     pub(super) fn restored(&mut self, log: &Image) {
-        // A replica that is about to join doesn't know the initial members.
+        // A joining replica does not have the initial membership.
         let knows_initial_members = !log.base.membership.members.is_empty();
         let is_bootstrapped = knows_initial_members
             && (self.committed.is_empty() || mem::take(&mut self.is_recovered));
@@ -42,12 +42,12 @@ impl Changes {
         }
     }
 
-    /// Notes that the group was recovered. The replica that is left counts as its only initial member.
+    /// Records a quorum-loss recovery, which makes the surviving replica the only initial member.
     pub(super) fn recovered(&mut self) {
         self.is_recovered = true;
     }
 
-    /// Notes that this entry is committed. Returns whether it is a joint membership.
+    /// Records that this entry is committed, and returns whether it is a joint membership.
     pub(super) fn committed(&mut self, position: Position) -> bool {
         let Some(membership) = self.seen.get(&position) else {
             return false;
@@ -59,10 +59,10 @@ impl Changes {
     /// Returns the newest committed membership.
     pub(super) fn newest(&self) -> &Membership {
         let newest = self.committed.last_key_value();
-        newest.expect("somebody has started").1
+        newest.expect("at least one replica should have started").1
     }
 
-    /// Checks a step. `log` includes what the step writes.
+    /// Checks a step. `log` includes the step's write.
     pub(super) fn stepped(
         &mut self,
         step: &Step<'_>,
@@ -73,9 +73,9 @@ impl Changes {
             self.written(step, log, write, committed)?;
         }
         let (theirs, ours) = (step.raft.membership(), log.membership());
-        ensure(theirs == ours, "membership in the log", || {
+        ensure(theirs == ours, "effective membership", || {
             let id = step.id;
-            format!("{id} goes by {theirs:?}, its log ends with {ours:?}")
+            format!("{id} uses {theirs:?}, but the last membership in its log is {ours:?}")
         })
     }
 
@@ -105,7 +105,7 @@ impl Changes {
             ensure(committed.has(before), "one change at a time", || {
                 format!("{position} changes the membership at {before}, which is not committed")
             })?;
-            ensure(committed.has_of(position), "change after a commit", || {
+            ensure(committed.has_of(position), "change after commit", || {
                 format!("{position} changes the membership before a commit in its term")
             })?;
         }
@@ -116,14 +116,14 @@ impl Changes {
         let (index, theirs) = (base.position.index, &base.membership);
         let known = self.committed.range(..=index).next_back();
         let known = known.map(|(_, membership)| membership);
-        ensure(known == Some(theirs), "membership of a snapshot", || {
+        ensure(known == Some(theirs), "snapshot membership", || {
             let id = step.id;
-            format!("{id} begins after {index} with {theirs:?}, but {known:?} was in force")
+            format!("the log of {id} starts after {index} with {theirs:?}, but {known:?} was in effect")
         })
     }
 }
 
-/// Checks that only a learner gets another data directory (rule 13).
+/// Checks that only a learner is bound to a new data directory.
 fn check_directories(
     position: Position,
     before: &Membership,
@@ -135,12 +135,12 @@ fn check_directories(
     };
     let mut renewed = before.members.iter().filter(has_another);
     let voter = renewed.find(|member| is_voter(before, member.id) || is_voter(now, member.id));
-    // A replica may write several memberships before it is known that the first of them is committed.
+    // A replica may append several memberships before the first is known to be committed.
     let is_next = now.version == before.version + 1;
     ensure(
         voter.is_none() || !is_next,
-        "only learners are renewed",
-        || format!("{position} gives a voter another data directory: {voter:?}"),
+        "only learners are re-admitted",
+        || format!("{position} binds a voter to a new data directory: {voter:?}"),
     )
 }
 
@@ -149,6 +149,6 @@ fn check_addresses(position: Position, membership: &Membership) -> Result<(), Vi
     let addresses: BTreeSet<&String> = members.map(|member| &member.address).collect();
     let are_apart = addresses.len() == membership.members.len();
     ensure(are_apart, "addresses", || {
-        format!("{position} has two members at one address: {membership:?}")
+        format!("{position} has two members with the same address: {membership:?}")
     })
 }

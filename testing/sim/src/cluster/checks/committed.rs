@@ -1,4 +1,5 @@
-//! Committed entries are the same on all replicas forever, and every later leader has them (Raft, section 5.4).
+//! Checks that committed entries never change, are identical on all replicas, and are present on
+//! every later leader (Raft §5.4).
 
 use std::collections::BTreeMap;
 
@@ -10,9 +11,9 @@ use crate::report::{Violation, ensure};
 
 #[derive(Debug, Default)]
 pub(super) struct Committed {
-    /// For each index, the term of the entry, and the lowest term of a replica that knew it to be committed.
+    /// For each index, the entry's term and the lowest term in which a replica saw it as committed.
     entries: Vec<(u64, u64)>,
-    /// The committed index that was checked last, for each replica and boot.
+    /// The last checked commit index for each replica and incarnation.
     seen: BTreeMap<(ReplicaId, u64), u64>,
 }
 
@@ -28,14 +29,14 @@ impl Committed {
         })
     }
 
-    /// Whether this position is committed. The position before the first entry always is.
+    /// Returns whether this position is committed. The position before the first entry always is.
     pub(super) fn has(&self, position: Position) -> bool {
         let at = position.index.checked_sub(1);
         let known = at.map(|at| self.entries.get(at as usize));
         known.is_none_or(|known| known.is_some_and(|(term, _)| *term == position.term))
     }
 
-    /// Whether an entry of the same term is committed before this position.
+    /// Returns whether an earlier entry of the same term is committed.
     pub(super) fn has_of(&self, position: Position) -> bool {
         let before = self.entries.len().min(position.index as usize - 1);
         let entries = &self.entries[..before];
@@ -55,8 +56,8 @@ impl Committed {
                 || {
                     let (id, leads, there) = (step.id, raft.term(), raft.term_at(index));
                     format!(
-                        "{id} leads term {leads} without {index}@{term}, committed in term {known_in} (its term there: \
-                         {there:?})",
+                        "{id} is leader of term {leads} but lacks {index}@{term}, committed in \
+                         term {known_in} (its term at that index: {there:?})",
                     )
                 },
             )?;
@@ -74,7 +75,7 @@ impl Committed {
         let seen = self.seen.entry((id, boot)).or_default();
         let from = (*seen + 1).max(raft.base().index);
         ensure(raft.committed() >= *seen, "committed", || {
-            format!("{id} went back from {seen} to {}", raft.committed())
+            format!("commit index of {id} decreased from {seen} to {}", raft.committed())
         })?;
         *seen = raft.committed();
         let mut new = Vec::new();
@@ -88,7 +89,7 @@ impl Committed {
                 })?;
             } else {
                 ensure(index == self.entries.len() as u64 + 1, "committed", || {
-                    format!("{id} has committed {index}, and nobody what is before")
+                    format!("{id} committed {index}, but no replica committed the preceding entry")
                 })?;
                 let term = term.unwrap_or_default();
                 self.entries.push((term, raft.term()));

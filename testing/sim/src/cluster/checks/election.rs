@@ -1,5 +1,5 @@
-//! Election safety: a term has at most one leader, and a majority has voted for it (Raft, section 5.2). No replica
-//! follows another one.
+//! Checks election safety: each term has at most one leader, which a majority voted for (Raft
+//! §5.2), and replicas follow only that leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +13,9 @@ use crate::report::{Violation, ensure};
 
 #[derive(Debug, Default)]
 pub(super) struct Election {
-    /// The leader of each term, and its boot.
+    /// The leader of each term, with its incarnation number.
     leaders: BTreeMap<u64, (ReplicaId, u64)>,
-    /// Each vote for another replica: term, voter, candidate.
+    /// Votes granted to other replicas, as (term, voter, candidate).
     votes: BTreeSet<(u64, ReplicaId, ReplicaId)>,
 }
 
@@ -43,7 +43,7 @@ impl Election {
         ensure(
             before.is_none_or(|before| before == us),
             "election safety",
-            || format!("{us:?} and {before:?} (id, boot) both lead term {term}"),
+            || format!("{us:?} and {before:?} (id, incarnation) are both leader of term {term}"),
         )?;
         if before.is_none() {
             self.check_votes(step)?;
@@ -58,9 +58,9 @@ impl Election {
         };
         let term = step.raft.term();
         let leads = self.leaders.get(&term).map(|(id, _)| *id);
-        ensure(leads == Some(followed), "who is followed leads", || {
+        ensure(leads == Some(followed), "valid leader", || {
             let id = step.id;
-            format!("{id} follows {followed} in term {term}, which {leads:?} leads")
+            format!("{id} follows {followed} in term {term}, whose leader is {leads:?}")
         })
     }
 
@@ -68,8 +68,8 @@ impl Election {
         let (id, term) = (step.id, step.raft.term());
         let votes = |voter| voter == id || self.votes.contains(&(term, voter, id));
         let is_elected = has_quorum(step.raft.membership(), votes);
-        ensure(is_elected, "election by a majority", || {
-            format!("{id} leads term {term} without a majority's votes")
+        ensure(is_elected, "election quorum", || {
+            format!("{id} is leader of term {term} without a majority of votes")
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The sets of replicas that are enough for the group to go on (rule 14).
+//! Determines whether a set of replicas is sufficient for the cluster to make progress.
 
 use little_raft_core::{Membership, Position, ReplicaId};
 
@@ -6,8 +6,9 @@ use super::quorum::has_quorum;
 use super::{Checks, Known};
 
 impl Checks {
-    /// Whether these replicas must be able to commit. They are a majority of every membership that may be in force, and one of
-    /// them can lead in it. That one has all committed entries, or a witness can send it those that it lacks.
+    /// Returns whether the healthy replicas must be able to commit. They have to form a majority of
+    /// every membership that may be in effect, and include an eligible leader that has all
+    /// committed entries or can get the missing ones from a witness.
     pub(in crate::cluster) fn are_enough(&self, is_well: impl Fn(u64) -> bool) -> bool {
         let is_well = |id: ReplicaId| is_well(id.0) && self.replicas.contains_key(&id);
         let mut memberships = self.memberships().into_iter();
@@ -23,7 +24,7 @@ impl Checks {
         })
     }
 
-    /// Returns the memberships that may be in force: the committed one, and newer ones in any log.
+    /// Returns the memberships that may be in effect: the committed one, and newer ones in any log.
     pub(in crate::cluster) fn memberships(&self) -> Vec<Membership> {
         let committed = self.changes.newest();
         let logs = self.replicas.values().flat_map(|replica| {
@@ -37,15 +38,14 @@ impl Checks {
 }
 
 impl Known {
-    /// Whether this witness can send `other` all entries up to `last` that it lacks.
+    /// Returns whether this witness can send `other` all its missing entries up to `last`.
     fn supplies(&self, other: &Self, last: Position) -> bool {
         let begins = self.durable.look().base.position;
         self.is_witness && self.durable.look().holds(last) && other.durable.look().holds(begins)
     }
 }
 
-/// Returns what a membership may become without a new request: each member that waits for its promotion may have got
-/// it.
+/// Returns all memberships that can result from `membership` through automatic promotions.
 fn promoted(membership: Membership) -> Vec<Membership> {
     let waiting = membership.members.iter();
     let waiting = waiting.filter(|member| member.promote_when_caught_up);

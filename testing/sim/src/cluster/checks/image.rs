@@ -1,5 +1,5 @@
-//! The log that must be on a replica's disk. It is known without reading the disk, because [`Watched`] sees all that is
-//! written.
+//! A model of the log that must be on a replica's disk. [`Watched`] builds it by intercepting all
+//! writes, so the checks never read the disk.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -18,14 +18,14 @@ use super::restart::Kept;
 pub(in crate::cluster) struct Image {
     pub(super) hard: HardState,
     pub(super) base: Base,
-    /// The terms of the entries above the base.
+    /// The terms of the entries after the snapshot.
     terms: VecDeque<u64>,
     /// The memberships among the entries, by index.
     pub(super) changes: BTreeMap<u64, Membership>,
 }
 
 impl Image {
-    /// Whether the replica knows that it has lost entries.
+    /// Returns whether the replica has recorded that it lost entries.
     pub(in crate::cluster) fn has_lost(&self) -> bool {
         self.hard.lost_up_to.is_some()
     }
@@ -101,13 +101,13 @@ impl Image {
         }
     }
 
-    /// Whether the log has this entry, or the snapshot before it does.
+    /// Returns whether this entry is in the log or covered by the snapshot.
     pub(super) fn holds(&self, position: Position) -> bool {
         position.index <= self.base.position.index
             || self.term_at(position.index) == Some(position.term)
     }
 
-    /// Whether this log has all entries of `older`, or snapshots of its own in place of the first ones.
+    /// Returns whether every entry of `older` is in this log or covered by its snapshot.
     pub(in crate::cluster) fn continues(&self, older: &Self) -> bool {
         let first = self.base.position.index.max(older.base.position.index);
         let last = older.last();
@@ -117,20 +117,20 @@ impl Image {
         }
     }
 
-    /// Whether this entry is in the snapshot before the log, as far as the snapshot tells.
+    /// Returns whether the terms recorded in the snapshot metadata are consistent with this entry.
     fn covers(&self, position: Position) -> bool {
         let terms = &self.base.terms;
         let first_of_term = terms.iter().rfind(|first| first.index <= position.index);
         first_of_term.is_none_or(|first| first.term == position.term)
     }
 
-    /// Returns the membership in force, which is the newest in the log.
+    /// Returns the membership in effect, which is the newest in the log.
     pub(in crate::cluster) fn membership(&self) -> &Membership {
         let newest = self.changes.last_key_value();
         newest.map_or(&self.base.membership, |(_, membership)| membership)
     }
 
-    /// Returns the position of the membership that is in force just before `index`.
+    /// Returns the position of the membership in effect just before `index`.
     pub(super) fn change_before(&self, index: u64) -> Position {
         let before = self.changes.range(..index).next_back();
         let before = before.and_then(|(at, _)| Some(Position::new(*at, self.term_at(*at)?)));
@@ -144,7 +144,7 @@ impl fmt::Display for Image {
         let (from, last) = (base.position, self.last());
         write!(
             f,
-            "{hard:?} and the entries after {from} up to {last}, of the terms "
+            "{hard:?} and the entries after {from} up to {last}, with terms "
         )?;
         write!(f, "{:?}, with {:?}", self.terms, self.membership())
     }
@@ -158,7 +158,7 @@ pub(in crate::cluster) struct Durable {
 }
 
 impl Durable {
-    /// Returns the log that is on the disk.
+    /// Returns the durable log.
     pub(in crate::cluster) fn look(&self) -> MutexGuard<'_, Image> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -167,19 +167,19 @@ impl Durable {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that the disk was replaced, or that the operator has changed its content.
+    /// Clears the expected content, because the disk was replaced or modified by the operator.
     pub(in crate::cluster) fn forget(&self) {
         *self.kept() = Kept::default();
     }
 
-    /// Returns the first difference between what was stored and what a start has found, if there was one.
+    /// Returns the first difference between the stored data and the data found at startup, if any.
     pub(in crate::cluster) fn take_difference(&self) -> Option<String> {
         let log = self.look();
         self.kept().take_difference(&log)
     }
 }
 
-/// A storage that notes what it has stored. Whatever was appended without an error must be durable.
+/// A storage wrapper that records all writes. Every successful append must be durable.
 pub(in crate::cluster) struct Watched<S> {
     pub(in crate::cluster) storage: S,
     pub(in crate::cluster) durable: Durable,

@@ -1,4 +1,5 @@
-//! A leader commits an entry as soon as it knows that a quorum has it, and steps down when no quorum answers (rule 6).
+//! Checks that a leader commits an entry as soon as a quorum has acknowledged it, and steps down
+//! when it loses contact with a quorum.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +12,11 @@ use super::{Known, Step};
 use crate::clock::MILLI;
 use crate::report::{Violation, ensure};
 
-/// A leader without contact steps down before this time. It is longer than the longest election timeout and heartbeat
-/// together.
+/// The time within which a leader without quorum contact must step down. It exceeds the maximum
+/// election timeout plus one heartbeat interval.
 const PATIENCE: u64 = 800 * MILLI;
 
-/// The leader's knowledge of a member.
+/// The leader's view of a member.
 #[derive(Clone, Copy, Debug)]
 struct Peer {
     id: ReplicaId,
@@ -24,7 +25,7 @@ struct Peer {
     matched: u64,
 }
 
-/// The replies that a replica has received since it leads.
+/// The replies that a leader has received in its current term.
 #[derive(Debug)]
 struct Reign {
     term: u64,
@@ -36,28 +37,31 @@ struct Reign {
 #[derive(Debug, Default)]
 pub(super) struct Leading {
     reigns: BTreeMap<ReplicaId, Reign>,
-    /// The latest start of the second replica that the first has heard of. It ignores earlier ones.
+    /// For each (receiver, sender) pair, the latest incarnation number seen. The receiver ignores
+    /// earlier incarnations.
     starts: BTreeMap<(ReplicaId, ReplicaId), u64>,
 }
 
 impl Leading {
-    /// Notes that a replica has started. It has heard of nobody.
+    /// Records a restart, after which the replica has seen no incarnation numbers.
     pub(super) fn started(&mut self, id: ReplicaId) {
         self.starts.retain(|(by, _), _| *by != id);
     }
 
-    /// Notes that a replica has another data directory. Its starts have numbers of their own.
+    /// Records that a replica has a new data directory, whose incarnation numbers are unrelated to
+    /// the old ones.
     pub(super) fn renewed(&mut self, id: ReplicaId) {
         self.starts.retain(|(_, of), _| *of != id);
         let peers = self.reigns.values_mut().flat_map(|leadership| &mut leadership.peers);
         peers.filter(|peer| peer.id == id).for_each(|peer| peer.matched = 0);
     }
 
-    /// Notes a message that arrives. A replica remembers the starts only of those that it knows as members.
+    /// Records a received message. A replica tracks incarnation numbers only for known members.
     pub(super) fn heard(&mut self, now: u64, message: &Message, is_known: bool) {
         let pair = (message.to, message.from);
         let latest = self.starts.get(&pair);
-        // The numbers of starts form a circle: a forged one may have led a replica around its end.
+        // Incarnation numbers use wrapping comparison, because a forged one may have caused a
+        // wraparound.
         if latest.is_some_and(|latest| message.boot.wrapping_sub(*latest) >= 1 << 63) {
             return;
         }
@@ -107,7 +111,7 @@ impl Leading {
 }
 
 impl Reign {
-    /// Notes the members. A new member counts as heard.
+    /// Updates the member list. A new member counts as having just replied.
     fn know(&mut self, now: u64, membership: &Membership) {
         let ids = membership.members.iter().map(|member| member.id);
         if ids.clone().eq(self.peers.iter().map(|peer| peer.id)) {
@@ -142,14 +146,14 @@ impl Reign {
         let late = known
             .chain([raft.durable()])
             .find(|&index| is_open(index) && has_quorum(raft.membership(), |id| has(id, index)));
-        ensure(late.is_none(), "commits at once", || {
+        ensure(late.is_none(), "prompt commit", || {
             let id = step.id;
-            format!("{id} has not committed {late:?}, which it knows a quorum to have")
+            format!("{id} has not committed {late:?}, although a quorum acknowledged it")
         })
     }
 
-    /// Checks that a quorum has answered. The leader counts from when it sent the request, which is earlier than the
-    /// answer.
+    /// Checks that a quorum has replied recently. The leader measures from the time it sent the
+    /// request, which is earlier than the reply.
     fn has_contact(&self, step: &Step<'_>, known: &Known) -> Result<(), Violation> {
         let now = step.now;
         let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI;
@@ -158,7 +162,7 @@ impl Reign {
         let has_contact = has_quorum(step.raft.membership(), is_heard);
         ensure(has_contact || !is_awake, "contact", || {
             let (id, millis) = (step.id, PATIENCE / MILLI);
-            format!("{id} leads on, though no quorum has answered it for {millis} ms")
+            format!("{id} is still leader after {millis} ms without replies from a quorum")
         })
     }
 }

@@ -1,5 +1,5 @@
-//! Log matching: two entries with the same index and term are equal, and so are all entries before them (Raft, section
-//! 5.3).
+//! Checks log matching: two entries with the same index and term are equal, and so are all
+//! preceding entries (Raft §5.3).
 
 use std::collections::BTreeMap;
 
@@ -18,9 +18,9 @@ use crate::report::{Violation, ensure};
 pub(super) struct Matching {
     /// For each position that was ever written, a hash of the entry, and the term of the entry before it.
     entries: BTreeMap<Position, (u64, u64)>,
-    /// The time of each entry.
+    /// The timestamp of each entry.
     times: BTreeMap<Position, u64>,
-    /// A buffer that is reused.
+    /// A scratch buffer.
     bytes: BytesMut,
 }
 
@@ -49,20 +49,21 @@ impl Matching {
             let known = *self.entries.entry(entry.position).or_insert(seen);
             ensure(known == seen, "log matching", || {
                 let position = entry.position;
-                format!("{position} differs between two logs, or what precedes it")
+                format!("{position} or its predecessor differs between two logs")
             })?;
             before = entry.position.term;
         }
         Ok(())
     }
 
-    /// Returns the time of the newest entry in any log.
+    /// Returns the latest timestamp of any entry in any log.
     pub(super) fn newest_time(&self) -> u64 {
         self.times.values().copied().max().unwrap_or(0)
     }
 
-    /// Checks that the time of a leader's entries never goes back along its log, even if its wall clock does. The times
-    /// of entries in a snapshot are unknown. So the first entry after a snapshot may go back.
+    /// Checks that timestamps in a leader's log never decrease, even if its wall clock goes
+    /// backward. The first entry after a snapshot is exempt, because the timestamps of compacted
+    /// entries are unknown.
     fn check_times(
         &mut self,
         step: &Step<'_>,
@@ -78,7 +79,7 @@ impl Matching {
         let leads = step.raft.state() == State::Leader;
         ensure(!leads || times.is_sorted(), "times", || {
             let (id, index) = (step.id, write.entries[0].position.index);
-            format!("the entries of {id} from {index} on go back in time")
+            format!("timestamps decrease in the entries of {id} starting at {index}")
         })
     }
 
@@ -89,17 +90,17 @@ impl Matching {
     }
 }
 
-/// Checks that the algorithm remembers the terms of the entries that it has written.
+/// Checks that the core's in-memory terms match the entries that it has written.
 pub(super) fn check_whole(step: &Step<'_>, log: &Image) -> Result<(), Violation> {
     let (raft, last) = (step.raft, log.last());
     let first = raft.base().index.max(log.base.position.index);
     let differs = (first..=last.index).find(|&index| log.term_at(index) != raft.term_at(index));
     ensure(
         differs.is_none() && raft.last() == last,
-        "log and disk",
+        "log matches disk",
         || {
             let id = step.id;
-            format!("{id}: the terms at {differs:?} are not those written")
+            format!("{id}: the term at {differs:?} differs from the one written")
         },
     )
 }

@@ -1,5 +1,5 @@
-//! Checks of the algorithm after each step of a replica. Each invariant has a file. The checks don't use the code that
-//! they check.
+//! Invariant checks that run after each step of a replica, one invariant per file. They are
+//! implemented independently of the code under test.
 
 mod changes;
 mod committed;
@@ -31,24 +31,25 @@ pub(super) use self::situations::SITUATIONS;
 use self::situations::Situations;
 use crate::report::Violation;
 
-/// The checks' knowledge of a replica.
+/// The state that the checks track for each replica.
 #[derive(Debug, Default)]
 struct Known {
-    /// The number of the start.
+    /// The incarnation number.
     boot: u64,
-    /// The identity of the data directory that counts. A replica with another one has lost that.
+    /// The ID of the data directory that the cluster expects. A replica with a different one has
+    /// lost its data.
     directory_id: u64,
     is_witness: bool,
     durable: Durable,
-    /// The log once all writes so far are durable.
+    /// The log including writes that are not yet durable.
     logical: Image,
-    /// When the process last went on after a pause.
+    /// The time at which the process last resumed after a pause.
     awake_since: u64,
     /// Whether its disk may have lost data.
     is_lost: bool,
-    /// Whether another data directory has had its id before.
+    /// Whether a different data directory used this replica ID before.
     is_successor: bool,
-    /// Whether it has made no step since its start.
+    /// Whether the replica has not taken a step since it started.
     is_new: bool,
 }
 
@@ -70,20 +71,20 @@ pub(super) struct Checks {
     changes: Changes,
     committed: Committed,
     leading: Leading,
-    /// Whether a copy of a replica has run.
+    /// Whether a clone of a replica has run.
     has_twin: bool,
-    /// Counts situations. It does not check anything.
+    /// Coverage counters. They do not check anything.
     situations: Situations,
     steps: u64,
 }
 
 impl Checks {
-    /// Returns the time of the newest entry in any log.
+    /// Returns the latest timestamp of any entry in any log.
     pub(super) fn newest_time(&self) -> u64 {
         self.matching.newest_time()
     }
 
-    /// Adds a replica. Returns where its storage notes what is durable.
+    /// Adds a replica, and returns the handle through which its storage records durable writes.
     pub(super) fn seat(&mut self, id: u64, directory_id: u64, is_witness: bool) -> Durable {
         let known = Known {
             directory_id,
@@ -95,7 +96,7 @@ impl Checks {
         durable
     }
 
-    /// Notes that a replica has started with the log on its disk.
+    /// Records that a replica has started from the log on its disk.
     pub(super) fn started(&mut self, id: u64) {
         self.leading.started(ReplicaId(id));
         if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
@@ -108,40 +109,41 @@ impl Checks {
         }
     }
 
-    /// Notes that a process goes on after a pause.
+    /// Records that a process has resumed after a pause.
     pub(super) fn goes_on(&mut self, id: u64, now: u64) {
         if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
             known.awake_since = now;
         }
     }
 
-    /// Notes that a copy of a replica begins to run. Leaders hear both, and what they know of the replica begins anew each time.
+    /// Records that a clone of a replica has started. Leaders receive messages from both, and reset
+    /// the replica's progress whenever the sender changes.
     pub(super) fn begin_twin(&mut self) {
         self.has_twin = true;
     }
 
-    /// Notes that a replica's disk was wiped or damaged.
+    /// Records that a replica's disk was wiped or corrupted.
     pub(super) fn lose(&mut self, id: u64) {
         if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
             known.is_lost = true;
         }
     }
 
-    /// Notes that a replica's log was whole, and that it has its state again.
+    /// Records that a replica with an intact log has recovered its state.
     pub(super) fn regain(&mut self, id: u64) {
         if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
             known.is_lost = false;
         }
     }
 
-    /// Whether the group may count on data that this replica has lost.
+    /// Returns whether the cluster may depend on data that this replica has lost.
     pub(super) fn is_lost(&self, id: u64) -> bool {
         self.replicas
             .get(&ReplicaId(id))
             .is_some_and(|replica| replica.is_lost)
     }
 
-    /// Notes that the group counts on a replica's former data directory no more, but on this one.
+    /// Records that the cluster has re-admitted a replica with a new data directory.
     pub(super) fn renewed(&mut self, id: u64, directory_id: u64) {
         let known = self.replicas.get_mut(&ReplicaId(id));
         if let Some(known) = known.filter(|replica| replica.directory_id != directory_id) {
@@ -151,18 +153,19 @@ impl Checks {
         }
     }
 
-    /// Notes that all replicas but this one are lost. If they come back, they do not belong to its group.
+    /// Records that all other replicas are lost. If they return, they are not part of this
+    /// replica's cluster.
     pub(super) fn recovered(&mut self, id: u64) {
         self.replicas.retain(|other, _| other.0 == id);
         self.changes.recovered();
     }
 
-    /// Returns the last index that any replica has committed.
+    /// Returns the highest index that any replica has committed.
     pub(super) fn committed(&self) -> u64 {
         self.committed.last()
     }
 
-    /// Notes that a message arrives.
+    /// Records the delivery of a message.
     pub(super) fn arrives(&mut self, now: u64, message: &Message) {
         let sender = self.replicas.get(&message.from);
         if sender.is_some_and(|replica| replica.directory_id == message.from_directory_id) {
@@ -180,10 +183,10 @@ impl Checks {
             return Ok(());
         }
         self.check_dropped(step)?;
-        let known = self.replicas.get_mut(&step.id).expect("looked at above");
+        let known = self.replicas.get_mut(&step.id).expect("replica should be known");
         step.raft.check_invariants();
-        // A step can commit entries and then change the members. So a commit counts by the members before the step or
-        // by new ones.
+        // A single step can commit entries and then change the membership, so a commit may be based
+        // on either the previous membership or a new one.
         let mut members = Vec::new();
         if step.raft.committed() > self.committed.last() {
             members.push(known.logical.membership().clone());
@@ -205,7 +208,7 @@ impl Checks {
         for position in self.committed.advanced(step, known.boot)? {
             durability::check(&self.replicas, &members, position)?;
             if self.changes.committed(position) {
-                let what = "a joint membership was committed";
+                let what = "joint membership committed";
                 self.situations.reached.push(what);
             }
             self.situations.committed(step, position);
@@ -223,20 +226,20 @@ impl Checks {
         Ok(())
     }
 
-    /// Checks the acknowledgement that leaves right after a flush.
+    /// Checks the acknowledgment that is sent immediately after a sync.
     pub(super) fn flushed(&self, id: ReplicaId, sends: &[Message]) -> Result<(), Violation> {
         let Some(known) = self.replicas.get(&id) else {
             return Ok(());
         };
         let disk = known.durable.look();
-        // The leader of a later term may have replaced the entries in the same flush.
+        // The leader of a later term may have overwritten the entries in the same sync.
         match sends.iter().all(|reply| reply.term < disk.hard.term) {
             true => Ok(()),
             false => promises::check(sends, &disk),
         }
     }
 
-    /// Returns the situations that were reached since the last call.
+    /// Returns the coverage points reached since the last call.
     pub(super) fn reached(&mut self) -> Vec<&'static str> {
         std::mem::take(&mut self.situations.reached)
     }

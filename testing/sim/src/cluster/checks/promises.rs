@@ -1,4 +1,5 @@
-//! A promise is durable before it is sent (rule 1): the sender's disk has what the message says.
+//! Checks that replicas persist before replying: everything that a message claims must already be
+//! on the sender's disk.
 
 use little_raft::cluster::Message;
 use little_raft_core::HardState;
@@ -10,13 +11,13 @@ use crate::report::{Violation, ensure};
 
 pub(super) fn check(sends: &[Message], disk: &Image) -> Result<(), Violation> {
     let broken = sends.iter().find(|message| !is_kept(disk, message));
-    ensure(broken.is_none(), "durable promises", || {
+    ensure(broken.is_none(), "persist before reply", || {
         let (hard, last) = (disk.hard, disk.last());
-        format!("{broken:?} leaves a disk with {hard:?} and a log up to {last}")
+        format!("{broken:?} was sent while the disk had only {hard:?} and a log up to {last}")
     })
 }
 
-/// Checks that a replica votes once in a term, also if it starts again meanwhile (Raft, section 5.2).
+/// Checks that a replica votes at most once per term, even across restarts (Raft §5.2).
 pub(super) fn check_vote(
     step: &Step<'_>,
     before: HardState,
@@ -24,8 +25,8 @@ pub(super) fn check_vote(
 ) -> Result<(), Violation> {
     let is_first = before.vote.is_none() || now.vote == before.vote;
     let holds = now.term > before.term || now.term == before.term && is_first;
-    ensure(holds, "one vote a term", || {
-        format!("{} had {before:?}, and now has {now:?}", step.id)
+    ensure(holds, "one vote per term", || {
+        format!("hard state of {} changed from {before:?} to {now:?}", step.id)
     })
 }
 

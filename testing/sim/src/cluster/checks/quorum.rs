@@ -1,8 +1,9 @@
-//! Counts majorities without the library's code.
+//! Quorum calculation, implemented independently of the library.
 
 use little_raft_core::{Member, Membership, ReplicaId, Role};
 
-/// Whether `holds` is true for a majority of the voters. During a joint change, both halves need a majority.
+/// Returns whether `holds` is true for a majority of the voters. A joint membership requires a
+/// majority of both halves.
 pub(in crate::cluster) fn has_quorum(
     membership: &Membership,
     holds: impl Fn(ReplicaId) -> bool,
@@ -20,7 +21,7 @@ pub(in crate::cluster) fn has_quorum(
     has_majority(|member| member.role) && has_majority(|member| member.next_role)
 }
 
-/// Whether this replica votes, in either half.
+/// Returns whether this replica is a voter in either half.
 pub(super) fn is_voter(membership: &Membership, id: ReplicaId) -> bool {
     let mut members = membership.members.iter();
     let voter = Some(Role::Voter);

@@ -1,5 +1,5 @@
-//! A start must find the log and the vote as the last append left them on the disk. A crash may also leave a part of an append
-//! that has not ended.
+//! Checks that a restarted replica finds the log and the vote exactly as the last completed append
+//! left them. After a crash, part of an unfinished append may also be present.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use little_raft_core::{Entry, Restored};
 
 use super::image::Image;
 
-/// The content that a disk must give back at the next start.
+/// The content that a disk must return at the next startup.
 #[derive(Debug, Default)]
 pub(super) struct Kept {
-    /// Whether the directory was opened before. A new one holds nothing.
+    /// Whether the directory has been opened before. A new one is empty.
     pub(super) is_known: bool,
-    /// The writes of an append that has not ended.
+    /// The writes of the append in progress.
     unfinished: Vec<Write>,
-    /// All entries that were ever appended. Two entries at one position are equal (Raft, section 5.3).
+    /// All entries ever appended. Two entries at the same position are equal (Raft §5.3).
     entries: BTreeMap<Position, Entry>,
-    /// The log that the last start has found.
+    /// The log found at the last startup.
     found: Image,
-    /// The first difference that a start has found.
+    /// The first difference found at a startup.
     difference: Option<String>,
 }
 
@@ -36,12 +36,12 @@ impl Kept {
         self.unfinished.clear();
     }
 
-    /// Compares what a start has found with `log`, which was on the disk after the last append that ended.
+    /// Compares the restored log with `log`, the disk's content after the last completed append.
     pub(super) fn compare(&mut self, log: &Image, restored: &Restored) {
         let found = Image::restored(restored);
         if self.is_known && self.difference.is_none() {
             let differs = !self.may_leave(log, &found);
-            let text = || format!("the disk held {log}. The start finds {found}");
+            let text = || format!("the disk held {log}, but startup found {found}");
             self.difference = differs
                 .then(text)
                 .or_else(|| self.changed_entry(&restored.tail));
@@ -51,17 +51,18 @@ impl Kept {
         self.unfinished.clear();
     }
 
-    /// Returns what was forgotten, if anything. `log` is on the disk once the start is complete.
+    /// Describes the data that was lost, if any. `log` is the disk's content after startup.
     ///
-    /// A start lets the log begin anew after a snapshot, but only if the snapshot has an entry that the log lacks.
+    /// Startup may reset the log to a snapshot, but only if the snapshot covers an entry that the
+    /// log lacks.
     pub(super) fn take_difference(&mut self, log: &Image) -> Option<String> {
         let (found, base) = (&self.found, log.base.position);
         let is_dropped = found.term_at(base.index) == Some(base.term) && !log.continues(found);
-        let dropped = is_dropped.then(|| format!("the start finds {found}, and leaves {log}"));
+        let dropped = is_dropped.then(|| format!("startup found {found}, but kept only {log}"));
         self.difference.take().or(dropped)
     }
 
-    /// Whether a crash may leave `found` on a disk that held `log`.
+    /// Returns whether a crash can leave `found` on a disk that held `log`.
     fn may_leave(&self, log: &Image, found: &Image) -> bool {
         let mut log = log.clone();
         let mut unfinished = self.unfinished.iter();
@@ -78,6 +79,6 @@ impl Kept {
         let written = |entry: &Entry| self.entries.get(&entry.position);
         let mut pairs = found.iter().filter_map(|entry| Some((entry, written(entry)?)));
         let (found, written) = pairs.find(|(found, written)| found != written)?;
-        Some(format!("the start finds {found:?}, written as {written:?}"))
+        Some(format!("startup found {found:?}, which was written as {written:?}"))
     }
 }

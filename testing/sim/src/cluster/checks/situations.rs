@@ -1,4 +1,5 @@
-//! Counts hard situations of the algorithm. Faults that never cause what they are meant for prove nothing.
+//! Coverage points for the algorithm's edge cases. They show that the injected faults actually
+//! trigger the cases they target.
 
 use std::collections::BTreeMap;
 
@@ -10,37 +11,37 @@ use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 use super::image::Image;
 use super::{Known, Step};
 
-/// All situations that are counted here.
+/// All coverage points counted in this module.
 pub(in crate::cluster) const SITUATIONS: &[&str] = &[
-    "a term changed during a flush",
-    "a tail of a log was replaced",
-    "entries were replaced during their flush",
-    "a membership was cut off with the tail",
-    "writes were lost in a crash",
-    "a vote was given in the term of the restart",
-    "two campaigned in a term",
-    "a successor was told to campaign",
-    "a leader stepped down by itself",
-    "a leader was lost in a joint membership",
-    "a leader committed that is no voter",
-    "a joint membership was committed",
-    "a log began in a joint membership",
-    "entries of an earlier term were committed",
-    "an append was rejected",
-    "a message of a former term arrived",
-    "a message of a former boot arrived",
-    "a later start was known",
+    "term change during sync",
+    "log tail overwritten",
+    "entries overwritten during sync",
+    "membership entry truncated",
+    "unsynced writes lost in a crash",
+    "vote granted in the same term after restart",
+    "two candidates in one term",
+    "TimeoutNow sent",
+    "leader stepped down without a term change",
+    "leader lost during joint membership",
+    "commit by a non-voting leader",
+    "joint membership committed",
+    "snapshot with a joint membership",
+    "entries from an earlier term committed",
+    "append rejected",
+    "message with a stale term received",
+    "message from an earlier incarnation received",
+    "later incarnation reported",
 ];
 
 /// The last known state of a replica.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Seen {
-    /// The term at its start.
+    /// The term at startup.
     started_in: u64,
     term: u64,
     state: Option<State>,
     is_joint: bool,
-    /// The newest boot that sent a message.
+    /// The highest incarnation number that has sent a message.
     boot: u64,
 }
 
@@ -49,7 +50,8 @@ pub(super) struct Situations {
     seen: BTreeMap<ReplicaId, Seen>,
     /// The first candidate of each term.
     candidates: BTreeMap<u64, ReplicaId>,
-    /// The situations since the last call of [`Checks::reached`](super::Checks::reached).
+    /// The coverage points reached since the last call of
+    /// [`Checks::reached`](super::Checks::reached).
     pub(super) reached: Vec<&'static str>,
 }
 
@@ -58,10 +60,11 @@ impl Situations {
         self.reached.extend(holds.then_some(what));
     }
 
-    /// Counts what a start means. `logical` was the log before the crash, with all writes that were not durable yet.
+    /// Counts the coverage points of a restart. `logical` is the log before the crash, including
+    /// unsynced writes.
     pub(super) fn started(&mut self, id: ReplicaId, logical: &Image, log: &Image) {
         let lost = logical.last() > log.last();
-        self.add(lost, "writes were lost in a crash");
+        self.add(lost, "unsynced writes lost in a crash");
         let seen = self.seen.entry(id).or_default();
         let was_leader = seen.state == Some(State::Leader) && seen.is_joint;
         *seen = Seen {
@@ -70,28 +73,28 @@ impl Situations {
             boot: seen.boot,
             ..Seen::default()
         };
-        self.add(was_leader, "a leader was lost in a joint membership");
+        self.add(was_leader, "leader lost during joint membership");
     }
 
     pub(super) fn arrives(&mut self, message: &Message) {
         let term = self.seen.get(&message.to).map_or(0, |seen| seen.term);
-        self.add(message.term < term, "a message of a former term arrived");
+        self.add(message.term < term, "message with a stale term received");
         let sender = self.seen.entry(message.from).or_default();
         let is_former = message.boot < sender.boot;
         sender.boot = sender.boot.max(message.boot);
-        self.add(is_former, "a message of a former boot arrived");
+        self.add(is_former, "message from an earlier incarnation received");
     }
 
     pub(super) fn committed(&mut self, step: &Step<'_>, position: Position) {
         if step.raft.state() == State::Leader {
             let is_earlier = position.term < step.raft.term();
-            self.add(is_earlier, "entries of an earlier term were committed");
+            self.add(is_earlier, "entries from an earlier term committed");
             let is_voter = step.raft.membership().is_voter(step.id);
-            self.add(!is_voter, "a leader committed that is no voter");
+            self.add(!is_voter, "commit by a non-voting leader");
         }
     }
 
-    /// Counts what a write means, before it is in the log.
+    /// Counts the coverage points of a write. Must be called before the write is added to the log.
     pub(super) fn writes(&mut self, step: &Step<'_>, known: &Known) {
         let (Some(write), log) = (step.write, &known.logical) else {
             return;
@@ -99,19 +102,19 @@ impl Situations {
         let durable = known.durable.look().last();
         let is_flushing = durable != log.last();
         let changes_term = write.hard_state.term > log.hard.term;
-        self.add(is_flushing && changes_term, "a term changed during a flush");
+        self.add(is_flushing && changes_term, "term change during sync");
         let base = write.base.as_ref();
         let is_joint = base.is_some_and(|base| base.membership.is_joint());
-        self.add(is_joint, "a log began in a joint membership");
+        self.add(is_joint, "snapshot with a joint membership");
         let first = write.entries.first().map(|entry| entry.position.index);
         let Some(first) = first.filter(|first| *first <= log.last().index) else {
             return;
         };
-        self.add(true, "a tail of a log was replaced");
+        self.add(true, "log tail overwritten");
         let in_flush = log.last().index > durable.index;
-        self.add(in_flush, "entries were replaced during their flush");
+        self.add(in_flush, "entries overwritten during sync");
         let is_change = log.changes.range(first..).next().is_some();
-        self.add(is_change, "a membership was cut off with the tail");
+        self.add(is_change, "membership entry truncated");
     }
 
     pub(super) fn stepped(&mut self, step: &Step<'_>) {
@@ -119,18 +122,18 @@ impl Situations {
         let before = self.seen.get(&id).copied().unwrap_or_default();
         for message in step.sends {
             match &message.body {
-                Body::LaterStart(_) => self.add(true, "a later start was known"),
-                Body::TimeoutNow => self.add(true, "a successor was told to campaign"),
+                Body::LaterStart(_) => self.add(true, "later incarnation reported"),
+                Body::TimeoutNow => self.add(true, "TimeoutNow sent"),
                 Body::AppendEntriesReply(reply) => {
                     let is_rejected = matches!(reply.outcome, AppendOutcome::Rejected { .. });
-                    self.add(is_rejected, "an append was rejected");
+                    self.add(is_rejected, "append rejected");
                 }
                 Body::RequestVoteReply(reply) => {
                     let is_again = message.term == before.started_in;
                     let is_vote = reply.granted && reply.kind != VoteKind::PreVote;
                     self.add(
                         is_vote && is_again,
-                        "a vote was given in the term of the restart",
+                        "vote granted in the same term after restart",
                     );
                 }
                 _ => {}
@@ -140,15 +143,15 @@ impl Situations {
         let is_deposed = before.state == Some(State::Leader) && state != State::Leader;
         self.add(
             is_deposed && term == before.term,
-            "a leader stepped down by itself",
+            "leader stepped down without a term change",
         );
         self.add(
             is_deposed && before.is_joint,
-            "a leader was lost in a joint membership",
+            "leader lost during joint membership",
         );
         if state == State::Candidate {
             let first = *self.candidates.entry(term).or_insert(id);
-            self.add(first != id, "two campaigned in a term");
+            self.add(first != id, "two candidates in one term");
         }
         let is_joint = raft.membership().is_joint();
         self.seen.insert(

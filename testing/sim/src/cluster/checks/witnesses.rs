@@ -1,4 +1,5 @@
-//! A witness drops an entry only when each majority has a full replica that has it durably, or all full replicas have.
+//! Checks that a witness drops an entry only when it is durable on a full replica in every
+//! majority, or on all full replicas.
 
 use little_raft_core::{Member, Membership, Role};
 
@@ -6,11 +7,13 @@ use super::{Checks, Known, Step};
 use crate::report::{Violation, ensure};
 
 impl Checks {
-    /// Checks a write that drops entries of a witness, before it is in the log.
+    /// Checks a write that drops entries from a witness's log. Must be called before the write is
+    /// added to the log.
     pub(super) fn check_dropped(&self, step: &Step<'_>) -> Result<(), Violation> {
         let witness = &self.replicas[&step.id];
         let base = step.write.and_then(|write| write.base.as_ref());
-        // A witness that lacks the entry drops nothing: its log begins there because it was behind.
+        // A witness that lacks the entry is not dropping anything. Its log is being reset because
+        // it was lagging.
         let base = base.filter(|base| witness.logical.holds(base.position));
         let Some(base) = base.filter(|_| witness.is_witness) else {
             return Ok(());
@@ -22,14 +25,16 @@ impl Checks {
         let all = self.replicas.values();
         let needed = all.map(|replica| enough(replica.durable.look().membership()));
         let needed = needed.filter(|count| *count > 0).min().unwrap_or(0);
-        ensure(holders >= needed, "witnesses keep what others lack", || {
+        ensure(holders >= needed, "witness retention", || {
             let id = step.id;
-            format!("{id} drops all up to {position}, which {holders} full replicas have durably")
+            format!("{id} dropped entries up to {position}, which is durable on only {holders} \
+                 full replicas")
         })
     }
 }
 
-/// Returns how many full replicas must have an entry. During a change of voters, the smaller of the two numbers counts.
+/// Returns the number of full replicas that must have an entry. For a joint membership, this is the
+/// smaller number of the two halves.
 fn enough(membership: &Membership) -> usize {
     let count = |role: fn(&Member) -> Option<Role>| {
         let members = membership.members.iter();
