@@ -19,14 +19,14 @@ use serde_json::{Value, json};
 use crate::figures::median;
 
 /// The first argument of a child process.
-pub(crate) const ASKED: &str = "be-replica";
+pub(crate) const SUBCOMMAND: &str = "be-replica";
 const COMMAND_BYTES: usize = 64;
 /// The interval at which a client retries its write until there is a leader.
 const PROBE_EVERY: Duration = Duration::from_millis(5);
 
 /// The results of a write workload.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct WriteStats {
     /// Acknowledged writes per second.
     pub rate: f64,
     /// The median latency of a write, in microseconds.
@@ -39,10 +39,10 @@ pub struct Pace {
 
 /// If this process was started as a replica, runs the replica until stdin is closed and then exits.
 /// Otherwise, returns immediately.
-pub fn be_replica_if_asked() {
+pub fn run_replica_if_child() {
     let words: Vec<String> = std::env::args().skip(1).collect();
     if let [asked, id, members, dir, record_bytes, witness @ ..] = &words[..]
-        && asked == ASKED
+        && asked == SUBCOMMAND
     {
         let (dir, witness) = (Path::new(dir), witness.first().map(|id| number(id)));
         let record_bytes = number(record_bytes);

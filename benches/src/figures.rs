@@ -70,13 +70,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_the_middle_or_between_the_two_middles() {
+    fn median_of_odd_and_even_counts() {
         assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
         assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), 2.5);
     }
 
     #[test]
-    fn ratios_are_taken_round_by_round() {
+    fn ratios_are_paired_by_round() {
         let spread = Spread::of_ratios(&[10.0, 40.0, 30.0], &[10.0, 20.0, 10.0]);
         assert_eq!((spread.low, spread.median, spread.high), (1.0, 2.0, 3.0));
     }

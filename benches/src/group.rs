@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::child::{ASKED, Pace};
+use crate::child::{SUBCOMMAND, WriteStats};
 
 const REPLICAS: u64 = 3;
 /// The default size of a replica's flight recording.
 pub const RECORD_BYTES: u64 = 64 << 20;
 /// The timeout for each step, which is generous enough for a busy host.
-const BOUND: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Three replicas with their own directories, which are deleted when this value is dropped.
 pub struct Group {
@@ -39,7 +39,7 @@ pub struct Member {
 
 /// The status that a member reports.
 #[derive(Clone, Copy, Debug)]
-pub struct Standing {
+pub struct MemberStatus {
     /// Whether the member is the leader.
     pub leads: bool,
     /// The ID of its leader, or 0 if it has none.
@@ -143,7 +143,7 @@ impl Group {
 
     fn spawn(&self, id: u64) -> Member {
         let mut process = Command::new(&self.program)
-            .args([ASKED, &id.to_string(), &self.addresses])
+            .args([SUBCOMMAND, &id.to_string(), &self.addresses])
             .arg(self.dir.join(id.to_string()))
             .arg(self.record_bytes.to_string())
             .args(self.has_witness.then(|| REPLICAS.to_string()))
@@ -160,15 +160,15 @@ impl Group {
         }
     }
 
-    fn wait_for<T>(&mut self, what: &str, condition: impl Fn(&[Standing]) -> Option<T>) -> T {
+    fn wait_for<T>(&mut self, what: &str, condition: impl Fn(&[MemberStatus]) -> Option<T>) -> T {
         let begun = Instant::now();
         loop {
-            let standings: Vec<Standing> = self.members.iter_mut().map(Member::status).collect();
+            let standings: Vec<MemberStatus> = self.members.iter_mut().map(Member::status).collect();
             if let Some(found) = condition(&standings) {
                 return found;
             }
             assert!(
-                begun.elapsed() < BOUND,
+                begun.elapsed() < TIMEOUT,
                 "timed out waiting for {what}: {standings:?}"
             );
             thread::sleep(Duration::from_millis(20));
@@ -187,9 +187,9 @@ impl Drop for Group {
 
 impl Member {
     /// Returns the member's status.
-    pub fn status(&mut self) -> Standing {
+    pub fn status(&mut self) -> MemberStatus {
         let answer = self.ask("status");
-        Standing {
+        MemberStatus {
             leads: answer["leads"] == true,
             leader: whole(&answer["leader"]),
             term: whole(&answer["term"]),
@@ -200,10 +200,10 @@ impl Member {
 
     /// Measures writes through this member for `time`, from `clients` concurrent clients with one
     /// write in flight each.
-    pub fn write(&mut self, clients: u64, time: Duration) -> Pace {
+    pub fn write(&mut self, clients: u64, time: Duration) -> WriteStats {
         let answer = self.ask(&format!("write {clients} {}", time.as_millis()));
         let number = |name: &str| answer[name].as_f64().expect("value should be a number");
-        Pace {
+        WriteStats {
             rate: number("rate"),
             median_us: number("median_us"),
             p99_us: number("p99_us"),

@@ -8,9 +8,9 @@ mod options;
 mod report;
 mod server;
 
-pub use child::{Pace, be_replica_if_asked};
+pub use child::{WriteStats, run_replica_if_child};
 pub use figures::{Spread, median};
-pub use group::{Group, Member, RECORD_BYTES, Standing};
+pub use group::{Group, Member, RECORD_BYTES, MemberStatus};
 pub use options::Options;
 pub use report::{Bound, Report};
 pub use server::{Addresses, Product, Server};

@@ -6,7 +6,7 @@
 
 mod relay;
 mod round;
-mod three;
+mod cluster;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use little_raft_benches::{Options, Product, Spread};
 use round::{Load, Round};
-use three::{Fault, Three};
+use cluster::{Fault, TestCluster};
 
 /// The maximum time by which a request may outlast the election.
 const BEYOND_ELECTION: Duration = Duration::from_secs(1);
@@ -60,7 +60,7 @@ async fn measure(product: &Product, fault: Fault, options: &Options) -> Vec<Roun
         clients: options.or("--clients", 64),
         pause: Duration::from_millis(options.or("--pause-ms", 10)),
     };
-    let mut three = Three::start(product, fault, &dir).await;
+    let mut three = TestCluster::start(product, fault, &dir).await;
     let mut rounds = Vec::new();
     for number in 0..options.or("--rounds", 20) {
         let round = round::run(&mut three, load, &format!("{number}/")).await;

@@ -8,7 +8,7 @@ use little_raft_cli::demo::client::{Client, Outcome};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use crate::three::{BOUND, Three};
+use crate::cluster::{TIMEOUT, TestCluster};
 
 /// The time for which the clients write before the fault, so that they are no longer synchronized.
 const WARM_UP: Duration = Duration::from_millis(200);
@@ -53,7 +53,7 @@ struct Progress {
 }
 
 /// Runs a round on keys that start with `prefix`. The cluster is healthy before and after it.
-pub async fn run(three: &mut Three, load: Load, prefix: &str) -> Round {
+pub async fn run(three: &mut TestCluster, load: Load, prefix: &str) -> Round {
     let leader = three.whole().await;
     let survivors = three.clients_without(leader);
     let progress = Arc::new(Progress {
@@ -70,7 +70,7 @@ pub async fn run(three: &mut Three, load: Load, prefix: &str) -> Round {
 
     let election = three.depose(leader).await;
     progress.is_elected.store(true, Relaxed);
-    let clients = tokio::time::timeout(BOUND, writing.join_all()).await;
+    let clients = tokio::time::timeout(TIMEOUT, writing.join_all()).await;
     let clients = clients.expect("new leader should accept writes");
     three.repair(leader).await;
     three.whole().await;
@@ -111,7 +111,7 @@ impl Calls {
     /// own.
     async fn put(&mut self, client: &Client) -> bool {
         let begun = Instant::now();
-        let outcome = client.put(&self.key, "value", BOUND).await;
+        let outcome = client.put(&self.key, "value", TIMEOUT).await;
         self.longest = self.longest.max(begun.elapsed());
         match outcome {
             Outcome::Acknowledged { .. } => self.acknowledged += 1,

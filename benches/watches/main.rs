@@ -24,7 +24,7 @@ use tonic::Streaming;
 /// The number of connections shared by all clients.
 const CONNECTIONS: usize = 16;
 /// The number of keys per transaction.
-const TOGETHER: usize = 100;
+const KEYS_PER_TXN: usize = 100;
 const WRITERS: usize = 16;
 const VALUE_BYTES: usize = 100;
 /// The idle time before memory is measured, so that the server can free temporary allocations.
@@ -165,8 +165,8 @@ async fn memory(side: &Side, keys: usize, watches: usize) -> f64 {
     for writer in 0..WRITERS {
         let mut kv = side.kv().await;
         writing.spawn(async move {
-            for first in (writer * TOGETHER..keys).step_by(WRITERS * TOGETHER) {
-                let numbers = first..keys.min(first + TOGETHER);
+            for first in (writer * KEYS_PER_TXN..keys).step_by(WRITERS * KEYS_PER_TXN) {
+                let numbers = first..keys.min(first + KEYS_PER_TXN);
                 let txn = TxnRequest {
                     success: numbers.map(put).collect(),
                     ..TxnRequest::default()

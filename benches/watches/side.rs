@@ -13,7 +13,7 @@ use tonic::codegen::tokio_stream::{StreamExt, once, pending};
 use tonic::transport::Channel;
 
 /// The startup timeout, which is generous enough for a busy host.
-const BOUND: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A single-member cluster.
 pub struct Side {
@@ -38,7 +38,7 @@ impl Side {
         loop {
             match endpoint.connect().await {
                 Ok(channel) => return channel,
-                Err(error) => assert!(begun.elapsed() < BOUND, "{}: {error}", self.name),
+                Err(error) => assert!(begun.elapsed() < TIMEOUT, "{}: {error}", self.name),
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }

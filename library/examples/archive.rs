@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use common::Counter;
 use little_raft::Replica;
-use little_raft_archive::{Archive, Moment, Settings};
+use little_raft_archive::{Archive, RecoveryTarget, Settings};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
@@ -24,7 +24,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     replica.propose(1000).wait()?;
     archiver.stop();
 
-    let past = archive.replay(|| Ok(Counter::default()), Moment::At(before))?;
+    let past = archive.replay(|| Ok(Counter::default()), RecoveryTarget::At(before))?;
     println!("total before the mistake: {}", past.machine().0);
     Ok(())
 }

@@ -7,7 +7,7 @@ use little_raft::cluster::{Codec, MemoryCluster};
 use little_raft::error::StorageError;
 use little_raft::raw::Position;
 use little_raft::storage::{
-    Base, Entry, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles, SnapshotSink,
+    SnapshotMeta, Entry, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles, SnapshotSink,
     SnapshotStream, Space, Storage, Write,
 };
 use little_raft::{Replica, testing};
@@ -43,7 +43,7 @@ impl RedbStorage {
             .map_err(|error| StorageError::fatal(format!("{name}: {error}")))
     }
 
-    fn base(&self) -> Result<Base, StorageError> {
+    fn base(&self) -> Result<SnapshotMeta, StorageError> {
         Ok(self.state("base")?.unwrap_or_default())
     }
 }
@@ -73,7 +73,7 @@ impl Storage for RedbStorage {
             let table = transaction.open_table(SNAPSHOTS).map_err(failed)?;
             for snapshot in table.iter().map_err(failed)? {
                 let (base, _) = snapshot.map_err(failed)?.1.value();
-                let base = Base::from_bytes(base.into());
+                let base = SnapshotMeta::from_bytes(base.into());
                 snapshots.push(base.map_err(|error| StorageError::fatal(error.to_string()))?);
             }
         }
@@ -174,7 +174,7 @@ impl LogReader for RedbStorage {
 }
 
 impl SnapshotFiles for RedbStorage {
-    fn create(&self, base: &Base) -> Result<Box<dyn SnapshotSink>, StorageError> {
+    fn create(&self, base: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StorageError> {
         Ok(Box::new(Sink(self.clone(), base.clone(), Vec::new())))
     }
 
@@ -197,7 +197,7 @@ impl SnapshotFiles for RedbStorage {
     }
 }
 
-struct Sink(RedbStorage, Base, Vec<u8>);
+struct Sink(RedbStorage, SnapshotMeta, Vec<u8>);
 
 impl io::Write for Sink {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {

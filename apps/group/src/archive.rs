@@ -11,7 +11,7 @@ use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
-use crate::metrics::Number;
+use crate::metrics::Metric;
 
 /// The amount of log retained for a durable state machine, so that the archive can catch up after
 /// an election or an outage of the object store.
@@ -42,8 +42,8 @@ impl<M: RawStateMachine> Archiving<M> {
     }
 
     /// Returns the archiver's metrics, which are empty if archiving is disabled.
-    pub fn numbers(&self) -> Vec<Number> {
-        self.status().iter().flat_map(numbers).collect()
+    pub fn metric_values(&self) -> Vec<Metric> {
+        self.status().iter().flat_map(metric_values).collect()
     }
 
     /// Returns this cluster's archive, if any. On the leader, it first waits several seconds at
@@ -81,7 +81,7 @@ pub(crate) fn keep_log<M: RawStateMachine>(replica: Builder<M>) -> Builder<M> {
 }
 
 /// Logs the archiver's messages and the library's errors, such as a failed repair, to standard error.
-pub fn show_warnings() {
+pub fn init_logging() {
     let lines = tracing_subscriber::fmt::layer().with_writer(stderr);
     let lines = lines.without_time().with_target(false);
     let targets = Targets::new()
@@ -94,7 +94,7 @@ pub fn show_warnings() {
         .try_init();
 }
 
-fn numbers(status: &Status) -> [Number; 4] {
+fn metric_values(status: &Status) -> [Metric; 4] {
     let seconds = |time: Option<SystemTime>| {
         let since = time.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
         since.unwrap_or_default().as_secs()

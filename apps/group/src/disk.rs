@@ -21,13 +21,13 @@ use thiserror::Error;
 
 use self::cluster::Reports;
 use self::reserve::Reserve;
-use crate::{Seldom, StatusChanges};
+use crate::{LogThrottle, StatusChanges};
 
 /// The interval between disk checks.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The time that a proposal waits for the reserve to release space to the log.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-static RESERVE_ERRORS: Seldom = Seldom::every(Duration::from_secs(24 * 60 * 60));
+static RESERVE_ERRORS: LogThrottle = LogThrottle::every(Duration::from_secs(24 * 60 * 60));
 
 /// New data was rejected, and nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -113,7 +113,7 @@ impl State {
         match self.try_update(reserve) {
             // The data directory does not exist before the first start.
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                RESERVE_ERRORS.say(format_args!("cannot reserve disk space: {error}"));
+                RESERVE_ERRORS.emit(format_args!("cannot reserve disk space: {error}"));
             }
             _ => {}
         }

@@ -3,7 +3,7 @@
 
 mod archive;
 mod disk;
-mod hang_up;
+mod disconnect;
 mod list;
 mod log;
 mod metrics;
@@ -14,11 +14,11 @@ mod ready;
 mod replace;
 mod replay;
 mod restore;
-mod seldom;
+mod throttle;
 mod skip;
 mod status;
-mod three;
-mod unfinished;
+mod demo;
+mod staging;
 mod web;
 
 use std::error::Error;
@@ -27,30 +27,30 @@ use std::time::{Duration, SystemTime};
 
 use little_raft::request::ProposeOptions;
 
-pub use archive::{Archiving, show_warnings};
+pub use archive::{Archiving, init_logging};
 pub use disk::{DiskFull, DiskSpace, propose};
-pub use hang_up::WatchedStream;
+pub use disconnect::WatchedStream;
 pub use list::ArchiveCommand;
 pub use metrics::{METRICS_TYPE, metrics};
 pub use options::{ReplicaOptions, Started};
 pub use port::Port;
-pub use process::{end_process_with, is_stopping};
+pub use process::{exit_with_replica, is_stopping};
 pub use ready::{NotReady, probe_readiness};
 pub use replace::ReplaceOptions;
 pub use replay::{REPLAY, ReplayError, Replayed, Restorable};
 pub use restore::RestoreOptions;
-pub use seldom::Seldom;
+pub use throttle::LogThrottle;
 pub use skip::SkipOptions;
 pub use status::StatusChanges;
-pub use three::ThreeOptions;
+pub use demo::DemoOptions;
 pub use web::WebOptions;
 
 /// The timeout for a proposal, after which its outcome is reported as unknown.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Returns the options for all proposals, which time out after [`PATIENCE`].
-pub fn patiently() -> ProposeOptions {
-    ProposeOptions::new().within(PATIENCE)
+/// Returns the options for all proposals, which time out after [`REQUEST_TIMEOUT`].
+pub fn propose_options() -> ProposeOptions {
+    ProposeOptions::new().within(REQUEST_TIMEOUT)
 }
 
 /// Converts a time to nanoseconds since the Unix epoch, saturating at both ends of the range.

@@ -25,7 +25,7 @@ impl ArchiveCommand {
     /// # Errors
     /// If the archive cannot be read.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
-        crate::show_warnings();
+        crate::init_logging();
         let Self::List { archive_url, key } = self;
         let contents = key.open(archive_url)?.contents()?;
         Ok(write!(stdout(), "{contents}")?)

@@ -7,10 +7,10 @@ pub const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
 /// An app-specific metric: name, description and value. It is a counter if the name ends in
 /// `_total`, and a gauge otherwise.
-pub type Number = (&'static str, &'static str, u64);
+pub type Metric = (&'static str, &'static str, u64);
 
 /// Renders the app's own metrics and those common to all replicas, using only local state.
-pub fn metrics(app: &str, status: &Status, own: &[Number]) -> String {
+pub fn metrics(app: &str, status: &Status, own: &[Metric]) -> String {
     let all = [
         (
             "has_leader",

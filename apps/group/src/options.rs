@@ -9,12 +9,12 @@ use little_raft::{Builder, Replica};
 use little_raft_archive::args::WriteArgs;
 use tokio::net::TcpListener;
 
-use crate::archive::{Archiving, keep_log, show_warnings};
-use crate::process::end_process_with_input;
-use crate::unfinished;
+use crate::archive::{Archiving, keep_log, init_logging};
+use crate::process::exit_on_stdin_eof;
+use crate::staging;
 
 /// The default for `--members`: a single-replica cluster.
-pub const ALONE: &str = "1=127.0.0.1:7000";
+pub const DEFAULT_MEMBERS: &str = "1=127.0.0.1:7000";
 
 /// The subdirectory of the data directory that the library passes to a durable state machine.
 pub(crate) const STATE_DIR: &str = "state";
@@ -29,7 +29,7 @@ pub struct ReplicaOptions {
     #[arg(long, default_value_t = 1, help_heading = "Cluster")]
     pub id: u64,
     /// IDs and peer addresses of all replicas, such as 1=10.0.0.1:7000,2=10.0.0.2:7000
-    #[arg(long, value_delimiter = ',', value_parser = member, default_value = ALONE)]
+    #[arg(long, value_delimiter = ',', value_parser = member, default_value = DEFAULT_MEMBERS)]
     #[arg(help_heading = "Cluster")]
     pub members: Vec<(u64, String)>,
     /// Join an existing cluster. Run `replace` afterwards to add this replica to it
@@ -44,7 +44,7 @@ pub struct ReplicaOptions {
     /// Disable self-healing: do not restore corrupt or lost data from the other replicas
     /// automatically
     #[arg(long, help_heading = "Storage")]
-    pub no_heal: bool,
+    pub no_self_healing: bool,
     /// Exit when standard input is closed
     #[arg(long, hide = true)]
     pub with_parent: bool,
@@ -70,7 +70,7 @@ impl ReplicaOptions {
     }
 
     /// Starts a replica of the cluster `name`, and its archiver. `start` receives the configured
-    /// builder. A binary then calls [`end_process_with`](crate::end_process_with).
+    /// builder. A binary then calls [`exit_with_replica`](crate::exit_with_replica).
     ///
     /// # Errors
     /// If the replica cannot start.
@@ -79,11 +79,11 @@ impl ReplicaOptions {
         name: &str,
         start: impl FnOnce(Builder<M>) -> Result<Replica<M>, StartError>,
     ) -> Result<Started<M>, Box<dyn Error>> {
-        unfinished::refuse(&self.data_dir)?;
+        staging::refuse(&self.data_dir)?;
         if self.with_parent {
-            end_process_with_input();
+            exit_on_stdin_eof();
         }
-        show_warnings();
+        init_logging();
         let archive = self.archive.open()?;
         // The token prevents replicas of different apps from forming a cluster if they reuse
         // addresses.
@@ -92,7 +92,7 @@ impl ReplicaOptions {
             .data_dir(&self.data_dir)
             .bootstrap(|bootstrap| bootstrap.token = name.to_owned())
             .bootstrap(|bootstrap| bootstrap.wait_to_be_added = self.join)
-            .healing(|healing| healing.enabled = !self.no_heal)
+            .healing(|healing| healing.enabled = !self.no_self_healing)
             .release(env!("CARGO_PKG_VERSION"));
         let replica = start(builder)?;
         let archiving = Archiving::start(archive, &replica)?;

@@ -11,7 +11,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::seldom::Seldom;
+use crate::throttle::LogThrottle;
 
 /// The number of file descriptors reserved for the log, snapshots and peer connections. At most
 /// half of the limit is reserved.
@@ -20,11 +20,11 @@ const RESERVE: u64 = 100;
 const FILES_MAX: u64 = 10_240;
 /// The listen backlog, which the OS may cap. It is large because all clients reconnect at once
 /// after a restart.
-const WAITING_MAX: i32 = 4096;
+const BACKLOG: i32 = 4096;
 /// The backoff between accept attempts while file descriptors are exhausted.
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
 /// The minimum interval between log messages about delayed connections.
-const SILENCE: Duration = Duration::from_secs(3600);
+const LOG_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// TCP keepalive settings: idle time, probe interval and probe count.
 const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(30), Duration::from_secs(10), 3);
@@ -33,7 +33,7 @@ const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(30), Duration:
 #[derive(Debug)]
 pub struct Port {
     listener: TcpListener,
-    log: Seldom,
+    log: LogThrottle,
 }
 
 impl Port {
@@ -46,10 +46,10 @@ impl Port {
         let current = Some(maximum.unwrap_or(FILES_MAX));
         // On failure, the old limit remains in effect.
         let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
-        SockRef::from(&listener).listen(WAITING_MAX)?;
+        SockRef::from(&listener).listen(BACKLOG)?;
         Ok(Self {
             listener,
-            log: Seldom::every(SILENCE),
+            log: LogThrottle::every(LOG_INTERVAL),
         })
     }
 
@@ -72,8 +72,8 @@ impl Port {
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     self.log
-                        .say(format_args!("delaying new connections: {error}"));
-                    sleep(PAUSE).await;
+                        .emit(format_args!("delaying new connections: {error}"));
+                    sleep(BACKOFF).await;
                 }
             }
         }

@@ -29,7 +29,7 @@ pub fn is_stopping() -> bool {
 ///
 /// # Errors
 /// If the signal handler cannot be installed.
-pub fn end_process_with<M: RawStateMachine>(
+pub fn exit_with_replica<M: RawStateMachine>(
     replica: &Replica<M>,
     archiving: &Archiving<M>,
     options: &ReplicaOptions,
@@ -84,7 +84,7 @@ fn end(options: &ReplicaOptions, reason: &StopReason) {
 }
 
 /// Exits the process when standard input is closed.
-pub fn end_process_with_input() {
+pub fn exit_on_stdin_eof() {
     thread::spawn(|| {
         // A read error is treated as end of input.
         let _ = stdin().read_to_end(&mut Vec::new());

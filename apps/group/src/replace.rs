@@ -6,11 +6,11 @@ use std::time::Duration;
 use little_raft::Client;
 use little_raft::cluster::{MemberChange, Witness};
 
-use crate::PATIENCE;
+use crate::REQUEST_TIMEOUT;
 use crate::options::member;
 
 /// How long to wait for the new replica to catch up. The transfer continues after this timeout.
-const TRANSFER: Duration = Duration::from_secs(24 * 60 * 60);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The options of the `replace` subcommand.
 #[derive(clap::Args, Clone, Debug)]
@@ -32,13 +32,13 @@ impl ReplaceOptions {
     /// If no replica responds, or the cluster rejects the membership change.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
         let (old, (id, address)) = (self.old, &self.new);
-        let client = Client::<Witness>::new([&self.at]).timeout(PATIENCE);
+        let client = Client::<Witness>::new([&self.at]).timeout(REQUEST_TIMEOUT);
         client.members().wait()?;
         eprintln!(
             "adding replica {id} at {address}; the data transfer may take several minutes"
         );
         let change = MemberChange::new().replace(old, *id, address);
-        client.change_members(change.within(TRANSFER)).wait()?;
+        client.change_members(change.within(TRANSFER_TIMEOUT)).wait()?;
         println!("replica {id} has replaced replica {old}");
         Ok(())
     }

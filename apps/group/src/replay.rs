@@ -8,7 +8,7 @@ use std::path::Path;
 
 use little_raft::raw::RawStateMachine;
 use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, ArchiveError, Moment, Past};
+use little_raft_archive::{Archive, ArchiveError, RecoveryTarget, PastState};
 use tempfile::TempDir;
 use thiserror::Error;
 
@@ -21,7 +21,7 @@ const SNAPSHOTS_MAX: usize = 3;
 /// A state machine that can be restored from an archive.
 pub trait Restorable: RawStateMachine + Sized {
     /// The cluster name that is passed to [`start`](crate::ReplicaOptions::start).
-    const GROUP: &str;
+    const CLUSTER_NAME: &str;
 
     /// Creates an empty state machine that keeps all of its files in `dir`.
     ///
@@ -64,7 +64,7 @@ pub enum ReplayError {
 /// timeline.
 pub struct Replayed<M> {
     /// The state and its point in time.
-    pub past: Past<M>,
+    pub past: PastState<M>,
     _dir: TempDir,
 }
 
@@ -76,7 +76,7 @@ impl<M: Restorable> Replayed<M> {
     /// If the archive has no intact state for `moment`, or an object store or file operation fails.
     pub fn new(
         archive: &Archive,
-        moment: Moment<M>,
+        moment: RecoveryTarget<M>,
         parent: &Path,
         check: impl Fn(&M) -> io::Result<()>,
     ) -> Result<Self, ReplayError> {
@@ -93,7 +93,7 @@ impl<M: Restorable> Replayed<M> {
             let earlier = archive.clone().before_snapshot_of(&replayed.past);
             drop(replayed);
             replayed = match Self::unchecked(&earlier, moment, parent) {
-                Err(error) if error.is_no_moment() => Err(ReplayError::Damaged(damage)),
+                Err(error) if error.is_target_unavailable() => Err(ReplayError::Damaged(damage)),
                 replayed => replayed,
             }?;
             tried += 1;
@@ -101,7 +101,7 @@ impl<M: Restorable> Replayed<M> {
         Ok(replayed)
     }
 
-    fn unchecked(archive: &Archive, moment: Moment<M>, parent: &Path) -> Result<Self, ReplayError> {
+    fn unchecked(archive: &Archive, moment: RecoveryTarget<M>, parent: &Path) -> Result<Self, ReplayError> {
         let dir = tempfile::Builder::new()
             .prefix(REPLAY)
             .permissions(Permissions::from_mode(0o700))
@@ -122,12 +122,12 @@ impl<M: Restorable> Replayed<M> {
 
 impl ReplayError {
     /// Returns whether the archive is readable, but the point in time is missing or ambiguous.
-    pub fn is_no_moment(&self) -> bool {
-        use ArchiveError::{Ambiguous, AmbiguousTime, Empty, Gap, NoSuchMoment};
+    pub fn is_target_unavailable(&self) -> bool {
+        use ArchiveError::{Ambiguous, AmbiguousTime, Empty, Gap, TargetNotFound};
         matches!(
             self,
             Self::Archive(
-                Ambiguous(_) | AmbiguousTime { .. } | Empty(_) | Gap { .. } | NoSuchMoment(_)
+                Ambiguous(_) | AmbiguousTime { .. } | Empty(_) | Gap { .. } | TargetNotFound(_)
             )
         )
     }
@@ -135,7 +135,7 @@ impl ReplayError {
 
 impl<M> fmt::Display for Replayed<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Past { time, history, .. } = self.past;
-        write!(f, "{} on timeline {history}", Utc(time))
+        let PastState { time, timeline, .. } = self.past;
+        write!(f, "{} on timeline {timeline}", Utc(time))
     }
 }

@@ -5,13 +5,13 @@ use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use little_raft_archive::args::{AccessArgs, MomentArgs};
-use little_raft_archive::{HistoryId, Moment, WorkDir};
+use little_raft_archive::args::{AccessArgs, RecoveryTargetArgs};
+use little_raft_archive::{TimelineId, RecoveryTarget, WorkDir};
 use little_raft_tools::restore::Restoration;
 
-use crate::options::{ALONE, member};
+use crate::options::{DEFAULT_MEMBERS, member};
 use crate::replay::{ReplayError, Replayed, Restorable};
-use crate::unfinished::{Unfinished, check_unused};
+use crate::staging::{StagingDir, check_unused};
 
 /// The options of the `restore` subcommand.
 #[derive(clap::Args, Clone, Debug)]
@@ -20,23 +20,23 @@ pub struct RestoreOptions {
     pub url: String,
     /// Point in time to restore
     #[command(flatten, next_help_heading = "Recovery target")]
-    pub moment: MomentArgs,
+    pub moment: RecoveryTargetArgs,
     /// Timeline ID printed by the restore of the first replica. Pass it to the other replicas
     /// instead of a point in time
     #[arg(long, value_name = "ID", help_heading = "Recovery target")]
-    #[arg(conflicts_with_all = ["at", "at_cluster_time", "from_history"])]
-    pub history: Option<HistoryId>,
+    #[arg(conflicts_with_all = ["at", "at_cluster_time", "from_timeline"])]
+    pub timeline: Option<TimelineId>,
     /// Whether to write the data directory and the archive
     #[command(flatten, next_help_heading = "Restore mode")]
     pub access: AccessArgs,
     /// Continue if part of the archived state is corrupt. That part remains corrupt
     #[arg(long, help_heading = "Restore mode")]
-    pub allow_damage: bool,
+    pub allow_corruption: bool,
     /// ID of this replica in the new cluster
     #[arg(long, default_value_t = 1, help_heading = "New cluster")]
     pub id: u64,
     /// IDs and peer addresses of all replicas of the new cluster. Pass the same value to `serve`
-    #[arg(long, value_delimiter = ',', value_parser = member, default_value = ALONE)]
+    #[arg(long, value_delimiter = ',', value_parser = member, default_value = DEFAULT_MEMBERS)]
     #[arg(help_heading = "New cluster")]
     pub members: Vec<(u64, String)>,
     /// Data directory to create for this replica. It must be empty if it exists
@@ -51,10 +51,10 @@ impl RestoreOptions {
     /// If the point in time cannot be restored or the directory cannot be created. A replica
     /// refuses to start from a partially restored directory.
     pub fn run<M: Restorable>(&self) -> Result<(), Box<dyn Error>> {
-        crate::show_warnings();
+        crate::init_logging();
         if let Some(data_dir) = self.data_dir.as_ref().filter(|_| !self.access.dry_run) {
-            let (moment, history) = self.restore::<M>(data_dir)?;
-            self.tell(&moment, history);
+            let (moment, timeline) = self.restore::<M>(data_dir)?;
+            self.print_next_steps(&moment, timeline);
             return Ok(());
         }
         let scratch = match &self.data_dir {
@@ -73,31 +73,31 @@ impl RestoreOptions {
     fn restore<M: Restorable>(
         &self,
         data_dir: &Path,
-    ) -> Result<(String, HistoryId), Box<dyn Error>> {
-        let (member, unfinished) = (self.member::<M>()?, Unfinished::begin(data_dir)?);
-        let replayed = self.replay::<M>(unfinished.path())?;
-        let new = M::create(&unfinished.machine_dir()?)?;
-        let history = replayed.past.restore(unfinished.log_dir(), member, &new)?;
+    ) -> Result<(String, TimelineId), Box<dyn Error>> {
+        let (member, staging) = (self.member::<M>()?, StagingDir::begin(data_dir)?);
+        let replayed = self.replay::<M>(staging.path())?;
+        let new = M::create(&staging.machine_dir()?)?;
+        let timeline = replayed.past.restore(staging.log_dir(), member, &new)?;
         let moment = replayed.to_string();
         drop((replayed, new));
-        unfinished.finish()?;
-        Ok((moment, history))
+        staging.finish()?;
+        Ok((moment, timeline))
     }
 
     fn member<M: Restorable>(&self) -> Result<Restoration, String> {
         if !self.members.iter().any(|(id, _)| *id == self.id) {
             return Err(format!("--id {} is not listed in --members", self.id));
         }
-        Ok(Restoration::new(self.id, self.members.clone(), "").cluster_token(M::GROUP))
+        Ok(Restoration::new(self.id, self.members.clone(), "").cluster_token(M::CLUSTER_NAME))
     }
 
     fn replay<M: Restorable>(&self, parent: &Path) -> Result<Replayed<M>, Box<dyn Error>> {
         let archive = self.moment.open(&self.url)?;
-        let archive = self.access.apply(archive, self.history.is_none())?;
-        let moment = self.history.map_or(self.moment.moment(), Moment::BeginOf);
+        let archive = self.access.apply(archive, self.timeline.is_none())?;
+        let moment = self.timeline.map_or(self.moment.moment(), RecoveryTarget::BeginOf);
         match Replayed::new(&archive, moment, parent, |machine| self.check(machine)) {
             Err(error @ ReplayError::Damaged(_)) => {
-                Err(format!("{error}, or restore the intact parts with --allow-damage").into())
+                Err(format!("{error}, or restore the intact parts with --allow-corruption").into())
             }
             replayed => Ok(replayed?),
         }
@@ -105,7 +105,7 @@ impl RestoreOptions {
 
     fn check(&self, machine: &impl Restorable) -> io::Result<()> {
         match machine.check() {
-            Err(damage) if self.allow_damage && damage.kind() == io::ErrorKind::InvalidData => {
+            Err(damage) if self.allow_corruption && damage.kind() == io::ErrorKind::InvalidData => {
                 eprintln!("warning: {damage}");
                 Ok(())
             }
@@ -113,16 +113,16 @@ impl RestoreOptions {
         }
     }
 
-    fn tell(&self, moment: &str, history: HistoryId) {
+    fn print_next_steps(&self, moment: &str, timeline: TimelineId) {
         println!("restored replica {} to {moment}", self.id);
-        if self.history.is_none() && self.members.len() > 1 {
+        if self.timeline.is_none() && self.members.len() > 1 {
             match self.access.read_only {
                 true => println!(
                     "Restore the other replicas with --read-only and the same point in time. Each \
-                     must print the cluster ID {history}."
+                     must print the cluster ID {timeline}."
                 ),
                 false => println!(
-                    "Restore the other replicas with --history {history} instead of a point in \
+                    "Restore the other replicas with --timeline {timeline} instead of a point in \
                      time."
                 ),
             }

@@ -34,9 +34,9 @@ pub struct WebOptions {
 
 impl WebOptions {
     /// Adds the origin and host checks to a router that is served on `address`.
-    pub fn guard(&self, mut pages: Router, address: SocketAddr, has_login: bool) -> Router {
+    pub fn guard(&self, mut router: Router, address: SocketAddr, has_auth: bool) -> Router {
         let mut allowed = self.clone();
-        if allowed.allow_host.is_empty() && has_login && !address.ip().to_canonical().is_loopback()
+        if allowed.allow_host.is_empty() && has_auth && !address.ip().to_canonical().is_loopback()
         {
             // Remote clients use host names that the app cannot know. This is safe because a site
             // that uses DNS rebinding has no credentials.
@@ -44,9 +44,9 @@ impl WebOptions {
         }
         if !allowed.allow_origin.is_empty() {
             // Only allowed origins reach this layer. The CORS headers let them read the response.
-            pages = pages.layer(CorsLayer::very_permissive().allow_credentials(false));
+            router = router.layer(CorsLayer::very_permissive().allow_credentials(false));
         }
-        pages.layer(from_fn_with_state(Arc::new(allowed), refuse_foreign))
+        router.layer(from_fn_with_state(Arc::new(allowed), refuse_foreign))
     }
 
     fn check(&self, headers: &HeaderMap) -> Result<(), String> {

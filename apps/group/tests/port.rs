@@ -13,7 +13,7 @@ const FILES: u64 = 64;
 
 /// The clock is paused, so timeouts expire as soon as the runtime is idle.
 #[tokio::test(start_paused = true)]
-async fn clients_wait_for_room_and_the_replica_can_open_files() {
+async fn connections_do_not_use_reserved_file_descriptors() {
     let few = Rlimit {
         current: Some(FILES / 2),
         maximum: Some(FILES),

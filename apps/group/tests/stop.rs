@@ -44,7 +44,7 @@ fn stop_a_replica_and_fail(directory: &str) {
 }
 
 #[test]
-fn a_test_can_fail_after_its_replica_has_stopped() {
+fn stopped_replica_does_not_exit_the_test_process() {
     if let Ok(directory) = env::var(INNER) {
         return stop_a_replica_and_fail(&directory);
     }

@@ -24,22 +24,22 @@ struct Options {
 
 async fn ask(listen: Listen, flags: &str, host: &str, origin: Option<&str>) -> Response {
     let options = Options::parse_from(format!("app {flags}").split_whitespace());
-    let pages = Router::new().route("/", get(|| async {}));
-    let pages = options
+    let router = Router::new().route("/", get(|| async {}));
+    let router = options
         .web
-        .guard(pages, listen.0.parse().expect("address should be valid"), listen.1);
+        .guard(router, listen.0.parse().expect("address should be valid"), listen.1);
     let mut request = Request::get("/").header("host", host);
     if let Some(origin) = origin {
         request = request.header("origin", origin);
     }
-    let Ok(answer) = pages
+    let Ok(answer) = router
         .oneshot(request.body(Body::empty()).expect("request should be valid"))
         .await;
     answer
 }
 
 #[tokio::test]
-async fn on_loopback_only_allowed_names_are_answered() {
+async fn loopback_accepts_only_allowed_hosts() {
     for (listen, flags, host, status) in [
         (LOOPBACK, "", "127.0.0.1:80", 200),
         (LOOPBACK, "", "[::1]:80", 200),
@@ -58,7 +58,7 @@ async fn on_loopback_only_allowed_names_are_answered() {
 }
 
 #[tokio::test]
-async fn without_a_login_only_allowed_names_are_answered() {
+async fn only_allowed_hosts_are_accepted_without_authentication() {
     for (flags, host, status) in [
         ("", "evil.test:80", 403),
         ("", "10.0.0.1:80", 200),
@@ -70,7 +70,7 @@ async fn without_a_login_only_allowed_names_are_answered() {
 }
 
 #[tokio::test]
-async fn only_allowed_pages_are_answered() {
+async fn only_allowed_origins_are_accepted() {
     let allow = "--allow-origin https://app.test";
     for (flags, host, origin, status) in [
         ("", "10.0.0.1:80", "https://evil.test", 403),

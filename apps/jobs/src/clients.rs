@@ -26,7 +26,7 @@ pub struct Tubes {
 pub struct Clients {
     /// The ID of the first client. Clients from before a restart have lower connection numbers.
     pub first: Client,
-    came: AtomicU64,
+    total_connections: AtomicU64,
     connected: Mutex<BTreeMap<Client, Tubes>>,
 }
 
@@ -35,7 +35,7 @@ impl Clients {
     pub fn new(first: Client) -> Self {
         Self {
             first,
-            came: AtomicU64::new(0),
+            total_connections: AtomicU64::new(0),
             connected: Mutex::default(),
         }
     }
@@ -48,8 +48,8 @@ impl Clients {
     }
 
     /// Registers a new client and returns its ID.
-    pub fn come(&self) -> Client {
-        let connection = self.first.connection + self.came.fetch_add(1, Ordering::Relaxed);
+    pub fn register(&self) -> Client {
+        let connection = self.first.connection + self.total_connections.fetch_add(1, Ordering::Relaxed);
         let client = Client {
             connection,
             ..self.first
@@ -66,7 +66,7 @@ impl Clients {
 
     /// Returns the number of connections since startup.
     pub fn total(&self) -> u64 {
-        self.came.load(Ordering::Relaxed)
+        self.total_connections.load(Ordering::Relaxed)
     }
 
     /// Returns the names of all used or watched tubes, including the default tube.

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_group::Seldom;
+use apps_group::LogThrottle;
 #[cfg(target_os = "linux")]
 use socket2::SockRef;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader, BufWriter};
@@ -27,10 +27,10 @@ const BUFFER_BYTES: usize = 1 << 10;
 /// How long a response may remain unacknowledged before the connection is closed and the client's
 /// jobs are released. The Linux default is about 15 minutes.
 #[cfg(target_os = "linux")]
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Throttled because every request may fail, for example while a disk is full.
-static FAILED: Seldom = Seldom::every(Duration::from_secs(60));
+static FAILED: LogThrottle = LogThrottle::every(Duration::from_secs(60));
 
 /// An encoded response.
 type Answer = Vec<u8>;
@@ -49,9 +49,9 @@ struct Connection {
 pub async fn serve(service: Arc<Service>, stream: TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     #[cfg(target_os = "linux")]
-    SockRef::from(&stream).set_tcp_user_timeout(Some(SILENCE_MAX))?;
+    SockRef::from(&stream).set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
     let (input, output) = stream.into_split();
-    let client = service.clients.come();
+    let client = service.clients.register();
     let mut connection = Connection {
         service,
         client,
@@ -80,7 +80,7 @@ impl Connection {
             let answer = match request {
                 Ok(Request::Quit) => break,
                 Ok(request) => self.answer(request).await.unwrap_or_else(|failure| {
-                    FAILED.say(format_args!("request failed: {failure}"));
+                    FAILED.emit(format_args!("request failed: {failure}"));
                     line(failure.answer())
                 }),
                 Err(malformed) => line(malformed.answer()),
@@ -133,7 +133,7 @@ impl Connection {
                 job.unwrap_or_else(not_found)
             }
             Request::Delete(id) => {
-                self.carry_out(Command::Delete { client, id }, "DELETED")
+                self.execute(Command::Delete { client, id }, "DELETED")
                     .await?
             }
             Request::Release(id, priority, delay) => {
@@ -143,10 +143,10 @@ impl Connection {
                     priority,
                     delay,
                 };
-                self.carry_out(release, "RELEASED").await?
+                self.execute(release, "RELEASED").await?
             }
             Request::Bury(id, priority) => {
-                self.carry_out(
+                self.execute(
                     Command::Bury {
                         client,
                         id,
@@ -157,7 +157,7 @@ impl Connection {
                 .await?
             }
             Request::Touch(id) => {
-                self.carry_out(Command::Touch { client, id }, "TOUCHED")
+                self.execute(Command::Touch { client, id }, "TOUCHED")
                     .await?
             }
             Request::Watch(tube) => self.change(|tubes| {
@@ -191,7 +191,7 @@ impl Connection {
                 let count = self.service.propose(Command::Kick { tube, bound }).await?;
                 line(&format!("KICKED {}", count.unwrap_or_default()))
             }
-            Request::KickJob(id) => self.carry_out(Command::KickJob { id }, "KICKED").await?,
+            Request::KickJob(id) => self.execute(Command::KickJob { id }, "KICKED").await?,
             Request::PauseTube(tube, seconds) => {
                 if !stats::tube_exists(&self.service, &tube).await? {
                     return Ok(not_found());
@@ -222,7 +222,7 @@ impl Connection {
 
     /// Proposes a command for one job. Responds with `done`, or with `NOT_FOUND` if the job is not
     /// available to this client.
-    async fn carry_out(&self, command: Command, done: &str) -> Result<Answer, Failure> {
+    async fn execute(&self, command: Command, done: &str) -> Result<Answer, Failure> {
         let found = self.service.propose(command).await?;
         Ok(found.map_or_else(not_found, |_| line(done)))
     }
@@ -273,8 +273,8 @@ impl Connection {
         let (client, service) = (self.client, Arc::clone(&self.service));
         let watched = [Arc::clone(tubes)];
         // This read is linearizable, so it sees every job that any replica has acknowledged.
-        let look = move |jobs: &Jobs| (!jobs.matches(&watched).is_empty(), jobs.first_end(client));
-        let (has_job, first_end) = service.read(look).await?;
+        let look = move |jobs: &Jobs| (!jobs.matches(&watched).is_empty(), jobs.earliest_deadline(client));
+        let (has_job, earliest_deadline) = service.read(look).await?;
         if has_job {
             let reserve = Command::Reserve {
                 client,
@@ -286,7 +286,7 @@ impl Connection {
         }
         // A waiting worker gets `DEADLINE_SOON` when one of its reserved jobs is about to time out.
         let soon = async {
-            match first_end {
+            match earliest_deadline {
                 Some(time) => {
                     let left = time.saturating_sub(service.time() + SECOND);
                     sleep(Duration::from_nanos(left)).await;

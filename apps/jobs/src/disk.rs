@@ -25,7 +25,7 @@ const GROWTH_BYTES: RangeInclusive<usize> = 4 << 20..=64 << 20;
 /// Snapshots up to this size are never replaced early.
 const KEPT_BYTES: usize = 16 << 20;
 /// The interval between checks of the backlog size.
-const PAUSE: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Configures the WAL segment size and the snapshot threshold.
 pub fn set(replica: Builder<Machine>, options: &ReplicaOptions) -> Builder<Machine> {
@@ -40,9 +40,9 @@ pub fn set(replica: Builder<Machine>, options: &ReplicaOptions) -> Builder<Machi
 }
 
 /// Replaces the snapshots whenever a backlog has drained. Runs until the replica stops.
-pub async fn give_back(service: Arc<Service>, peak_bytes: Arc<AtomicUsize>) {
+pub async fn reclaim_space(service: Arc<Service>, peak_bytes: Arc<AtomicUsize>) {
     while service.replica.status().stopped.is_none() {
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
         let Ok(found) = service.replica.read_stale(|machine| machine.jobs.bytes()).await else {
             continue;
         };

@@ -20,7 +20,7 @@ pub struct Client {
 
 /// The scheduling parameters of a job, as given by the client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Order {
+pub struct Schedule {
     /// The priority. Jobs with lower values are reserved first.
     #[serde(rename = "p")]
     pub priority: u32,
@@ -34,7 +34,7 @@ pub struct Order {
 
 /// The state of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Place {
+pub enum JobState {
     /// The job can be reserved.
     Ready,
     /// The job becomes ready at the given time.
@@ -45,7 +45,7 @@ pub enum Place {
     Buried(u64),
 }
 
-impl Place {
+impl JobState {
     /// Returns the time at which the job automatically becomes ready.
     pub fn deadline(self) -> Option<Time> {
         match self {
@@ -57,7 +57,7 @@ impl Place {
 
 /// The event counters of a job. All counters saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct History {
+pub struct JobCounters {
     /// The number of times the job was reserved.
     pub reserves: u32,
     /// The number of times its time to run expired.
@@ -78,7 +78,7 @@ pub struct Job {
     pub tube: String,
     /// The scheduling parameters.
     #[serde(rename = "o")]
-    pub order: Order,
+    pub order: Schedule,
     /// The opaque payload.
     #[serde(rename = "b")]
     pub body: Bytes,
@@ -87,10 +87,10 @@ pub struct Job {
     pub created: Time,
     /// The current state.
     #[serde(rename = "p")]
-    pub place: Place,
+    pub place: JobState,
     /// The event counters.
     #[serde(rename = "h", default, skip_serializing_if = "is_default")]
-    pub history: History,
+    pub history: JobCounters,
 }
 
 impl Job {

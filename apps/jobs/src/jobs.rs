@@ -8,7 +8,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::job::{Client, History, Job, Order, Place, SECOND, Time};
+use crate::job::{Client, JobCounters, Job, Schedule, JobState, SECOND, Time};
 use crate::tube::Tube;
 
 /// Idle tubes and their statistics are dropped every time this many jobs have been added.
@@ -25,7 +25,7 @@ pub struct Jobs {
     tubes: OrdMap<String, Tube>,
     reserved: OrdSet<(Client, u64)>,
     /// Pending timers.
-    deadlines: OrdSet<(Time, Ending)>,
+    deadlines: OrdSet<(Time, Timer)>,
     last_id: u64,
     burials: u64,
     /// The sum of [`job_bytes`] over all jobs.
@@ -37,7 +37,7 @@ pub struct Jobs {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Ending {
+enum Timer {
     /// The job becomes ready.
     Job(u64),
     /// The tube's pause ends.
@@ -52,15 +52,15 @@ impl Jobs {
                 return;
             }
             match &ending {
-                Ending::Job(id) => {
+                Timer::Job(id) => {
                     let mut job = self.take(*id).expect("job with a deadline should exist");
-                    if let Place::Reserved(..) = job.place {
+                    if let JobState::Reserved(..) = job.place {
                         job.history.timeouts = job.history.timeouts.saturating_add(1);
                         self.timeouts += 1;
                     }
-                    self.insert(*id, job, Place::Ready);
+                    self.insert(*id, job, JobState::Ready);
                 }
-                Ending::Pause(tube) => {
+                Timer::Pause(tube) => {
                     self.tubes[tube].pause = None;
                     self.deadlines.remove(&(time, ending));
                     self.chances += 1;
@@ -75,7 +75,7 @@ impl Jobs {
     }
 
     /// Adds a job and returns its ID.
-    pub fn put(&mut self, now: Time, tube: String, order: Order, body: Bytes) -> u64 {
+    pub fn put(&mut self, now: Time, tube: String, order: Schedule, body: Bytes) -> u64 {
         self.last_id += 1;
         if self.last_id.is_multiple_of(FORGET_EVERY) {
             let tubes = self.tubes.iter().filter(|(_, tube)| !tube.is_idle());
@@ -90,7 +90,7 @@ impl Jobs {
             body,
             created: now,
             place,
-            history: History::default(),
+            history: JobCounters::default(),
         };
         self.tubes.entry(job.tube.clone()).or_default().total_jobs += 1;
         self.insert(self.last_id, job, place);
@@ -106,17 +106,17 @@ impl Jobs {
 
     /// Reserves the given job, unless it is already reserved.
     pub fn reserve_job(&mut self, now: Time, client: Client, id: u64) -> Option<u64> {
-        let mut job = self.take_if(id, |place| !matches!(place, Place::Reserved(..)))?;
+        let mut job = self.take_if(id, |place| !matches!(place, JobState::Reserved(..)))?;
         job.history.reserves = job.history.reserves.saturating_add(1);
         let until = job.end_of_run(now);
-        self.insert(id, job, Place::Reserved(client, until));
+        self.insert(id, job, JobState::Reserved(client, until));
         Some(id)
     }
 
     /// Deletes a job, unless another client has reserved it.
     pub fn delete(&mut self, client: Client, id: u64) -> Option<u64> {
         let is_free = |place| match place {
-            Place::Reserved(by, _) => by == client,
+            JobState::Reserved(by, _) => by == client,
             _ => true,
         };
         let job = self.take_if(id, is_free)?;
@@ -146,7 +146,7 @@ impl Jobs {
         job.history.buries = job.history.buries.saturating_add(1);
         job.order.priority = priority;
         self.burials += 1;
-        self.insert(id, job, Place::Buried(self.burials));
+        self.insert(id, job, JobState::Buried(self.burials));
         Some(id)
     }
 
@@ -154,7 +154,7 @@ impl Jobs {
     pub fn touch(&mut self, now: Time, client: Client, id: u64) -> Option<u64> {
         let job = self.take_reserved(client, id)?;
         let until = job.end_of_run(now);
-        self.insert(id, job, Place::Reserved(client, until));
+        self.insert(id, job, JobState::Reserved(client, until));
         Some(id)
     }
 
@@ -179,10 +179,10 @@ impl Jobs {
 
     /// Makes a buried or delayed job ready.
     pub fn kick_job(&mut self, id: u64) -> Option<u64> {
-        let is_aside = |place| matches!(place, Place::Buried(_) | Place::Delayed(_));
+        let is_aside = |place| matches!(place, JobState::Buried(_) | JobState::Delayed(_));
         let mut job = self.take_if(id, is_aside)?;
         job.history.kicks = job.history.kicks.saturating_add(1);
-        self.insert(id, job, Place::Ready);
+        self.insert(id, job, JobState::Ready);
         Some(id)
     }
 
@@ -194,10 +194,10 @@ impl Jobs {
         let pause = (seconds > 0).then_some((until, seconds));
         if let Some((before, _)) = std::mem::replace(&mut tube.pause, pause) {
             self.deadlines
-                .remove(&(before, Ending::Pause(name.clone())));
+                .remove(&(before, Timer::Pause(name.clone())));
         }
         match pause {
-            Some(_) => drop(self.deadlines.insert((until, Ending::Pause(name)))),
+            Some(_) => drop(self.deadlines.insert((until, Timer::Pause(name)))),
             None => self.chances += 1,
         }
     }
@@ -207,18 +207,18 @@ impl Jobs {
         let ids: Vec<u64> = self.reserved.range(clients).map(|(_, id)| *id).collect();
         for id in ids {
             let job = self.take(id).expect("reserved job should exist");
-            self.insert(id, job, Place::Ready);
+            self.insert(id, job, JobState::Ready);
         }
     }
 
     fn take_reserved(&mut self, client: Client, id: u64) -> Option<Job> {
         self.take_if(
             id,
-            |place| matches!(place, Place::Reserved(by, _) if by == client),
+            |place| matches!(place, JobState::Reserved(by, _) if by == client),
         )
     }
 
-    fn take_if(&mut self, id: u64, has_place: impl Fn(Place) -> bool) -> Option<Job> {
+    fn take_if(&mut self, id: u64, has_place: impl Fn(JobState) -> bool) -> Option<Job> {
         let job = self.jobs.get(&id)?;
         if has_place(job.place) {
             self.take(id)
@@ -233,25 +233,25 @@ impl Jobs {
         self.bytes -= job_bytes(&job);
         self.tubes[&job.tube].remove(id, &job);
         if let Some(time) = job.place.deadline() {
-            self.deadlines.remove(&(time, Ending::Job(id)));
+            self.deadlines.remove(&(time, Timer::Job(id)));
         }
-        if let Place::Reserved(client, _) = job.place {
+        if let JobState::Reserved(client, _) = job.place {
             self.reserved.remove(&(client, id));
         }
         Some(job)
     }
 
-    fn insert(&mut self, id: u64, mut job: Job, place: Place) {
+    fn insert(&mut self, id: u64, mut job: Job, place: JobState) {
         job.place = place;
         self.bytes += job_bytes(&job);
         self.tubes[&job.tube].insert(id, &job);
         if let Some(time) = place.deadline() {
-            self.deadlines.insert((time, Ending::Job(id)));
+            self.deadlines.insert((time, Timer::Job(id)));
         }
         match place {
-            Place::Reserved(client, _) => drop(self.reserved.insert((client, id))),
-            Place::Ready => self.chances += 1,
-            Place::Delayed(_) | Place::Buried(_) => {}
+            JobState::Reserved(client, _) => drop(self.reserved.insert((client, id))),
+            JobState::Ready => self.chances += 1,
+            JobState::Delayed(_) | JobState::Buried(_) => {}
         }
         self.jobs.insert(id, Box::new(job));
     }
@@ -285,7 +285,7 @@ impl Jobs {
     }
 
     /// Returns the earliest deadline among the client's reserved jobs.
-    pub fn first_end(&self, client: Client) -> Option<Time> {
+    pub fn earliest_deadline(&self, client: Client) -> Option<Time> {
         let held = self.reserved.range((client, 0)..=(client, u64::MAX));
         held.filter_map(|(_, id)| self.jobs[id].place.deadline())
             .min()
@@ -315,10 +315,10 @@ fn job_bytes(job: &Job) -> usize {
     JOB_BYTES + job.tube.len() + job.body.len()
 }
 
-fn after(now: Time, delay: u32) -> Place {
+fn after(now: Time, delay: u32) -> JobState {
     match delay {
-        0 => Place::Ready,
-        delay => Place::Delayed(now + Time::from(delay) * SECOND),
+        0 => JobState::Ready,
+        delay => JobState::Delayed(now + Time::from(delay) * SECOND),
     }
 }
 
@@ -327,20 +327,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_numbers_end_no_replica() {
+    fn maximum_values_do_not_overflow() {
         let (mut jobs, most) = (Jobs::default(), u32::MAX);
         let now = i64::MAX as Time;
         let client = Client {
             replica: 1,
             connection: 1,
         };
-        let order = Order {
+        let order = Schedule {
             priority: most,
             delay: most,
             time_to_run: most,
         };
         let id = jobs.put(now, "mail".to_owned(), order, Bytes::new());
-        let history = History {
+        let history = JobCounters {
             reserves: most,
             timeouts: most,
             releases: most,

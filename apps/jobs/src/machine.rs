@@ -14,7 +14,7 @@ use little_raft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::job::{Client, Order, Time};
+use crate::job::{Client, Schedule, Time};
 use crate::jobs::Jobs;
 
 /// A replicated command.
@@ -23,7 +23,7 @@ pub enum Command {
     /// Adds a job. The response is its ID.
     Put {
         tube: String,
-        order: Order,
+        order: Schedule,
         body: Bytes,
     },
     /// Reserves the next job from these tubes. The response is its ID.
@@ -64,7 +64,7 @@ pub enum Command {
 
 /// The notification for waiting clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct News {
+pub struct Availability {
     /// Changes whenever a job may have become available.
     pub chances: u64,
 }
@@ -85,7 +85,7 @@ pub struct Local {
     /// Answers the other replicas' queries about disk space.
     pub disk: DiskSpace,
     /// Wakes the clients that are waiting for a job.
-    pub news: watch::Sender<News>,
+    pub news: watch::Sender<Availability>,
     /// The maximum of [`Jobs::bytes`] since the last reset, which bounds the size of the snapshots.
     pub peak_bytes: Arc<AtomicUsize>,
 }
@@ -102,7 +102,7 @@ impl Machine {
     fn publish(&self) {
         let Self { jobs, local, .. } = self;
         local.peak_bytes.fetch_max(jobs.bytes(), Ordering::Relaxed);
-        let news = News {
+        let news = Availability {
             chances: jobs.chances,
         };
         local
@@ -123,7 +123,7 @@ impl StateMachine for Machine {
     fn apply(&mut self, command: Command, context: &Context) -> Option<u64> {
         let now = unix_nanos(context.time);
         self.jobs.advance(now);
-        let answer = carry_out(&mut self.jobs, now, command);
+        let answer = execute(&mut self.jobs, now, command);
         let sum = self.digest.rotate_left(7) ^ answer.unwrap_or(u64::MAX);
         self.digest = sum.wrapping_mul(0x9E37_79B9_7F4A_7C15);
         self.publish();
@@ -157,14 +157,14 @@ impl StateMachine for Machine {
 
 impl Restorable for Machine {
     /// The suffix increases with each format change, so that older data directories are rejected.
-    const GROUP: &str = "jobs-2";
+    const CLUSTER_NAME: &str = "jobs-2";
 
     fn create(_: &Path) -> io::Result<Self> {
         Ok(Self::default())
     }
 }
 
-fn carry_out(jobs: &mut Jobs, now: Time, command: Command) -> Option<u64> {
+fn execute(jobs: &mut Jobs, now: Time, command: Command) -> Option<u64> {
     match command {
         Command::Put { tube, order, body } => Some(jobs.put(now, tube, order, body)),
         Command::Reserve { client, tubes } => jobs.reserve(now, client, &tubes),

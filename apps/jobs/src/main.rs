@@ -5,7 +5,7 @@ mod connection;
 mod disk;
 mod job;
 mod jobs;
-mod line;
+mod wait_queue;
 mod machine;
 mod request;
 mod service;
@@ -21,7 +21,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_group::{
-    ArchiveCommand, Port, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions, ThreeOptions,
+    ArchiveCommand, Port, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions, DemoOptions,
 };
 use clap::Parser;
 use mimalloc::MiMalloc;
@@ -41,7 +41,7 @@ const PORT: u16 = 11300;
 #[command(version)]
 enum Options {
     /// Run a three-replica cluster on this host
-    Demo(ThreeOptions),
+    Demo(DemoOptions),
     /// Run one replica
     Serve {
         #[command(flatten)]
@@ -79,7 +79,7 @@ fn main() -> ExitCode {
 async fn serve(options: &ReplicaOptions, max_job_size: usize) -> Result<(), Box<dyn Error>> {
     let mut port = Port::new(options.bind().await?)?;
     let service = Service::start(options, max_job_size)?;
-    apps_group::end_process_with(&service.replica, &service.archiving, options)?;
+    apps_group::exit_with_replica(&service.replica, &service.archiving, options)?;
     loop {
         let (stream, _) = port.accept().await;
         let service = Arc::clone(&service);

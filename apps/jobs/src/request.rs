@@ -5,7 +5,7 @@ use std::io;
 use bytes::Bytes;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
-use crate::job::Order;
+use crate::job::Schedule;
 
 /// The maximum length of a request line in bytes, including the line ending.
 const LINE_BYTES_MAX: u64 = 224;
@@ -25,7 +25,7 @@ const FOREIGN: [&[u8]; 7] = [
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    Put(Order, Bytes),
+    Put(Schedule, Bytes),
     Use(String),
     /// The timeout in seconds, or `None` to wait indefinitely.
     Reserve(Option<u32>),
@@ -223,8 +223,8 @@ const COMMANDS: [&str; 25] = [
     "quit",
 ];
 
-fn order(priority: &str, delay: &str, time_to_run: &str) -> Option<Order> {
-    Some(Order {
+fn order(priority: &str, delay: &str, time_to_run: &str) -> Option<Schedule> {
+    Some(Schedule {
         priority: number(priority)?,
         delay: number(delay)?,
         time_to_run: number::<u32>(time_to_run)?.max(1),
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_web_page_runs_no_commands() {
+    async fn http_and_tls_close_the_connection() {
         let long = format!("POST /{} HTTP/1.1\r\n", "x".repeat(1_000));
         for head in [
             "POST / HTTP/1.1\r\nHost: localhost:11300\r\n",
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_may_contain_http_and_a_mistake_ends_nothing() {
+    async fn http_in_a_job_and_unknown_commands_keep_the_connection_open() {
         let input = b"put 0 0 1 16\r\nGET / HTTP/1.1\r\n\r\nget it\r\ndelete 1\r\n";
         let requests = requests(input).await;
         assert!(

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use apps_group::{
-    Archiving, DiskFull, DiskSpace, ReplicaOptions, Restorable, patiently, unix_nanos,
+    Archiving, DiskFull, DiskSpace, ReplicaOptions, Restorable, propose_options, unix_nanos,
 };
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError};
@@ -17,8 +17,8 @@ use crate::clients::Clients;
 use crate::disk;
 use crate::job::{Client, Time};
 use crate::jobs::Jobs;
-use crate::line::Line;
-use crate::machine::{Command, Local, Machine, News};
+use crate::wait_queue::WaitQueue;
+use crate::machine::{Command, Local, Machine, Availability};
 
 /// The state that all connections share.
 pub struct Service {
@@ -29,9 +29,9 @@ pub struct Service {
     /// Decides whether there is space for new jobs.
     pub disk: DiskSpace,
     /// Signals that jobs may be available.
-    pub news: watch::Receiver<News>,
+    pub news: watch::Receiver<Availability>,
     /// The clients that are waiting for a job.
-    pub line: Line,
+    pub line: WaitQueue,
     /// The connected clients.
     pub clients: Clients,
     /// The request counts by command.
@@ -80,7 +80,7 @@ impl Service {
             ..Local::default()
         };
         let shared = local.clone();
-        let (replica, archiving) = options.start(Machine::GROUP, |builder| {
+        let (replica, archiving) = options.start(Machine::CLUSTER_NAME, |builder| {
             disk::set(builder, options).start(move || Machine::new(shared.clone()))
         })?;
         local.disk.attach(&replica);
@@ -93,14 +93,14 @@ impl Service {
             archiving,
             disk: local.disk,
             news: local.news.subscribe(),
-            line: Line::default(),
+            line: WaitQueue::default(),
             clients: Clients::new(first),
             requests: Mutex::default(),
             job_bytes_max,
             begun: Instant::now(),
         });
-        tokio::spawn(Line::serve(Arc::clone(&service)));
-        tokio::spawn(disk::give_back(Arc::clone(&service), local.peak_bytes));
+        tokio::spawn(WaitQueue::serve(Arc::clone(&service)));
+        tokio::spawn(disk::reclaim_space(Arc::clone(&service), local.peak_bytes));
         let started = Arc::clone(&service);
         tokio::spawn(async move {
             while started.propose(Command::Start { first }).await.is_err() {
@@ -120,7 +120,7 @@ impl Service {
     /// # Errors
     /// If the proposal fails or its outcome is unknown.
     pub async fn propose(&self, command: Command) -> Result<Option<u64>, Failure> {
-        Ok(apps_group::propose(&self.replica, command, patiently()).await?)
+        Ok(apps_group::propose(&self.replica, command, propose_options()).await?)
     }
 
     /// Performs a linearizable read of the jobs.

@@ -3,7 +3,7 @@
 use little_raft::raw::RawStateMachine;
 use little_raft_sim::{Chance, simulate};
 
-use crate::job::{Client, Order};
+use crate::job::{Client, Schedule};
 use crate::machine::{Command, Machine};
 
 fn command(chance: &mut Chance<'_>) -> Vec<u8> {
@@ -14,7 +14,7 @@ fn command(chance: &mut Chance<'_>) -> Vec<u8> {
     let id = 1 + chance.below(40);
     let tube = ["a", "b"][chance.below(2) as usize].to_owned();
     let (priority, delay) = (chance.below(3) as u32, chance.below(3) as u32);
-    let order = Order {
+    let order = Schedule {
         priority,
         delay,
         time_to_run: 1 + chance.below(4) as u32,

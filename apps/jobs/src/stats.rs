@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::sync::PoisonError;
 
-use crate::job::{Place, SECOND, Time};
+use crate::job::{JobState, SECOND, Time};
 use crate::request::Request;
 use crate::service::{Failure, Service};
 use crate::tube::Tube;
@@ -66,9 +66,9 @@ pub fn counter(request: &Request) -> &'static str {
 }
 
 /// A YAML document under construction.
-struct Page(String);
+struct Yaml(String);
 
-impl Page {
+impl Yaml {
     fn new() -> Self {
         Self("---\n".to_owned())
     }
@@ -80,7 +80,7 @@ impl Page {
 
 /// Formats names as a YAML list.
 pub fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
-    let mut page = Page::new();
+    let mut page = Yaml::new();
     names
         .into_iter()
         .for_each(|name| page.0 += &format!("- {name}\n"));
@@ -129,12 +129,12 @@ pub async fn job(service: &Service, id: u64) -> Result<Option<String>, Failure> 
     };
     let now = service.time();
     let state = match job.place {
-        Place::Ready => "ready",
-        Place::Delayed(_) => "delayed",
-        Place::Reserved(..) => "reserved",
-        Place::Buried(_) => "buried",
+        JobState::Ready => "ready",
+        JobState::Delayed(_) => "delayed",
+        JobState::Reserved(..) => "reserved",
+        JobState::Buried(_) => "buried",
     };
-    let mut page = Page::new();
+    let mut page = Yaml::new();
     page.add("id", id);
     page.add("tube", &job.tube);
     page.add("state", state);
@@ -159,7 +159,7 @@ fn seconds(end: Time, begin: Time) -> Time {
     end.saturating_sub(begin) / SECOND
 }
 
-fn add_jobs(page: &mut Page, tubes: &[&Tube]) {
+fn add_jobs(page: &mut Yaml, tubes: &[&Tube]) {
     let sum = |count: fn(&Tube) -> usize| -> usize { tubes.iter().map(|tube| count(tube)).sum() };
     page.add("current-jobs-urgent", sum(Tube::urgent));
     page.add("current-jobs-ready", sum(|tube| tube.ready.len()));
@@ -192,7 +192,7 @@ pub async fn tube(service: &Service, name: String) -> Result<Option<String>, Fai
                 .count(),
         )
     };
-    let mut page = Page::new();
+    let mut page = Yaml::new();
     page.add("name", &name);
     add_jobs(&mut page, &[&tube]);
     page.add("total-jobs", tube.total_jobs);
@@ -217,7 +217,7 @@ pub async fn tube(service: &Service, name: String) -> Result<Option<String>, Fai
 pub async fn all(service: &Service) -> Result<String, Failure> {
     let names = service.clients.tubes();
     let page = move |jobs: &crate::jobs::Jobs| {
-        let mut page = Page::new();
+        let mut page = Yaml::new();
         let tubes: Vec<&Tube> = jobs.tubes().map(|(_, tube)| tube).collect();
         add_jobs(&mut page, &tubes);
         let others = names
@@ -272,7 +272,7 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
             .leader
             .map_or_else(|| "none".to_owned(), |id| id.to_string()),
     );
-    for (name, _, value) in service.archiving.numbers() {
+    for (name, _, value) in service.archiving.metric_values() {
         page.add(&name.replace('_', "-"), value);
     }
     Ok(page.0)

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use little_raft::raw::{RawStateMachine, Snapshot};
 
-use crate::job::{Client, Order, Place, SECOND};
+use crate::job::{Client, Schedule, JobState, SECOND};
 use crate::jobs::Jobs;
 use crate::machine::{Local, Machine};
 
@@ -18,7 +18,7 @@ const BOB: Client = Client {
 };
 
 fn put(jobs: &mut Jobs, priority: u32, delay: u32) -> u64 {
-    let order = Order {
+    let order = Schedule {
         priority,
         delay,
         time_to_run: 10,
@@ -32,7 +32,7 @@ fn reserve(jobs: &mut Jobs, now: u64, client: Client) -> Option<u64> {
 }
 
 #[test]
-fn jobs_come_by_priority_and_then_by_age() {
+fn jobs_are_ordered_by_priority_then_age() {
     let mut jobs = Jobs::default();
     let ids = [2, 1, 2, 1].map(|priority| put(&mut jobs, priority, 0));
     let order = [(); 5].map(|()| reserve(&mut jobs, 0, ANN));
@@ -43,7 +43,7 @@ fn jobs_come_by_priority_and_then_by_age() {
 }
 
 #[test]
-fn a_worker_that_takes_too_long_loses_its_job() {
+fn reservation_expires_after_time_to_run() {
     let mut jobs = Jobs::default();
     let id = put(&mut jobs, 0, 0);
     assert_eq!(reserve(&mut jobs, 0, ANN), Some(id));
@@ -55,7 +55,7 @@ fn a_worker_that_takes_too_long_loses_its_job() {
 }
 
 #[test]
-fn the_jobs_of_a_client_that_has_gone_are_for_others() {
+fn disconnect_releases_reserved_jobs() {
     let mut jobs = Jobs::default();
     let ids = [put(&mut jobs, 0, 0), put(&mut jobs, 0, 0)];
     assert_eq!(
@@ -66,12 +66,12 @@ fn the_jobs_of_a_client_that_has_gone_are_for_others() {
     assert_eq!(reserve(&mut jobs, 0, BOB), Some(ids[0]));
     assert!(matches!(
         jobs.get(ids[1]).unwrap().place,
-        Place::Reserved(BOB, _)
+        JobState::Reserved(BOB, _)
     ));
 }
 
 #[test]
-fn delays_and_pauses_end_by_themselves() {
+fn delays_and_pauses_expire() {
     let mut jobs = Jobs::default();
     let id = put(&mut jobs, 0, 3);
     assert_eq!(reserve(&mut jobs, 2 * SECOND, ANN), None);
@@ -82,7 +82,7 @@ fn delays_and_pauses_end_by_themselves() {
 }
 
 #[test]
-fn nobody_waits_for_a_job_that_another_gets() {
+fn each_job_matches_one_waiter() {
     let mut jobs = Jobs::default();
     put(&mut jobs, 0, 0);
     let tubes = |names: &[&str]| -> std::sync::Arc<[String]> {
@@ -97,10 +97,10 @@ fn nobody_waits_for_a_job_that_another_gets() {
 }
 
 #[test]
-fn idle_tubes_are_forgotten() {
+fn idle_tubes_are_dropped() {
     let mut jobs = Jobs::default();
     for number in 0..25_000 {
-        let order = Order {
+        let order = Schedule {
             priority: 0,
             delay: 0,
             time_to_run: 1,
@@ -119,7 +119,7 @@ fn snapshot(machine: &Machine) -> Vec<u8> {
 }
 
 #[test]
-fn the_size_of_a_snapshot_is_known_roughly() {
+fn snapshot_size_estimate_is_close() {
     let mut machine = Machine::default();
     let ids = Vec::from_iter((0..1_000).map(|priority| put(&mut machine.jobs, priority, 0)));
     let (bytes, estimate) = (snapshot(&machine).len(), machine.jobs.bytes());

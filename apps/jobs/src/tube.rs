@@ -3,7 +3,7 @@
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 
-use crate::job::{Job, Place, Time};
+use crate::job::{Job, JobState, Time};
 
 /// Jobs with a priority value below this are urgent.
 const URGENT: u32 = 1024;
@@ -33,20 +33,20 @@ impl Tube {
     /// Adds a job to the index for its state.
     pub fn insert(&mut self, id: u64, job: &Job) {
         match job.place {
-            Place::Ready => drop(self.ready.insert((job.order.priority, id))),
-            Place::Delayed(time) => drop(self.delayed.insert((time, id))),
-            Place::Reserved(..) => self.reserved += 1,
-            Place::Buried(turn) => drop(self.buried.insert((turn, id))),
+            JobState::Ready => drop(self.ready.insert((job.order.priority, id))),
+            JobState::Delayed(time) => drop(self.delayed.insert((time, id))),
+            JobState::Reserved(..) => self.reserved += 1,
+            JobState::Buried(turn) => drop(self.buried.insert((turn, id))),
         }
     }
 
     /// Removes a job from the index for its state.
     pub fn remove(&mut self, id: u64, job: &Job) {
         match job.place {
-            Place::Ready => drop(self.ready.remove(&(job.order.priority, id))),
-            Place::Delayed(time) => drop(self.delayed.remove(&(time, id))),
-            Place::Reserved(..) => self.reserved -= 1,
-            Place::Buried(turn) => drop(self.buried.remove(&(turn, id))),
+            JobState::Ready => drop(self.ready.remove(&(job.order.priority, id))),
+            JobState::Delayed(time) => drop(self.delayed.remove(&(time, id))),
+            JobState::Reserved(..) => self.reserved -= 1,
+            JobState::Buried(turn) => drop(self.buried.remove(&(turn, id))),
         }
     }
 

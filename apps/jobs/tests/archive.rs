@@ -25,69 +25,69 @@ fn ask(jobs: &Program, request: &str) -> String {
 
 #[test]
 fn restore_requires_a_choice_after_a_restart_with_an_empty_disk() {
-    let group = Archived::new(JOBS, 1);
-    let jobs = group.start(&[]);
+    let cluster = Archived::new(JOBS, 1);
+    let jobs = cluster.start(&[]);
     ask(&jobs[0], "put 0 0 60 3\r\nold");
-    group.moment();
+    cluster.moment();
     drop(jobs);
-    fs::remove_dir_all(group.path("1")).unwrap();
-    let _empty = group.serve(&[]);
+    fs::remove_dir_all(cluster.path("1")).unwrap();
+    let _empty = cluster.serve(&[]);
 
     let restore = ["restore", "archive", "--dry-run"];
-    let error = eventually(|| match group.run(&restore) {
+    let error = eventually(|| match cluster.run(&restore) {
         Ok(output) => Err(output),
         Err(error) => Ok(error),
     });
     assert_eq!(error.matches("\ntimeline ").count(), 2, "{error}");
     let old = &error.split("\ntimeline ").nth(1).unwrap()[..16];
-    let chosen = group.run(&[&restore[..], &["--from-history", old]].concat());
+    let chosen = cluster.run(&[&restore[..], &["--from-timeline", old]].concat());
     assert!(chosen.unwrap().contains(old));
 }
 
 #[test]
-fn a_deleted_job_comes_back_on_three_replicas() {
-    let group = Archived::new(JOBS, 3);
-    let jobs = group.start(&[]);
+fn restore_recovers_a_deleted_job_on_three_replicas() {
+    let cluster = Archived::new(JOBS, 3);
+    let jobs = cluster.start(&[]);
     assert_eq!(ask(&jobs[0], "put 0 0 60 3\r\nold"), "INSERTED 1\r\n");
-    let before = group.moment();
+    let before = cluster.moment();
     assert_eq!(ask(&jobs[1], "delete 1"), "DELETED\r\n");
-    group.moment();
+    cluster.moment();
     drop(jobs);
 
-    group.restore(&before);
-    let jobs = group.start(&[]);
+    cluster.restore(&before);
+    let jobs = cluster.start(&[]);
     for replica in &jobs {
         assert_eq!(ask(replica, "peek 1"), "FOUND 1 3\r\nold\r\n");
     }
     assert_eq!(ask(&jobs[2], "put 0 0 60 3\r\nnew"), "INSERTED 2\r\n");
     assert!(ask(&jobs[0], "stats").contains("archive-is-writer: "));
-    let later = group.moment();
+    let later = cluster.moment();
     drop(jobs);
 
-    group.restore(&later);
-    assert_eq!(ask(&group.serve(&[])[0], "peek 2"), "FOUND 2 3\r\nnew\r\n");
+    cluster.restore(&later);
+    assert_eq!(ask(&cluster.serve(&[])[0], "peek 2"), "FOUND 2 3\r\nnew\r\n");
 }
 
 #[test]
-fn a_replica_archives_its_last_writes_at_sigterm() {
+fn sigterm_archives_the_last_writes() {
     // Retry, because a slow disk may exceed the archiver's two-second shutdown timeout.
     eventually(|| {
-        let mut group = Archived::new(JOBS, 1);
-        group.max_lag = "1h";
-        let mut jobs = group.serve(&[]).remove(0);
+        let mut cluster = Archived::new(JOBS, 1);
+        cluster.max_lag = "1h";
+        let mut jobs = cluster.serve(&[]).remove(0);
         ask(&jobs, "put 0 0 60 4\r\nlast");
         jobs.terminate();
-        fs::remove_dir_all(group.path("1")).expect("data directory should exist");
-        group.restore_one(1, &[])?;
-        let found = ask(&group.serve(&[])[0], "peek 1");
+        fs::remove_dir_all(cluster.path("1")).expect("data directory should exist");
+        cluster.restore_one(1, &[])?;
+        let found = ask(&cluster.serve(&[])[0], "peek 1");
         found.contains("last").then_some(()).ok_or(found)
     });
 }
 
 #[test]
 fn every_write_acknowledged_during_shutdown_is_archived() {
-    let group = Archived::new(JOBS, 1);
-    let mut jobs = group.start(&[]).remove(0);
+    let cluster = Archived::new(JOBS, 1);
+    let mut jobs = cluster.start(&[]).remove(0);
     let stream = TcpStream::connect(&jobs.address).expect("connect");
     let (acknowledge, acknowledged) = mpsc::channel();
     let client = thread::spawn(move || {
@@ -104,27 +104,27 @@ fn every_write_acknowledged_during_shutdown_is_archived() {
     client.join().expect("join");
     let last = acknowledged.iter().last().unwrap_or(first);
 
-    fs::remove_dir_all(group.path("1")).expect("remove");
-    group.restore_one(1, &["--read-only"]).expect("restore");
-    let found = ask(&group.serve(&[])[0], &format!("peek {last}"));
+    fs::remove_dir_all(cluster.path("1")).expect("remove");
+    cluster.restore_one(1, &["--read-only"]).expect("restore");
+    let found = ask(&cluster.serve(&[])[0], &format!("peek {last}"));
     assert!(found.starts_with("FOUND"), "job {last}: {found}");
 }
 
 #[test]
-fn a_restore_that_fails_leaves_nothing_that_starts() {
-    let group = Archived::new(JOBS, 1);
-    drop(group.start(&[]));
-    let complaint = |flags: &[&str]| group.restore_one(1, flags).expect_err("restore should fail");
+fn failed_restore_leaves_no_usable_data_directory() {
+    let cluster = Archived::new(JOBS, 1);
+    drop(cluster.start(&[]));
+    let complaint = |flags: &[&str]| cluster.restore_one(1, flags).expect_err("restore should fail");
     assert!(complaint(&[]).contains("is not empty"));
     assert!(complaint(&["--dry-run"]).contains("is not empty"));
 
-    fs::remove_dir_all(group.path("1")).expect("data directory should exist");
+    fs::remove_dir_all(cluster.path("1")).expect("data directory should exist");
     assert!(complaint(&["--at=2001-01-01 00:00"]).contains("before the oldest restorable time"));
-    assert_eq!(fs::read_dir(group.path("1")).map_or(0, Iterator::count), 0);
+    assert_eq!(fs::read_dir(cluster.path("1")).map_or(0, Iterator::count), 0);
 
     // A crash during a restore leaves this directory behind.
-    fs::create_dir_all(group.path("1/restoring")).expect("directory should be created");
+    fs::create_dir_all(cluster.path("1/restoring")).expect("directory should be created");
     assert!(complaint(&[]).contains("is incomplete"));
-    let served = group.run_for(1, &["serve", "--with-parent", "--listen=127.0.0.1:0"]);
+    let served = cluster.run_for(1, &["serve", "--with-parent", "--listen=127.0.0.1:0"]);
     assert!(served.is_err_and(|error| error.contains("is incomplete")));
 }

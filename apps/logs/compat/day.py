@@ -92,7 +92,7 @@ def fill():
 
 def start(directory):
     command = [PROGRAM, "serve", "--with-parent", "--data-dir", directory, "--listen", f"127.0.0.1:{PORT}"]
-    command += ["--members", "1=127.0.0.1:12580", "--keep-mib", "100000"]
+    command += ["--members", "1=127.0.0.1:12580", "--retention-mib", "100000"]
     replica = subprocess.Popen(command, stdin=subprocess.PIPE)
     while True:
         try:

@@ -168,11 +168,11 @@ impl Length for OpenFile {
 }
 
 impl ChunkReader for OpenFile {
-    type T = BufReader<Rest>;
+    type T = BufReader<FileReader>;
 
     fn get_read(&self, start: u64) -> Result<Self::T> {
         let file = self.clone();
-        Ok(BufReader::with_capacity(1 << 10, Rest { file, start }))
+        Ok(BufReader::with_capacity(1 << 10, FileReader { file, start }))
     }
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
@@ -181,12 +181,12 @@ impl ChunkReader for OpenFile {
 }
 
 /// A sequential reader that starts at an offset in a file.
-pub struct Rest {
+pub struct FileReader {
     file: OpenFile,
     start: u64,
 }
 
-impl Read for Rest {
+impl Read for FileReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let end = self.file.length.min(self.start + buffer.len() as u64);
         let bytes = self.file.part(self.start..end)?;

@@ -9,9 +9,9 @@ use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
 use futures_util::StreamExt;
 use tokio::time::timeout;
 
-use crate::answer::Refused;
+use crate::error::HttpError;
 use crate::memory::MemoryPermit;
-use crate::port::SILENCE_MAX;
+use crate::port::IO_TIMEOUT;
 
 /// The maximum size of a push request in bytes, after decompression.
 pub const BODY_BYTES_MAX: usize = 8 << 20;
@@ -26,7 +26,7 @@ pub async fn read(
     body: Body,
     bytes_max: usize,
     permit: &mut MemoryPermit,
-) -> Result<Vec<u8>, Refused> {
+) -> Result<Vec<u8>, HttpError> {
     let body = receive(body, bytes_max, permit).await?;
     let mut rest = &body[..];
     let plain = match header_value(headers, CONTENT_ENCODING)? {
@@ -37,7 +37,7 @@ pub async fn read(
         _ => return Ok(body),
     };
     if !rest.is_empty() {
-        return Err(Refused::bad("unexpected data after the compressed body"));
+        return Err(HttpError::bad("unexpected data after the compressed body"));
     }
     headers.remove(CONTENT_ENCODING);
     Ok(plain)
@@ -47,10 +47,10 @@ fn inflate(
     mut decoder: impl Read,
     bytes_max: usize,
     permit: &mut MemoryPermit,
-) -> Result<Vec<u8>, Refused> {
+) -> Result<Vec<u8>, HttpError> {
     let (mut part, mut bytes) = ([0; 16 << 10], Vec::new());
     loop {
-        match decoder.read(&mut part).map_err(Refused::bad)? {
+        match decoder.read(&mut part).map_err(HttpError::bad)? {
             0 => return Ok(bytes),
             count => append(&mut bytes, &part[..count], bytes_max, permit)?,
         }
@@ -62,11 +62,11 @@ fn append(
     part: &[u8],
     bytes_max: usize,
     permit: &mut MemoryPermit,
-) -> Result<(), Refused> {
+) -> Result<(), HttpError> {
     if bytes.len() + part.len() > bytes_max {
         return Err(too_large(bytes_max));
     }
-    permit.grow(part.len()).map_err(Refused::unavailable)?;
+    permit.grow(part.len()).map_err(HttpError::unavailable)?;
     bytes.extend_from_slice(part);
     Ok(())
 }
@@ -75,41 +75,41 @@ async fn receive(
     body: Body,
     bytes_max: usize,
     permit: &mut MemoryPermit,
-) -> Result<Vec<u8>, Refused> {
+) -> Result<Vec<u8>, HttpError> {
     let read = async {
         let (mut parts, mut bytes) = (body.into_data_stream(), Vec::new());
         while let Some(part) = parts.next().await {
-            append(&mut bytes, &part.map_err(Refused::bad)?, bytes_max, permit)?;
+            append(&mut bytes, &part.map_err(HttpError::bad)?, bytes_max, permit)?;
         }
         Ok(bytes)
     };
-    let late = |_| Refused::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body");
-    timeout(SILENCE_MAX, read).await.map_err(late)?
+    let late = |_| HttpError::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body");
+    timeout(IO_TIMEOUT, read).await.map_err(late)?
 }
 
 /// Decompresses a Snappy body.
 ///
 /// # Errors
 /// If the body is too large, exceeds the memory budget, or is not valid Snappy.
-pub fn decompress(body: &[u8], permit: &mut MemoryPermit) -> Result<Vec<u8>, Refused> {
-    let bytes = snap::raw::decompress_len(body).map_err(Refused::bad)?;
+pub fn decompress(body: &[u8], permit: &mut MemoryPermit) -> Result<Vec<u8>, HttpError> {
+    let bytes = snap::raw::decompress_len(body).map_err(HttpError::bad)?;
     if bytes > BODY_BYTES_MAX {
         return Err(too_large(BODY_BYTES_MAX));
     }
-    permit.grow(bytes).map_err(Refused::unavailable)?;
+    permit.grow(bytes).map_err(HttpError::unavailable)?;
     let mut decoder = snap::raw::Decoder::new();
-    decoder.decompress_vec(body).map_err(Refused::bad)
+    decoder.decompress_vec(body).map_err(HttpError::bad)
 }
 
 /// Returns the value of a header, or an empty string if it is missing.
 ///
 /// # Errors
 /// If the value is not visible ASCII.
-pub fn header_value(headers: &HeaderMap, name: HeaderName) -> Result<&str, Refused> {
+pub fn header_value(headers: &HeaderMap, name: HeaderName) -> Result<&str, HttpError> {
     let value = headers.get(name).map(HeaderValue::to_str);
-    value.unwrap_or(Ok("")).map_err(Refused::bad)
+    value.unwrap_or(Ok("")).map_err(HttpError::bad)
 }
 
-fn too_large(bytes_max: usize) -> Refused {
-    Refused::too_large(format!("request body too large (limit: {bytes_max} bytes)"))
+fn too_large(bytes_max: usize) -> HttpError {
+    HttpError::too_large(format!("request body too large (limit: {bytes_max} bytes)"))
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::blocks::ChunkFile;
 use crate::line::{Labels, Line, Time};
-use crate::parquet::{self, Place, Row, Times};
+use crate::parquet::{self, RowRange, Row, Times};
 
 /// An immutable set of lines from several streams.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ impl Chunk {
     }
 
     /// Returns the row range of each wanted stream.
-    fn places(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<Place> {
+    fn places(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<RowRange> {
         let mut end = 0;
         let place = |(stream, lines): &(u32, u32)| {
             let start = end;

@@ -9,34 +9,34 @@ use crate::line::{Labels, Line, Time};
 use crate::logql::{Aggregation, Function, Grouping, Metric, Operator};
 
 /// The maximum number of points per series, as in Loki.
-const MOMENTS_MAX: u64 = 11_000;
+const SERIES_POINTS_MAX: u64 = 11_000;
 /// The maximum number of points in all series, which bounds memory and exceeds what a graph can
 /// show.
-const NUMBERS_MAX: usize = 500_000;
+const TOTAL_POINTS_MAX: usize = 500_000;
 /// The memory limit for the labels of all series.
 const LABEL_BYTES_MAX: usize = 256 << 20;
 
 /// The evenly spaced times at which a query is evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moments {
+pub struct EvalTimes {
     first: Time,
     step: Time,
-    /// Invariant: between 1 and [`MOMENTS_MAX`].
+    /// Invariant: between 1 and [`SERIES_POINTS_MAX`].
     count: usize,
 }
 
 /// The reason why a metric query cannot be evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum TooMuch {
+pub enum LimitError {
     /// The step is zero, or the range ends before it starts.
     #[error("invalid range: the step must be positive, and the end must not precede the start")]
-    NoMoments,
+    NoEvalTimes,
     /// There are too many points per series.
-    #[error("too many points per series (limit: {MOMENTS_MAX}); increase the step")]
-    Moments,
+    #[error("too many points per series (limit: {SERIES_POINTS_MAX}); increase the step")]
+    EvalTimes,
     /// There are too many series.
     #[error(
-        "too many points in all series (limit: {NUMBERS_MAX}); increase the step, or aggregate \
+        "too many points in all series (limit: {TOTAL_POINTS_MAX}); increase the step, or aggregate \
          with `sum by (...)`"
     )]
     Numbers,
@@ -48,7 +48,7 @@ pub enum TooMuch {
     Labels,
 }
 
-impl Moments {
+impl EvalTimes {
     /// Returns the single evaluation time of an instant query.
     pub fn one(time: Time) -> Self {
         Self {
@@ -62,11 +62,11 @@ impl Moments {
     ///
     /// # Errors
     /// If there are none or too many.
-    pub fn each(step: Time, first: Time, last: Time) -> Result<Self, TooMuch> {
-        let range = last.checked_sub(first).ok_or(TooMuch::NoMoments)?;
-        let after_first = range.checked_div(step).ok_or(TooMuch::NoMoments)?;
-        if after_first >= MOMENTS_MAX {
-            return Err(TooMuch::Moments);
+    pub fn each(step: Time, first: Time, last: Time) -> Result<Self, LimitError> {
+        let range = last.checked_sub(first).ok_or(LimitError::NoEvalTimes)?;
+        let after_first = range.checked_div(step).ok_or(LimitError::NoEvalTimes)?;
+        if after_first >= SERIES_POINTS_MAX {
+            return Err(LimitError::EvalTimes);
         }
         let count = after_first as usize + 1;
         Ok(Self { first, step, count })
@@ -101,7 +101,7 @@ type Changes = Vec<(i64, i64)>;
 
 /// Accumulates the lines of a metric query.
 pub struct Counts<'a> {
-    moments: Moments,
+    moments: EvalTimes,
     range: Time,
     function: Function,
     grouping: Grouping,
@@ -113,7 +113,7 @@ pub struct Counts<'a> {
 
 impl<'a> Counts<'a> {
     /// Creates an empty accumulator.
-    pub fn new(metric: &'a Metric, moments: Moments) -> Self {
+    pub fn new(metric: &'a Metric, moments: EvalTimes) -> Self {
         let (mut aggregations, mut grouping) = (&metric.aggregations[..], Grouping::by_all());
         // Compute an innermost sum directly, because its input could have one series per line.
         if let [outer @ .., last] = aggregations
@@ -149,7 +149,7 @@ impl<'a> Counts<'a> {
     ///
     /// # Errors
     /// If there are too many series.
-    pub fn add(&mut self, line: &Line) -> Result<(), TooMuch> {
+    pub fn add(&mut self, line: &Line) -> Result<(), LimitError> {
         self.add_all(line, &[line.record.time])
     }
 
@@ -157,13 +157,13 @@ impl<'a> Counts<'a> {
     ///
     /// # Errors
     /// If there are too many series.
-    pub fn add_all(&mut self, line: &Line, times: &[Time]) -> Result<(), TooMuch> {
+    pub fn add_all(&mut self, line: &Line, times: &[Time]) -> Result<(), LimitError> {
         let Self { moments, range, .. } = *self;
-        if self.series.len() * moments.count > NUMBERS_MAX {
-            return Err(TooMuch::Numbers);
+        if self.series.len() * moments.count > TOTAL_POINTS_MAX {
+            return Err(LimitError::Numbers);
         }
         if self.label_bytes > LABEL_BYTES_MAX {
-            return Err(TooMuch::Labels);
+            return Err(LimitError::Labels);
         }
         let changes = self.series.entry(self.grouping.of_line(line));
         let changes = changes.or_insert_with_key(|labels| {
@@ -274,7 +274,7 @@ mod tests {
     }
 
     /// Evaluates a query over sample lines of two apps.
-    fn series(query: &str, moments: Moments) -> Result<Vec<(String, Series)>, TooMuch> {
+    fn series(query: &str, moments: EvalTimes) -> Result<Vec<(String, Series)>, LimitError> {
         let lines = [
             (10, "mail", "info", "1"),
             (11, "mail", "error", "2"),
@@ -309,9 +309,9 @@ mod tests {
     }
 
     #[test]
-    fn each_line_counts_for_the_moments_after_it() {
+    fn lines_count_within_their_window() {
         let second = 1_000_000_000;
-        let moments = Moments::each(10 * second, 10 * second, 45 * second).expect("range should be valid");
+        let moments = EvalTimes::each(10 * second, 10 * second, 45 * second).expect("range should be valid");
         assert_eq!(moments.lines(10 * second), 1..40 * second + 1);
         for (query, expected) in [
             (
@@ -356,9 +356,9 @@ mod tests {
     }
 
     #[test]
-    fn lines_count_the_same_together_and_alone() {
+    fn batched_and_single_lines_count_the_same() {
         let second = 1_000_000_000;
-        let moments = Moments::each(10 * second, 100 * second, 200 * second).expect("some");
+        let moments = EvalTimes::each(10 * second, 100 * second, 200 * second).expect("some");
         let metric = Metric::parse("count_over_time({}[25s])").expect("query should be valid");
         let line = Line::without_text(labels(&[("app", "mail")]).into());
         let times: Vec<_> = (0..100).map(|number| number * 3 * second).collect();
@@ -378,21 +378,21 @@ mod tests {
     }
 
     #[test]
-    fn the_labels_of_series_have_a_bounded_size() {
+    fn series_label_size_is_limited() {
         let metric = Metric::parse("rate({}[1m])").expect("query should be valid");
-        let mut counts = Counts::new(&metric, Moments::one(0));
+        let mut counts = Counts::new(&metric, EvalTimes::one(0));
         let padding = "x".repeat(LABEL_BYTES_MAX / 100);
         let line = |id: usize| Line::without_text(labels(&[(&id.to_string(), &padding)]).into());
         let added = (0..102).try_for_each(|id| counts.add(&line(id)));
-        assert_eq!(added, Err(TooMuch::Labels));
+        assert_eq!(added, Err(LimitError::Labels));
     }
 
     #[test]
-    fn too_much_is_refused() {
-        assert_eq!(Moments::each(0, 1, 2), Err(TooMuch::NoMoments));
-        assert_eq!(Moments::each(1, 2, 1), Err(TooMuch::NoMoments));
-        assert!(Moments::each(1, 0, 10_999).is_ok());
-        assert_eq!(Moments::each(1, 0, 11_000), Err(TooMuch::Moments));
+    fn excessive_queries_are_rejected() {
+        assert_eq!(EvalTimes::each(0, 1, 2), Err(LimitError::NoEvalTimes));
+        assert_eq!(EvalTimes::each(1, 2, 1), Err(LimitError::NoEvalTimes));
+        assert!(EvalTimes::each(1, 0, 10_999).is_ok());
+        assert_eq!(EvalTimes::each(1, 0, 11_000), Err(LimitError::EvalTimes));
         let record = |number: u64| Record {
             metadata: labels(&[("trace_id", &number.to_string())]),
             ..Record::default()
@@ -404,7 +404,7 @@ mod tests {
                 record: record(number).into(),
             })
         };
-        let moments = Moments::each(1, 0, 10_999).expect("range should be valid");
+        let moments = EvalTimes::each(1, 0, 10_999).expect("range should be valid");
         for (query, is_allowed) in [
             ("count_over_time({}[1m])", false),
             ("max(count_over_time({}[1m]))", false),

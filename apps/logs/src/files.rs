@@ -177,7 +177,7 @@ impl Files {
 
     /// Starts a new generation before a snapshot is restored. Returns the files of the old state,
     /// which must be kept until the next [`save`](Self::save).
-    pub fn begin_anew(&mut self) -> Vec<Arc<ChunkFile>> {
+    pub fn start_generation(&mut self) -> Vec<Arc<ChunkFile>> {
         self.generation += 1;
         std::mem::take(&mut self.chunks).into_values().collect()
     }

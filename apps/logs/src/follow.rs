@@ -10,17 +10,17 @@ use chrono::{DateTime, SecondsFormat};
 use futures_util::StreamExt;
 use serde::Deserialize;
 use tokio_tungstenite::connect_async;
-use tokio_tungstenite::tungstenite::Error as Refused;
+use tokio_tungstenite::tungstenite::Error as HttpError;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use crate::line::{Labels, Time};
 use crate::tenant;
 
 /// The backoff between connection attempts.
-const PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
-struct News {
+struct TailMessage {
     streams: Vec<Stream>,
 }
 
@@ -59,13 +59,13 @@ pub async fn follow(
         request.headers_mut().extend(tenant);
         let mut socket = match connect_async(request).await {
             Ok((socket, _)) => socket,
-            Err(Refused::Http(answer)) if !was_connected => {
+            Err(HttpError::Http(answer)) if !was_connected => {
                 let reason = answer.into_body().unwrap_or_default();
                 return Err(String::from_utf8_lossy(&reason).into());
             }
             Err(error) if !was_connected => return Err(error.into()),
             Err(_) => {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(BACKOFF).await;
                 continue;
             }
         };
@@ -74,7 +74,7 @@ pub async fn follow(
             let news = message
                 .to_text()
                 .ok()
-                .and_then(|text| serde_json::from_str::<News>(text).ok());
+                .and_then(|text| serde_json::from_str::<TailMessage>(text).ok());
             for (time, labels, text) in news.into_iter().flat_map(sorted) {
                 print(time, &labels, &text);
                 start = start.max(time + 1);
@@ -86,7 +86,7 @@ pub async fn follow(
     Ok(())
 }
 
-fn sorted(news: News) -> Vec<(Time, Labels, String)> {
+fn sorted(news: TailMessage) -> Vec<(Time, Labels, String)> {
     let lines = news
         .streams
         .into_iter()

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tower::ServiceExt;
 
-use crate::logs::Keep;
+use crate::logs::Retention;
 use crate::machine::Local;
 use crate::router;
 use crate::service::{Service, open};
@@ -34,7 +34,7 @@ impl Client {
     }
 
     pub fn with(users: Option<Users>) -> Self {
-        let keep = Keep {
+        let keep = Retention {
             age: HOUR,
             bytes: 1 << 20,
         };
@@ -113,7 +113,7 @@ pub fn line(app: &str, time: u64, text: &str) -> Value {
 }
 
 #[tokio::test]
-async fn collectors_name_the_compression_or_not() {
+async fn push_accepts_explicit_and_implicit_compression() {
     let client = Client::new();
     let compress = |body: &[u8]| snap::raw::Encoder::new().compress_vec(body).unwrap();
     let (json, protobuf) = ("application/json", "application/x-protobuf");
@@ -158,7 +158,7 @@ async fn collectors_name_the_compression_or_not() {
 }
 
 #[tokio::test]
-async fn the_good_lines_of_a_push_are_stored() {
+async fn valid_lines_of_a_partly_invalid_push_are_stored() {
     let client = Client::new();
     let now = client.service.time();
     let time = |ago: u64| (now - ago).to_string();
@@ -184,7 +184,7 @@ async fn the_good_lines_of_a_push_are_stored() {
 }
 
 #[tokio::test]
-async fn a_client_may_send_lines_again_together_with_later_ones() {
+async fn overlapping_pushes_are_deduplicated() {
     let client = Client::new();
     let now = client.service.time();
     let values = ["one", "two", "three"].map(|text| json!([now.to_string(), text]));
@@ -196,7 +196,7 @@ async fn a_client_may_send_lines_again_together_with_later_ones() {
 }
 
 #[tokio::test]
-async fn metadata_belongs_to_a_line() {
+async fn metadata_does_not_create_streams() {
     let client = Client::new();
     let now = client.service.time();
     let value = |ago: u64, id: &str| json!([(now - ago).to_string(), id, { "trace_id": id }]);
@@ -235,7 +235,7 @@ async fn metadata_belongs_to_a_line() {
 }
 
 #[tokio::test]
-async fn grafana_gets_its_histogram() {
+async fn grafana_histogram_queries_work() {
     let client = Client::new();
     let second = 1_000_000_000;
     let now = client.service.time() / second * second;
@@ -273,7 +273,7 @@ async fn grafana_gets_its_histogram() {
 }
 
 #[tokio::test]
-async fn unauthenticated_clients_change_nothing() {
+async fn unauthenticated_requests_are_rejected() {
     let users = Users::parse("ann:secret").expect("user file should be valid");
     let client = Client::with(Some(users));
     let body = line("mail", client.service.time(), "x").to_string();
@@ -305,7 +305,7 @@ async fn unauthenticated_clients_change_nothing() {
 }
 
 #[tokio::test]
-async fn prometheus_gets_numbers() {
+async fn metrics_are_exported() {
     let client = Client::new();
     let pushed = client.push(&line("mail", client.service.time(), "x")).await;
     assert_eq!(pushed.0, 204);
@@ -321,7 +321,7 @@ async fn prometheus_gets_numbers() {
 }
 
 #[tokio::test]
-async fn a_query_is_in_the_address_or_in_a_form() {
+async fn query_is_read_from_the_url_or_a_form() {
     let client = Client::new();
     for app in ["mail", "web"] {
         let pushed = client.push(&line(app, client.service.time(), app)).await;

@@ -1,14 +1,14 @@
 //! LogQL log queries, such as `{app="mail", host=~"a.*"} |= "error" | trace_id="7"`.
 
 mod metric;
-mod rest;
+mod cursor;
 
 use regex::Regex;
 use thiserror::Error;
 
 pub use metric::{Aggregation, Function, Grouping, Metric, Operator};
-use rest::Rest;
-pub use rest::duration;
+use cursor::Cursor;
+pub use cursor::duration;
 
 use crate::line::{Labels, Line};
 
@@ -46,14 +46,14 @@ enum Stage {
 
 /// A LogQL query of either kind.
 #[derive(Clone, Debug)]
-pub enum Question {
+pub enum Expr {
     /// A log query.
     Lines(Query),
     /// A metric query.
     Numbers(Metric),
 }
 
-impl Question {
+impl Expr {
     /// Parses a query.
     ///
     /// # Errors
@@ -85,7 +85,7 @@ pub enum QueryError {
     TooDeep,
     /// The query uses a LogQL feature that is not implemented.
     #[error("{0:?} is not supported; see the README of logs for the supported LogQL subset")]
-    NotBuilt(String),
+    Unsupported(String),
 }
 
 impl Query {
@@ -94,13 +94,13 @@ impl Query {
     /// # Errors
     /// If the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
-        let mut rest = Rest::new(text);
+        let mut rest = Cursor::new(text);
         let query = Self::take(&mut rest)?;
         rest.end()?;
         Ok(query)
     }
 
-    fn take(rest: &mut Rest<'_>) -> Result<Self, QueryError> {
+    fn take(rest: &mut Cursor<'_>) -> Result<Self, QueryError> {
         if !rest.skip("{") {
             return Err(rest.expected("{"));
         }
@@ -124,7 +124,7 @@ impl Query {
     /// If `text` is not a list of `name="value"` pairs in braces.
     pub fn labels(text: &str) -> Result<Labels, QueryError> {
         // This does not use `parse`, which would compile regular expressions.
-        let (mut rest, mut labels) = (Rest::new(text), Vec::new());
+        let (mut rest, mut labels) = (Cursor::new(text), Vec::new());
         rest.expect("{")?;
         while !rest.skip("}") {
             if !labels.is_empty() {
@@ -176,7 +176,7 @@ impl Query {
 impl Stage {
     /// Parses the next stage. Returns `None` at the end of the pipeline, and `Some(None)` for a
     /// stage that has no effect.
-    fn take(rest: &mut Rest<'_>) -> Result<Option<Option<Self>>, QueryError> {
+    fn take(rest: &mut Cursor<'_>) -> Result<Option<Option<Self>>, QueryError> {
         let operator = rest.operator([
             ("|=", false, false),
             ("!=", true, false),
@@ -204,7 +204,7 @@ impl Stage {
         }
         let is_filter = rest.name().is_ok() && rest.skip_any(["=", "!"]);
         if !is_filter {
-            return Err(before.not_built());
+            return Err(before.unsupported());
         }
         *rest = before;
         rest.skip("|");
@@ -222,11 +222,11 @@ impl Stage {
 
     /// Parses a `drop` stage. Grafana uses it for the `__error__` labels, which lines never have
     /// here.
-    fn drop(rest: &mut Rest<'_>) -> Result<(), QueryError> {
+    fn drop(rest: &mut Cursor<'_>) -> Result<(), QueryError> {
         loop {
             let before = *rest;
             if !rest.name()?.starts_with("__error") {
-                return Err(before.not_built());
+                return Err(before.unsupported());
             }
             if !rest.skip(",") {
                 return Ok(());
@@ -237,7 +237,7 @@ impl Stage {
 
 impl Matcher {
     /// Parses a label name and its matcher.
-    fn of_label(rest: &mut Rest<'_>) -> Result<(String, Self), QueryError> {
+    fn of_label(rest: &mut Cursor<'_>) -> Result<(String, Self), QueryError> {
         let name = rest.name()?;
         let operator = rest.operator([
             ("=~", false, true),
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_query_gets_a_reason() {
+    fn invalid_queries_have_descriptive_errors() {
         for (query, reason) in [
             ("", "expected { or a function"),
             ("{app}", "expected =, !=, =~ or !~"),
@@ -379,7 +379,7 @@ mod tests {
                 "aggregations (limit: 16)",
             ),
         ] {
-            let error = Question::parse(query).expect_err(query).to_string();
+            let error = Expr::parse(query).expect_err(query).to_string();
             assert!(error.contains(reason), "{query}: {error}");
         }
     }

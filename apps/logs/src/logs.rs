@@ -3,10 +3,10 @@
 
 mod budget;
 mod read;
-mod repeated;
+mod dedup;
 
 pub use budget::StreamLimit;
-pub use read::{HasLeft, Part, SelectError};
+pub use read::{IsCanceled, Part, SelectError};
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,7 +17,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use self::budget::{LabelBudget, TENANT_BYTES_MAX};
-use self::repeated::Seen;
+use self::dedup::Seen;
 use crate::chunk::{Chunk, Content};
 use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Line, Record, Time};
 use crate::parquet::Row;
@@ -38,7 +38,7 @@ const NEW_STREAM_BYTES_MAX: u64 = TENANT_BYTES_MAX / 4;
 
 /// The retention policy. Every command carries it, so that all replicas remove the same lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Keep {
+pub struct Retention {
     /// The maximum age of a line, in nanoseconds.
     pub age: Time,
     /// The maximum uncompressed size of all lines.
@@ -112,7 +112,7 @@ impl Logs {
 
     /// Adds a batch and applies retention. Returns the added lines, which are empty for a duplicate
     /// batch.
-    pub fn push(&mut self, now: Time, mut batch: Batch, keep: Keep) -> Vec<Line> {
+    pub fn push(&mut self, now: Time, mut batch: Batch, keep: Retention) -> Vec<Line> {
         self.forget_names(now);
         if let Some(name) = batch.name {
             if self.names.insert(name).is_some() {
@@ -201,7 +201,7 @@ impl Logs {
     }
 
     /// Turns the new lines into a chunk if they are large or old enough.
-    fn end_chunk(&mut self, now: Time, keep: Keep) {
+    fn end_chunk(&mut self, now: Time, keep: Retention) {
         let is_full = self.new_bytes >= CHUNK_BYTES.min(keep.bytes / CHUNKS_MIN)
             || self.new_stream_bytes >= NEW_STREAM_BYTES_MAX;
         let is_old = now.saturating_sub(self.new_since) >= keep.age / CHUNKS_MIN;
@@ -239,7 +239,7 @@ impl Logs {
     }
 
     /// Returns the oldest chunk and its number if retention requires its removal.
-    pub fn expired(&self, now: Time, keep: Keep) -> Option<&(u64, Chunk)> {
+    pub fn expired(&self, now: Time, keep: Retention) -> Option<&(u64, Chunk)> {
         self.chunks.get_min().filter(|(_, chunk)| {
             let is_old = chunk.times.1.saturating_add(keep.age) < now;
             let are_too_many = self.bytes > keep.bytes || self.budget.must_evict();
@@ -248,7 +248,7 @@ impl Logs {
         })
     }
 
-    fn remove_old(&mut self, now: Time, keep: Keep) {
+    fn remove_old(&mut self, now: Time, keep: Retention) {
         while let Some((number, chunk)) = self.expired(now, keep) {
             let (number, chunk) = (*number, chunk.clone());
             self.chunks.remove(&number);
@@ -333,7 +333,7 @@ mod tests {
     use super::*;
     use crate::line::TENANT_LABEL;
 
-    const KEEP: Keep = Keep {
+    const KEEP: Retention = Retention {
         age: Time::MAX,
         bytes: u64::MAX,
     };
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn the_numbers_of_streams_never_run_out() {
+    fn stream_ids_wrap_around() {
         let mut logs = Logs::default();
         push(&mut logs, "first".to_owned());
         logs.last_stream = u32::MAX - 1;
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_cant_fill_the_memory() {
+    fn label_memory_is_bounded() {
         let mut logs = Logs::default();
         assert!(!push(&mut logs, "x".repeat(LABELS_BYTES_MAX)));
         let padding = "x".repeat(16_000);

@@ -16,10 +16,10 @@ use tokio::sync::broadcast;
 use crate::blocks::ChunkFile;
 use crate::files::{Files, State};
 use crate::line::{Batch, Line};
-use crate::logs::{Keep, Logs};
+use crate::logs::{Retention, Logs};
 
 /// The number of commands by which a tail client may lag.
-const NEWS: usize = 1024;
+const TAIL_CAPACITY: usize = 1024;
 /// The number of entries between saves. After a crash, unsaved entries are replayed from the log.
 pub const SAVE_EVERY: u64 = 50_000;
 /// The number of new chunks that also triggers a save. It is above one because the state file holds
@@ -32,7 +32,7 @@ pub struct Push {
     /// The batches.
     pub batches: Vec<Batch>,
     /// The retention policy to apply.
-    pub keep: Keep,
+    pub keep: Retention,
 }
 
 impl Push {
@@ -73,14 +73,14 @@ pub struct Local {
     /// Answers the other replicas' queries about disk space.
     pub disk: DiskSpace,
     /// Publishes new lines.
-    pub news: broadcast::Sender<Arc<[Line]>>,
+    pub new_lines: broadcast::Sender<Arc<[Line]>>,
 }
 
 impl Default for Local {
     fn default() -> Self {
         Self {
             disk: DiskSpace::default(),
-            news: broadcast::Sender::new(NEWS),
+            new_lines: broadcast::Sender::new(TAIL_CAPACITY),
         }
     }
 }
@@ -141,7 +141,7 @@ impl RawStateMachine for Machine {
         self.has_shrunk |= added.is_empty() && self.logs.size() < size;
         if !added.is_empty() {
             // This fails only if there are no subscribers.
-            let _ = self.local.news.send(Arc::clone(&added));
+            let _ = self.local.new_lines.send(Arc::clone(&added));
         }
         Ok(Pushed {
             lines: added.len() as u64,
@@ -155,11 +155,11 @@ impl RawStateMachine for Machine {
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         let mut logs: Logs = postcard::from_bytes(&read(snapshot)?).map_err(io::Error::other)?;
-        let old = self.files.begin_anew();
+        let old = self.files.start_generation();
         self.replaced.get_or_insert_default().extend(old);
         logs.set_contents(|number, _| self.files.write(number, &read(snapshot)?))
             // The files of a failed attempt would take the space that the next one needs.
-            .inspect_err(|_| self.files.begin_anew().iter().for_each(|file| file.remove()))?;
+            .inspect_err(|_| self.files.start_generation().iter().for_each(|file| file.remove()))?;
         self.logs = logs;
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! A replicated log store for Loki, OpenTelemetry and rsyslog clients.
 
-mod answer;
-mod asked;
+mod error;
+mod params;
 mod blocks;
 mod body;
 mod chunk;
@@ -9,7 +9,7 @@ mod compute;
 mod files;
 mod follow;
 #[cfg(test)]
-mod hostile;
+mod limit_tests;
 #[cfg(test)]
 mod http;
 mod line;
@@ -22,7 +22,7 @@ mod parquet;
 mod port;
 mod push;
 mod query;
-mod refusal;
+mod rejection;
 mod relp;
 mod service;
 #[cfg(test)]
@@ -30,7 +30,7 @@ mod simulated;
 mod status;
 mod store;
 #[cfg(test)]
-mod stored;
+mod storage_tests;
 mod streams;
 mod syslog;
 mod tail;
@@ -47,7 +47,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_group::{
-    ArchiveCommand, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions, ThreeOptions,
+    ArchiveCommand, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions, DemoOptions,
     WebOptions,
 };
 use axum::Router;
@@ -57,7 +57,7 @@ use axum::routing::{any, get, post};
 use clap::Parser;
 use mimalloc::MiMalloc;
 
-use crate::logs::Keep;
+use crate::logs::Retention;
 use crate::machine::Machine;
 use crate::port::Server;
 use crate::service::Service;
@@ -77,7 +77,7 @@ const HOUR: u64 = 3_600 * 1_000_000_000;
 #[command(version)]
 enum Options {
     /// Run a three-replica cluster on this host
-    Demo(ThreeOptions),
+    Demo(DemoOptions),
     /// Run one replica
     Serve {
         #[command(flatten)]
@@ -86,10 +86,10 @@ enum Options {
         web: WebOptions,
         /// Retention period in hours
         #[arg(long, default_value_t = 168, help_heading = "Retention")]
-        keep_hours: u64,
+        retention_hours: u64,
         /// Maximum uncompressed size of all lines in MiB. The oldest lines are removed first
         #[arg(long, default_value_t = 10_240, help_heading = "Retention")]
-        keep_mib: u64,
+        retention_mib: u64,
         /// Require authentication, with one NAME:PASSWORD per line in this file. Syslog has no
         /// authentication, so it is then accepted only from loopback addresses
         #[arg(long, help_heading = "Client API")]
@@ -139,13 +139,13 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         Options::Serve {
             replica,
             web,
-            keep_hours,
-            keep_mib,
+            retention_hours,
+            retention_mib,
             user_file,
         } => {
-            let keep = Keep {
-                age: keep_hours.saturating_mul(HOUR),
-                bytes: keep_mib.saturating_mul(1 << 20),
+            let keep = Retention {
+                age: retention_hours.saturating_mul(HOUR),
+                bytes: retention_mib.saturating_mul(1 << 20),
             };
             let users = user_file.map(|path| Users::read(&path)).transpose()?;
             serve(&replica, &web, keep, users).await?;
@@ -172,17 +172,17 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
 async fn serve(
     options: &ReplicaOptions,
     web: &WebOptions,
-    keep: Keep,
+    keep: Retention,
     users: Option<Users>,
 ) -> Result<(), Box<dyn Error>> {
     let listener = options.bind().await?;
     let address = listener.local_addr()?;
     let service = Service::start(options, keep)?;
-    apps_group::end_process_with(&service.replica, &service.archiving, options)?;
-    let has_login = users.is_some();
+    apps_group::exit_with_replica(&service.replica, &service.archiving, options)?;
+    let has_auth = users.is_some();
     let server = Server {
-        is_relp_local: has_login,
-        router: web.guard(router(Arc::clone(&service), users), address, has_login),
+        is_relp_local: has_auth,
+        router: web.guard(router(Arc::clone(&service), users), address, has_auth),
         service,
     };
     Ok(server.run(listener).await?)

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use prost::Message;
 
 use self::messages::{ExportRequest, ExportResponse, PartialSuccess};
-use crate::answer::Refused;
+use crate::error::HttpError;
 use crate::body::{self, BODY_BYTES_MAX, header_value};
 use crate::service::Service;
 use crate::store::store;
@@ -31,7 +31,7 @@ pub async fn export(
     tenant: Tenant,
     mut headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refused> {
+) -> Result<Response, HttpError> {
     let mut permit = service.memory.permit();
     let body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut permit).await?;
     let (format, now) = (Format::of(&headers)?, service.time());
@@ -52,8 +52,8 @@ enum Format {
 }
 
 impl Format {
-    fn of(headers: &HeaderMap) -> Result<Self, Refused> {
-        let unknown = |reason| Err(Refused::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
+    fn of(headers: &HeaderMap) -> Result<Self, HttpError> {
+        let unknown = |reason| Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
         // `body::read` removes the header if it has decompressed the body.
         let encoding = header_value(headers, header::CONTENT_ENCODING)?;
         if !["", "identity"].contains(&encoding) {
@@ -68,10 +68,10 @@ impl Format {
         }
     }
 
-    fn decode(self, body: &[u8]) -> Result<ExportRequest, Refused> {
+    fn decode(self, body: &[u8]) -> Result<ExportRequest, HttpError> {
         match self {
-            Self::Json => serde_json::from_slice(body).map_err(Refused::bad),
-            Self::Protobuf => ExportRequest::decode(body).map_err(Refused::bad),
+            Self::Json => serde_json::from_slice(body).map_err(HttpError::bad),
+            Self::Protobuf => ExportRequest::decode(body).map_err(HttpError::bad),
         }
     }
 

@@ -38,7 +38,7 @@ const PAGE_LINES: usize = 1_024;
 pub type Row = (u32, Line);
 
 /// The row range of one stream, in which timestamps ascend, and the stream's labels.
-pub type Place = (Range<usize>, Arc<Labels>);
+pub type RowRange = (Range<usize>, Arc<Labels>);
 
 /// A stream's labels and the ascending timestamps of its lines.
 pub type Times = (Arc<Labels>, Vec<Time>);
@@ -109,7 +109,7 @@ fn column<T: DataType>(
 pub fn read(
     file: impl ChunkReader + 'static,
     times: &Range<Time>,
-    places: &[Place],
+    places: &[RowRange],
 ) -> Result<Vec<Line>> {
     // The page index lets the reader skip other pages.
     let options = ReadOptionsBuilder::new().with_page_index().build();
@@ -147,7 +147,7 @@ pub fn read(
 pub fn read_times(
     file: impl ChunkReader + 'static,
     times: &Range<Time>,
-    places: &[Place],
+    places: &[RowRange],
 ) -> Result<Vec<Times>> {
     let file = SerializedFileReader::new(file)?;
     let (places, moments) = in_time(&*file.get_row_group(0)?, times, places)?;
@@ -162,8 +162,8 @@ pub fn read_times(
 fn in_time(
     group: &dyn RowGroupReader,
     times: &Range<Time>,
-    places: &[Place],
-) -> Result<(Vec<Place>, Vec<Time>)> {
+    places: &[RowRange],
+) -> Result<(Vec<RowRange>, Vec<Time>)> {
     let all = values::<Int64Type>(group, TIME, places)?;
     let (mut found, mut moments, mut rest) = (Vec::new(), Vec::new(), &all[..]);
     for (place, labels) in places {
@@ -184,7 +184,7 @@ fn in_time(
 fn values<T: DataType>(
     group: &dyn RowGroupReader,
     column: usize,
-    places: &[Place],
+    places: &[RowRange],
 ) -> Result<Vec<T::T>> {
     let mut column = get_typed_column_reader::<T>(group.get_column_reader(column)?);
     let too_short = || ParquetError::EOF("a column is too short".to_owned());
@@ -216,7 +216,7 @@ mod tests {
     use bytes::Bytes;
 
     #[test]
-    fn the_labels_of_a_stream_are_written_once() {
+    fn stream_labels_are_written_once() {
         let (streams, lines, bytes) = (200, 20, 10_000);
         let stream = |stream: u32| {
             let label = (format!("l{stream}"), "x".repeat(bytes));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_read_without_the_others() {
+    fn only_requested_rows_are_read() {
         let line = |number: usize| Line {
             number: number as u64,
             labels: Arc::default(),

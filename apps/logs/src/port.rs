@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_group::{Port, Seldom, WatchedStream};
+use apps_group::{Port, LogThrottle, WatchedStream};
 use axum::Router;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -20,12 +20,12 @@ use crate::service::Service;
 
 /// The timeout for receiving a message, and for idle HTTP connections. Go clients close idle
 /// connections after 90 seconds, so their requests never race with this timeout.
-pub const SILENCE_MAX: Duration = Duration::from_secs(120);
+pub const IO_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum size of the request headers in bytes. It also applies to unauthenticated clients.
 const HEAD_BYTES_MAX: usize = 128 << 10;
 
 /// Throttled because any client can open and break RELP connections.
-static BROKEN: Seldom = Seldom::every(Duration::from_secs(60));
+static BROKEN: LogThrottle = LogThrottle::every(Duration::from_secs(60));
 
 /// The server for client connections.
 #[derive(Clone)]
@@ -50,45 +50,45 @@ impl Server {
             // Limits how long an unread response stays in memory. This fails only if the client has
             // disconnected.
             #[cfg(target_os = "linux")]
-            let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(SILENCE_MAX));
+            let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(IO_TIMEOUT));
             let stream = WatchedStream::new(stream);
-            let hung_up = stream.hung_up();
-            tokio::spawn(self.clone().answer(stream, from, hung_up));
+            let disconnected = stream.disconnected();
+            tokio::spawn(self.clone().answer(stream, from, disconnected));
         }
     }
 
     /// Serves one client until it disconnects or times out. An HTTP connection is also closed when
-    /// `hung_up` completes.
+    /// `disconnected` completes.
     pub async fn answer(
         self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         from: SocketAddr,
-        hung_up: impl Future<Output = ()>,
+        disconnected: impl Future<Output = ()>,
     ) {
         // The buffer only serves to peek at the first byte; larger reads bypass it.
         let mut stream = BufReader::with_capacity(1, stream);
-        let Ok(Ok([first])) = timeout(SILENCE_MAX, stream.fill_buf()).await else {
+        let Ok(Ok([first])) = timeout(IO_TIMEOUT, stream.fill_buf()).await else {
             return;
         };
         if !first.is_ascii_digit() {
             let mut http = http1::Builder::new();
             http.timer(TokioTimer::new())
-                .header_read_timeout(SILENCE_MAX)
+                .header_read_timeout(IO_TIMEOUT)
                 .max_buf_size(HEAD_BYTES_MAX);
             let router = TowerToHyperService::new(self.router);
             let connection = http.serve_connection(TokioIo::new(stream), router);
             // A broken client connection is not a server error.
             tokio::select! {
                 _ = connection.with_upgrades() => {}
-                () = hung_up => {}
+                () = disconnected => {}
             }
         } else if self.is_relp_local && !from.ip().to_canonical().is_loopback() {
-            BROKEN.say(format_args!(
+            BROKEN.emit(format_args!(
                 "rejected RELP connection from {from}: with --user-file, RELP is accepted only \
                  from loopback addresses"
             ));
         } else if let Err(error) = relp::serve(&self.service, stream).await {
-            BROKEN.say(format_args!("closing RELP connection from {from}: {error}"));
+            BROKEN.emit(format_args!("closing RELP connection from {from}: {error}"));
         }
     }
 }

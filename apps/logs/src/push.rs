@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use prost::Message;
 use serde::Deserialize;
 
-use crate::answer::Refused;
+use crate::error::HttpError;
 use crate::body::{self, BODY_BYTES_MAX, decompress, header_value};
 use crate::line::{Labels, Record, Streams, Time};
 use crate::logql::Query;
@@ -23,7 +23,7 @@ pub async fn push(
     tenant: Tenant,
     mut headers: HeaderMap,
     body: Body,
-) -> Result<StatusCode, Refused> {
+) -> Result<StatusCode, HttpError> {
     let mut permit = service.memory.permit();
     let mut body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut permit).await?;
     let is_json = header_value(&headers, header::CONTENT_TYPE)?.starts_with("application/json");
@@ -33,19 +33,19 @@ pub async fn push(
     let parse = if is_json { from_json } else { from_protobuf };
     match store(&service, tenant, body, permit, parse).await? {
         // The valid lines are stored, and a 400 response keeps the client from retrying.
-        Some(refusal) => Err(Refused::bad(refusal)),
+        Some(refusal) => Err(HttpError::bad(refusal)),
         None => Ok(StatusCode::NO_CONTENT),
     }
 }
 
-fn is_snappy(headers: &HeaderMap, is_json: bool) -> Result<bool, Refused> {
+fn is_snappy(headers: &HeaderMap, is_json: bool) -> Result<bool, HttpError> {
     match header_value(headers, header::CONTENT_ENCODING)? {
         // Protobuf is always Snappy-compressed, although most clients omit the header.
         "" | "identity" => Ok(!is_json),
         "snappy" => Ok(true),
         other => {
             let reason = format!("unsupported content encoding {other:?}; use snappy, gzip or deflate");
-            Err(Refused::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason))
+            Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason))
         }
     }
 }
@@ -65,18 +65,18 @@ struct JsonStream {
 #[derive(Deserialize)]
 struct JsonLine(String, String, #[serde(default)] BTreeMap<String, String>);
 
-fn from_json(body: &[u8]) -> Result<Streams, Refused> {
-    let push: JsonPush = serde_json::from_slice(body).map_err(Refused::bad)?;
+fn from_json(body: &[u8]) -> Result<Streams, HttpError> {
+    let push: JsonPush = serde_json::from_slice(body).map_err(HttpError::bad)?;
     let stream = |JsonStream { stream, values }| {
         let line = |JsonLine(time, text, more)| {
-            let bad = |_| Refused::bad(format!("invalid timestamp {time:?}; expected Unix time in nanoseconds"));
+            let bad = |_| HttpError::bad(format!("invalid timestamp {time:?}; expected Unix time in nanoseconds"));
             Ok(Record {
                 time: time.parse().map_err(bad)?,
                 text,
                 metadata: stream.metadata(more),
             })
         };
-        let lines: Result<_, Refused> = values.into_iter().map(line).collect();
+        let lines: Result<_, HttpError> = values.into_iter().map(line).collect();
         Ok((stream, lines?))
     };
     push.streams.into_iter().map(stream).collect()
@@ -122,8 +122,8 @@ struct LabelPair {
     value: String,
 }
 
-fn from_protobuf(body: &[u8]) -> Result<Streams, Refused> {
-    let push = PushRequest::decode(body).map_err(Refused::bad)?;
+fn from_protobuf(body: &[u8]) -> Result<Streams, HttpError> {
+    let push = PushRequest::decode(body).map_err(HttpError::bad)?;
     let stream = |stream: StreamAdapter| {
         // Invalid labels become empty, so that validation rejects only this stream.
         let labels = Query::labels(&stream.labels).unwrap_or_default();
@@ -149,7 +149,7 @@ mod tests {
     use crate::memory::MemoryBudget;
 
     #[test]
-    fn both_formats_say_the_same() {
+    fn json_and_protobuf_decode_identically() {
         let json = br#"{"streams": [{"stream": {"app": "mail"}, "values": [["5000000007", "sent"], ["6000000000", "lost", {"trace.id": "9", "app": "x"}]]}]}"#;
         let entry = |seconds, nanos, line: &str, structured_metadata| EntryAdapter {
             timestamp: Some(Timestamp { seconds, nanos }),
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_is_refused() {
+    fn invalid_bodies_are_rejected() {
         for body in [
             "",
             "{}",

@@ -12,17 +12,17 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::answer::Refused;
-use crate::asked::Asked;
-use crate::compute::{Counts, Moments, Series};
+use crate::error::HttpError;
+use crate::params::Params;
+use crate::compute::{Counts, EvalTimes, Series};
 use crate::line::{Labels, Line, Time};
-use crate::logql::{Metric, Question};
-use crate::logs::{HasLeft, Logs, Part, SelectError};
+use crate::logql::{Metric, Expr};
+use crate::logs::{IsCanceled, Logs, Part, SelectError};
 use crate::service::Service;
 use crate::streams::{Encoding, Stream, streams};
 use crate::tenant::Tenants;
 
-type Answer = Result<Response, Refused>;
+type Answer = Result<Response, HttpError>;
 
 fn success(data: impl Serialize) -> Response {
     #[derive(Serialize)]
@@ -50,14 +50,14 @@ pub async fn query_range(
     State(service): State<Arc<Service>>,
     headers: HeaderMap,
     tenants: Tenants,
-    asked: Asked,
+    params: Params,
 ) -> Answer {
     let (now, encoding) = (service.time(), Encoding::of(&headers));
-    let look = move |logs: &Logs, has_left: HasLeft<'_>| match asked.question()? {
-        Question::Lines(query) => {
-            let (times, is_backward) = (asked.times(now)?, asked.is_backward()?);
+    let look = move |logs: &Logs, is_canceled: IsCanceled<'_>| match params.question()? {
+        Expr::Lines(query) => {
+            let (times, is_backward) = (params.times(now)?, params.is_backward()?);
             let (selects, has) = (|labels: &_| query.selects(labels), |line: &_| query.has(line));
-            let lines = logs.select(times, is_backward, asked.limit()?, selects, has, has_left)?;
+            let lines = logs.select(times, is_backward, params.limit()?, selects, has, is_canceled)?;
             Ok(success(Streams {
                 encoding_flags: encoding.flags(),
                 result_type: "streams",
@@ -65,8 +65,8 @@ pub async fn query_range(
                 stats: json!({}),
             }))
         }
-        Question::Numbers(metric) => {
-            let series = series_of(logs, &metric, asked.moments(now)?, has_left)?;
+        Expr::Numbers(metric) => {
+            let series = series_of(logs, &metric, params.moments(now)?, is_canceled)?;
             let one = |(labels, series): &(Labels, Series)| {
                 let numbers: Vec<_> = series.iter().map(written).collect();
                 json!({ "metric": labels, "values": numbers })
@@ -79,18 +79,18 @@ pub async fn query_range(
 }
 
 /// Runs an instant metric query.
-pub async fn query(State(service): State<Arc<Service>>, tenants: Tenants, asked: Asked) -> Answer {
-    let time = asked.time(service.time())?;
+pub async fn query(State(service): State<Arc<Service>>, tenants: Tenants, params: Params) -> Answer {
+    let time = params.time(service.time())?;
     // Grafana's connection test.
-    if asked.text()?.replace(' ', "") == "vector(1)+vector(1)" {
+    if params.text()?.replace(' ', "") == "vector(1)+vector(1)" {
         return Ok(vector(&[(Labels::default(), vec![(time, 2.0)])]));
     }
-    let look = move |logs: &Logs, has_left: HasLeft<'_>| {
-        let Question::Numbers(metric) = asked.question()? else {
+    let look = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
+        let Expr::Numbers(metric) = params.question()? else {
             let reason = "log queries are not supported as instant queries; use query_range";
-            return Err(Refused::bad(reason));
+            return Err(HttpError::bad(reason));
         };
-        let series = series_of(logs, &metric, Moments::one(time), has_left)?;
+        let series = series_of(logs, &metric, EvalTimes::one(time), is_canceled)?;
         Ok(vector(&series))
     };
     service.read(tenants, look).await
@@ -109,15 +109,15 @@ fn vector(series: &[(Labels, Series)]) -> Response {
 fn series_of(
     logs: &Logs,
     metric: &Metric,
-    moments: Moments,
-    has_left: HasLeft<'_>,
-) -> Result<Vec<(Labels, Series)>, Refused> {
+    moments: EvalTimes,
+    is_canceled: IsCanceled<'_>,
+) -> Result<Vec<(Labels, Series)>, HttpError> {
     let mut counts = Counts::new(metric, moments);
-    let selects = |labels: &_| !has_left() && metric.query.selects(labels);
+    let selects = |labels: &_| !is_canceled() && metric.query.selects(labels);
     for part in logs.parts(moments.lines(metric.range), false, selects) {
-        count(&part, metric, &mut counts, has_left)?;
-        if has_left() {
-            return Err(SelectError::Left.into());
+        count(&part, metric, &mut counts, is_canceled)?;
+        if is_canceled() {
+            return Err(SelectError::Canceled.into());
         }
     }
     Ok(counts.finish())
@@ -128,27 +128,27 @@ fn count(
     part: &Part<'_>,
     metric: &Metric,
     counts: &mut Counts<'_>,
-    has_left: HasLeft<'_>,
-) -> Result<(), Refused> {
-    let has = |line: &Line| !has_left() && metric.query.has(line);
+    is_canceled: IsCanceled<'_>,
+) -> Result<(), HttpError> {
+    let has = |line: &Line| !is_canceled() && metric.query.has(line);
     if !metric.needs_texts() {
         let needs = |name: &str| metric.query.needs(name) || counts.needs(name);
         let streams = part.read_times(needs, |one, other| counts.are_alike(one, other));
-        if let Some(streams) = streams.map_err(Refused::unavailable)? {
+        if let Some(streams) = streams.map_err(HttpError::unavailable)? {
             for (labels, times) in streams {
                 let line = Line::without_text(labels);
                 if has(&line) {
-                    counts.add_all(&line, &times).map_err(Refused::bad)?;
+                    counts.add_all(&line, &times).map_err(HttpError::bad)?;
                 }
             }
             return Ok(());
         }
     }
-    let lines = part.read().map_err(Refused::unavailable)?;
+    let lines = part.read().map_err(HttpError::unavailable)?;
     let mut lines = lines.iter().filter(|line| has(line));
     lines
         .try_for_each(|line| counts.add(line))
-        .map_err(Refused::bad)
+        .map_err(HttpError::bad)
 }
 
 /// Formats a point like Loki and Prometheus: the time in seconds, and the value as a string.
@@ -159,24 +159,24 @@ fn written((time, number): &(Time, f64)) -> (f64, String) {
 async fn from_labels(
     service: &Service,
     tenants: Tenants,
-    asked: Asked,
+    params: Params,
     list: impl Fn(Vec<&Labels>) -> Value + Send + 'static,
 ) -> Answer {
-    let look = move |logs: &Logs, has_left: HasLeft<'_>| {
-        let is_asked = asked.streams()?;
-        let labels = logs.labels().filter(|labels| !has_left() && is_asked(labels));
+    let look = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
+        let is_asked = params.streams()?;
+        let labels = logs.labels().filter(|labels| !is_canceled() && is_asked(labels));
         Ok(success(list(labels.collect())))
     };
     service.read(tenants, look).await
 }
 
 /// Returns the names of all labels.
-pub async fn labels(State(service): State<Arc<Service>>, tenants: Tenants, asked: Asked) -> Answer {
+pub async fn labels(State(service): State<Arc<Service>>, tenants: Tenants, params: Params) -> Answer {
     let names = |all: Vec<&Labels>| {
         let names = all.iter().flat_map(|labels| labels.iter());
         json!(names.map(|(name, _)| name).collect::<BTreeSet<_>>())
     };
-    from_labels(&service, tenants, asked, names).await
+    from_labels(&service, tenants, params, names).await
 }
 
 /// Returns the values of a label.
@@ -184,23 +184,23 @@ pub async fn values(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
     tenants: Tenants,
-    asked: Asked,
+    params: Params,
 ) -> Answer {
     let values = move |all: Vec<&Labels>| {
         let values = all.iter().filter_map(|labels| labels.get(&name));
         json!(values.collect::<BTreeSet<_>>())
     };
-    from_labels(&service, tenants, asked, values).await
+    from_labels(&service, tenants, params, values).await
 }
 
 /// Returns the labels of each stream.
-pub async fn series(State(service): State<Arc<Service>>, tenants: Tenants, asked: Asked) -> Answer {
-    from_labels(&service, tenants, asked, |all| json!(all)).await
+pub async fn series(State(service): State<Arc<Service>>, tenants: Tenants, params: Params) -> Answer {
+    from_labels(&service, tenants, params, |all| json!(all)).await
 }
 
 /// Returns the number of streams, lines and bytes.
 pub async fn size(State(service): State<Arc<Service>>, tenants: Tenants) -> Answer {
-    let look = |logs: &Logs, _: HasLeft<'_>| {
+    let look = |logs: &Logs, _: IsCanceled<'_>| {
         let ((entries, bytes), streams) = (logs.visible_size(), logs.labels().count());
         let size = json!({ "streams": streams, "chunks": 0, "entries": entries, "bytes": bytes });
         Ok(Json(size).into_response())

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::logs::StreamLimit;
 use crate::memory::MemoryPermit;
-use crate::port::SILENCE_MAX;
+use crate::port::IO_TIMEOUT;
 use crate::service::Service;
 use crate::syslog;
 
@@ -43,7 +43,7 @@ pub async fn serve(
     let mut stream = BufReader::with_capacity(BUFFER_BYTES, stream);
     while !stream.fill_buf().await?.is_empty() {
         let mut permit = service.memory.permit();
-        let frames = timeout(SILENCE_MAX, read_together(&mut stream, &mut permit)).await??;
+        let frames = timeout(IO_TIMEOUT, read_together(&mut stream, &mut permit)).await??;
         let lines = frames.iter().filter(|frame| frame.command == "syslog");
         let now = service.time();
         let batches: Vec<_> = lines

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use apps_group::{
-    Archiving, DiskSpace, ReplicaOptions, Restorable, Started, patiently, unix_nanos,
+    Archiving, DiskSpace, ReplicaOptions, Restorable, Started, propose_options, unix_nanos,
 };
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError, StartError, StorageError};
@@ -17,14 +17,14 @@ use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, oneshot};
 use tokio::task::spawn_blocking;
 
-use crate::answer::Refused;
+use crate::error::HttpError;
 use crate::body::BODY_BYTES_MAX;
 use crate::files::{FORMAT, Files};
 use crate::line::{Batch, Line, Time};
-use crate::logs::{HasLeft, Keep, Logs};
+use crate::logs::{IsCanceled, Retention, Logs};
 use crate::machine::{Local, Machine, Push, Pushed};
 use crate::memory::MemoryBudget;
-use crate::refusal::Refusal;
+use crate::rejection::Rejections;
 use crate::tenant::Tenants;
 
 /// The entries of the data directory in which earlier versions kept the state.
@@ -45,17 +45,17 @@ pub struct Service {
     /// Decides whether there is space for new lines.
     pub disk: DiskSpace,
     /// Publishes new lines.
-    pub news: broadcast::Sender<Arc<[Line]>>,
+    pub new_lines: broadcast::Sender<Arc<[Line]>>,
     /// The memory budget for in-flight messages.
     pub memory: MemoryBudget,
-    keep: Keep,
+    keep: Retention,
     readers: Arc<Semaphore>,
     /// One permit for each byte that may be decoded concurrently.
     decoders: Arc<Semaphore>,
 }
 
 impl Restorable for Machine {
-    const GROUP: &str = FORMAT;
+    const CLUSTER_NAME: &str = FORMAT;
 
     fn create(dir: &Path) -> io::Result<Self> {
         Files::open_real(dir.to_owned()).map(Self::new)
@@ -75,7 +75,7 @@ impl Service {
     ///
     /// # Errors
     /// If the replica cannot start.
-    pub fn start(options: &ReplicaOptions, keep: Keep) -> Result<Arc<Self>, Box<dyn Error>> {
+    pub fn start(options: &ReplicaOptions, keep: Retention) -> Result<Arc<Self>, Box<dyn Error>> {
         let local = Local {
             disk: DiskSpace::monitor(&options.data_dir)?,
             ..Local::default()
@@ -83,7 +83,7 @@ impl Service {
         let started = loop {
             let local = local.clone();
             let factory = move |dir: &Path| Ok(open(dir)?.with_local(local.clone()));
-            match options.start_durable(Machine::GROUP, OLD_FILES, factory) {
+            match options.start_durable(Machine::CLUSTER_NAME, OLD_FILES, factory) {
                 // A snapshot that was received before the restart must be restored first.
                 Err(error) if error.downcast_ref().is_some_and(is_disk_full) => {
                     apps_group::log!("startup is waiting for disk space: {error}");
@@ -111,13 +111,13 @@ impl Service {
     }
 
     /// Creates the service for a started replica, whose state machine shares `local`.
-    pub fn new((replica, archiving): Started<Machine>, local: Local, keep: Keep) -> Arc<Self> {
-        let Local { disk, news } = local;
+    pub fn new((replica, archiving): Started<Machine>, local: Local, keep: Retention) -> Arc<Self> {
+        let Local { disk, new_lines } = local;
         Arc::new(Self {
             replica,
             archiving,
             disk,
-            news,
+            new_lines,
             memory: MemoryBudget::new(),
             keep,
             readers: Arc::new(Semaphore::new(READERS_MAX)),
@@ -136,8 +136,8 @@ impl Service {
     }
 
     /// Removes the invalid lines from a batch. Returns `None` if all lines are valid.
-    pub fn refuse(&self, batch: &mut Batch) -> Option<Refusal> {
-        Refusal::of(batch, self.time(), self.keep.age)
+    pub fn refuse(&self, batch: &mut Batch) -> Option<Rejections> {
+        Rejections::of(batch, self.time(), self.keep.age)
     }
 
     /// Decodes a body of `bytes` bytes on a blocking thread. Large bodies are decoded one at a
@@ -148,11 +148,11 @@ impl Service {
     pub async fn decode<T: Send + 'static>(
         &self,
         bytes: usize,
-        decode: impl FnOnce() -> Result<T, Refused> + Send + 'static,
-    ) -> Result<T, Refused> {
+        decode: impl FnOnce() -> Result<T, HttpError> + Send + 'static,
+    ) -> Result<T, HttpError> {
         let permits = bytes.clamp(BODY_BYTES_MAX / DECODERS_MAX, BODY_BYTES_MAX);
         let turn = Arc::clone(&self.decoders).acquire_many_owned(permits as u32);
-        let turn = turn.await.map_err(Refused::unavailable)?;
+        let turn = turn.await.map_err(HttpError::unavailable)?;
         on_thread(turn, |_| decode()).await
     }
 
@@ -167,7 +167,7 @@ impl Service {
     /// # Errors
     /// If the proposal fails or its outcome is unknown. The same command can then be retried.
     pub async fn push(&self, command: Vec<u8>) -> Result<Pushed, ProposeError> {
-        let proposed = self.replica.propose_with(command.into(), patiently());
+        let proposed = self.replica.propose_with(command.into(), propose_options());
         Ok(proposed.await?.response)
     }
 
@@ -196,15 +196,15 @@ impl Service {
     pub async fn read<T: Send + 'static>(
         &self,
         tenants: Tenants,
-        look: impl FnOnce(&Logs, HasLeft<'_>) -> Result<T, Refused> + Send + 'static,
-    ) -> Result<T, Refused> {
+        look: impl FnOnce(&Logs, IsCanceled<'_>) -> Result<T, HttpError> + Send + 'static,
+    ) -> Result<T, HttpError> {
         let turn = Arc::clone(&self.readers).acquire_owned().await;
-        let turn = turn.map_err(Refused::unavailable)?;
+        let turn = turn.map_err(HttpError::unavailable)?;
         // Take the view only after the permit, so that queued queries do not pin old files and
         // memory.
-        let logs = self.logs().await.map_err(Refused::unavailable)?;
-        on_thread(turn, move |has_left| {
-            look(&logs.scoped(|labels| tenants.visible_labels(labels)), has_left)
+        let logs = self.logs().await.map_err(HttpError::unavailable)?;
+        on_thread(turn, move |is_canceled| {
+            look(&logs.scoped(|labels| tenants.visible_labels(labels)), is_canceled)
         })
         .await
     }
@@ -214,8 +214,8 @@ impl Service {
 /// canceled.
 async fn on_thread<T: Send + 'static>(
     turn: OwnedSemaphorePermit,
-    work: impl FnOnce(HasLeft<'_>) -> Result<T, Refused> + Send + 'static,
-) -> Result<T, Refused> {
+    work: impl FnOnce(IsCanceled<'_>) -> Result<T, HttpError> + Send + 'static,
+) -> Result<T, HttpError> {
     let (answer, answered) = oneshot::channel();
     spawn_blocking(move || {
         let _turn = turn;
@@ -223,7 +223,7 @@ async fn on_thread<T: Send + 'static>(
         // This fails only if the caller was canceled.
         let _ = answer.send(result);
     });
-    answered.await.map_err(Refused::unavailable)?
+    answered.await.map_err(HttpError::unavailable)?
 }
 
 fn is_disk_full(error: &StartError) -> bool {

@@ -7,7 +7,7 @@ use little_raft_sim::{Chance, SimDisk, simulate_durable};
 
 use crate::files::Files;
 use crate::line::{Batch, Labels, Record, Time};
-use crate::logs::Keep;
+use crate::logs::Retention;
 use crate::machine::{Machine, Push};
 
 fn push(chance: &mut Chance<'_>) -> Vec<u8> {
@@ -25,7 +25,7 @@ fn push(chance: &mut Chance<'_>) -> Vec<u8> {
     let name = (chance.below(2) == 0).then_some(name);
     let streams = vec![(labels, lines)];
     // All timestamps are in 1970, so only the size limit applies. It also keeps chunks small.
-    let keep = Keep {
+    let keep = Retention {
         age: u64::MAX / 2,
         bytes: 2_000 + chance.below(2_000),
     };

@@ -9,18 +9,18 @@ use axum::http::header;
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 
-use crate::answer::Refused;
+use crate::error::HttpError;
 use crate::service::Service;
 
 /// Returns 200 and the leader's ID if this replica can serve a query now, and 503 otherwise.
-pub async fn ready(State(service): State<Arc<Service>>) -> Result<String, Refused> {
+pub async fn ready(State(service): State<Arc<Service>>) -> Result<String, HttpError> {
     let probe = || async {
         let barrier = service.replica.read(|_| ()).await;
         barrier.map_err(|error| error.to_string())?;
         let leader = service.status().leader;
         leader.ok_or_else(|| "no leader is known".to_owned())
     };
-    let leader = probe_readiness(probe).await.map_err(Refused::unavailable)?;
+    let leader = probe_readiness(probe).await.map_err(HttpError::unavailable)?;
     Ok(format!("ready: replica {leader} is the leader\n"))
 }
 
@@ -30,8 +30,8 @@ pub async fn version() -> Json<Value> {
 }
 
 /// Returns this replica's Prometheus metrics, without contacting other replicas.
-pub async fn metrics(State(service): State<Arc<Service>>) -> Result<impl IntoResponse, Refused> {
-    let logs = service.own_logs().await.map_err(Refused::unavailable)?;
+pub async fn metrics(State(service): State<Arc<Service>>) -> Result<impl IntoResponse, HttpError> {
+    let logs = service.own_logs().await.map_err(HttpError::unavailable)?;
     let status = service.status();
     let ((lines, bytes), streams) = (logs.size(), logs.labels().count());
     let own = [
@@ -44,7 +44,7 @@ pub async fn metrics(State(service): State<Arc<Service>>) -> Result<impl IntoRes
             logs.last_line(),
         ),
     ];
-    let own = [&own[..], &service.archiving.numbers()].concat();
+    let own = [&own[..], &service.archiving.metric_values()].concat();
     let page = apps_group::metrics("logs", &status, &own);
     Ok(([(header::CONTENT_TYPE, METRICS_TYPE)], page))
 }

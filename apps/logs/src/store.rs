@@ -5,11 +5,11 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use little_raft::error::ProposeError;
 
-use crate::answer::Refused;
+use crate::error::HttpError;
 use crate::line::{Batch, Streams};
 use crate::logs::StreamLimit;
 use crate::memory::MemoryPermit;
-use crate::refusal::Refusal;
+use crate::rejection::Rejections;
 use crate::service::{Service, name};
 use crate::tenant::Tenant;
 
@@ -23,21 +23,21 @@ pub async fn store(
     tenant: Tenant,
     body: Vec<u8>,
     mut permit: MemoryPermit,
-    parse: impl FnOnce(&[u8]) -> Result<Streams, Refused> + Send + 'static,
-) -> Result<Option<Refusal>, Refused> {
-    service.disk.admit().map_err(Refused::unavailable)?;
+    parse: impl FnOnce(&[u8]) -> Result<Streams, HttpError> + Send + 'static,
+) -> Result<Option<Rejections>, HttpError> {
+    service.disk.admit().map_err(HttpError::unavailable)?;
     let (bytes, own) = (body.len(), Arc::clone(service));
     let prepared = service.decode(bytes, move || prepare(&own, &tenant, parse(&body)?));
     let (command, refusal) = prepared.await?;
     if let Some(command) = command {
-        permit.grow(command.len()).map_err(Refused::unavailable)?;
+        permit.grow(command.len()).map_err(HttpError::unavailable)?;
         let pushed = service.push(command).await.map_err(|error| match error {
             // A 503 response would make the client retry forever.
-            ProposeError::TooLarge { .. } => Refused::too_large(error),
-            _ => Refused::unavailable(error),
+            ProposeError::TooLarge { .. } => HttpError::too_large(error),
+            _ => HttpError::unavailable(error),
         })?;
         if pushed.rejected_batch.is_some() {
-            return Err(Refused::new(StatusCode::TOO_MANY_REQUESTS, StreamLimit));
+            return Err(HttpError::new(StatusCode::TOO_MANY_REQUESTS, StreamLimit));
         }
     }
     Ok(refusal)
@@ -48,7 +48,7 @@ fn prepare(
     service: &Service,
     tenant: &Tenant,
     mut streams: Streams,
-) -> Result<(Option<Vec<u8>>, Option<Refusal>), Refused> {
+) -> Result<(Option<Vec<u8>>, Option<Rejections>), HttpError> {
     // This precedes validation, because the tenant counts towards the size limit of the labels.
     tenant.assign(&mut streams);
     let mut batch = Batch {
@@ -68,10 +68,10 @@ fn prepare(
 
 /// Derives an idempotency key from the lines. It ignores the order of streams, which may change
 /// when a collector retries.
-fn name_of(streams: &Streams) -> Result<[u8; 16], Refused> {
+fn name_of(streams: &Streams) -> Result<[u8; 16], HttpError> {
     let mut streams: Vec<_> = streams.iter().collect();
     streams.sort_by_key(|(labels, _)| labels);
-    let content = postcard::to_stdvec(&streams).map_err(Refused::bad)?;
+    let content = postcard::to_stdvec(&streams).map_err(HttpError::bad)?;
     Ok(name(&content))
 }
 
@@ -81,7 +81,7 @@ mod tests {
     use crate::line::{Labels, Record};
 
     #[test]
-    fn the_order_of_streams_makes_no_difference() {
+    fn idempotency_key_ignores_stream_order() {
         let streams = |apps: &[&str]| -> Streams {
             let streams = apps.iter().map(|app| {
                 let labels = Labels::from_iter([("app".to_owned(), app[..1].to_owned())]);

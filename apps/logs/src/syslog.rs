@@ -3,7 +3,7 @@
 use syslog_loose::{Variant, parse_message};
 
 use crate::line::{Batch, Labels, Record, Time};
-use crate::refusal::{FUTURE_MAX, LINE_BYTES_MAX};
+use crate::rejection::{FUTURE_MAX, LINE_BYTES_MAX};
 use crate::service::name;
 
 /// The ID of the structured data element that holds a message's idempotency key.
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_of_both_formats_are_read() {
+    fn both_syslog_formats_are_parsed() {
         let new = br#"<13>1 2026-12-21T04:00:00.5+00:00 one mail - - [little-raft uuid="7"] sent"#;
         let old = b"<11>Dec 21 04:00:00 one mail[12]: lost";
         for (message, level, text, has_name) in [
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_name_is_cut() {
+    fn long_name_is_truncated() {
         let message = format!("<13>1 - {} mail - - - sent", "x".repeat(100_000));
         let batch = batch(message.as_bytes(), 0);
         let host = batch.streams[0].0.get("host");
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_line_is_its_own_unless_it_is_from_the_future() {
+    fn future_timestamp_is_replaced() {
         let message = b"<13>1 2026-12-21T04:00:00+00:00 one mail - - - sent";
         let sent = 1_797_825_600_000_000_000;
         for (now, expected) in [

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apps_group::PATIENCE;
+use apps_group::REQUEST_TIMEOUT;
 use axum::extract::State;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::http::HeaderMap;
@@ -10,10 +10,10 @@ use axum::response::Response;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::answer::Refused;
-use crate::asked::Asked;
+use crate::error::HttpError;
+use crate::params::Params;
 use crate::line::{Line, TIME_MAX};
-use crate::logs::{HasLeft, Logs};
+use crate::logs::{IsCanceled, Logs};
 use crate::service::Service;
 use crate::streams::{Encoding, streams};
 use crate::tenant::{Tenant, Tenants};
@@ -27,15 +27,15 @@ pub async fn tail(
     tenant: Tenant,
     headers: HeaderMap,
     socket: WebSocketUpgrade,
-    asked: Asked,
-) -> Result<Response, Refused> {
-    let times = asked.times(service.time())?.start..TIME_MAX;
-    let (limit, encoding) = (asked.limit()?, Encoding::of(&headers));
-    let mut news = service.news.subscribe();
-    let select = move |logs: &Logs, has_left: HasLeft<'_>| {
-        let query = asked.query()?;
+    params: Params,
+) -> Result<Response, HttpError> {
+    let times = params.times(service.time())?.start..TIME_MAX;
+    let (limit, encoding) = (params.limit()?, Encoding::of(&headers));
+    let mut new_lines = service.new_lines.subscribe();
+    let select = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
+        let query = params.query()?;
         let (selects, has) = (|labels: &_| query.selects(labels), |line: &_| query.has(line));
-        let lines = logs.select(times, true, limit, selects, has, has_left)?;
+        let lines = logs.select(times, true, limit, selects, has, is_canceled)?;
         Ok((query, lines, logs.last_line()))
     };
     let tenants = Tenants::from(tenant);
@@ -49,7 +49,7 @@ pub async fn tail(
                 return;
             }
             let added: Arc<[Line]> = tokio::select! {
-                added = news.recv() => match added {
+                added = new_lines.recv() => match added {
                     Ok(added) => added,
                     // The client is lagging. It can reconnect and resume from its last line.
                     Err(_) => return,
@@ -88,5 +88,5 @@ async fn send(
     let message = json!({ "encodingFlags": flags, "streams": streams });
     let sent = socket.send(Message::Text(message.to_string().into()));
     // The timeout keeps a stalled client from pinning new lines in memory.
-    timeout(PATIENCE, sent).await.map_err(axum::Error::new)?
+    timeout(REQUEST_TIMEOUT, sent).await.map_err(axum::Error::new)?
 }

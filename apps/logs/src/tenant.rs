@@ -11,7 +11,7 @@ use axum::http::HeaderName;
 use axum::http::request::Parts;
 use thiserror::Error;
 
-use crate::answer::Refused;
+use crate::error::HttpError;
 use crate::line::{Labels, Streams, TENANT_LABEL as LABEL};
 
 /// The header with the tenant IDs, separated by `|`.
@@ -117,26 +117,26 @@ fn rename_reserved(labels: &mut Labels) {
 }
 
 impl<S: Sync> FromRequestParts<S> for Tenants {
-    type Rejection = Refused;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refused> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
         let tenants = match Vec::from_iter(parts.headers.get_all(HEADER))[..] {
             [] => Ok(Self::default()),
             [header] => Self::parse(&String::from_utf8_lossy(header.as_bytes())),
             _ => Err(TenantError::RepeatedHeader),
         };
-        tenants.map_err(Refused::bad)
+        tenants.map_err(HttpError::bad)
     }
 }
 
 impl<S: Sync> FromRequestParts<S> for Tenant {
-    type Rejection = Refused;
+    type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refused> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
         let Tenants(ids) = Tenants::from_request_parts(parts, state).await?;
         match <[String; 1]>::try_from(Vec::from_iter(ids)) {
             Ok([id]) => Ok(Self(id)),
-            Err(ids) => Err(Refused::bad(TenantError::MultipleTenants(ids.len()))),
+            Err(ids) => Err(HttpError::bad(TenantError::MultipleTenants(ids.len()))),
         }
     }
 }

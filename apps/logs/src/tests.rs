@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use crate::line::{Batch, Labels, Record, Time};
-use crate::logs::{Keep, Logs};
+use crate::logs::{Retention, Logs};
 
 const HOUR: Time = 3_600 * 1_000_000_000;
-const KEEP: Keep = Keep {
+const KEEP: Retention = Retention {
     age: 100 * HOUR,
     bytes: 1 << 20,
 };
@@ -40,7 +40,7 @@ fn texts(logs: &Logs) -> Vec<String> {
 }
 
 #[test]
-fn a_batch_that_is_sent_again_counts_once() {
+fn retried_batch_is_stored_once() {
     let mut logs = Logs::default();
     let first = batch(Some(1), "mail", &[(5, "a"), (5, "b")]);
     assert_eq!(logs.push(0, first.clone(), KEEP).len(), 2);
@@ -55,7 +55,7 @@ fn a_batch_that_is_sent_again_counts_once() {
 }
 
 #[test]
-fn a_line_that_comes_again_in_another_batch_is_kept_once() {
+fn line_repeated_in_another_batch_is_stored_once() {
     let mut logs = Logs::default();
     let mut added = |mut batch: Batch| {
         batch.drops_repeated = true;
@@ -71,9 +71,9 @@ fn a_line_that_comes_again_in_another_batch_is_kept_once() {
 }
 
 #[test]
-fn readers_see_lines_by_time_and_then_as_they_came() {
+fn lines_are_ordered_by_timestamp_then_arrival() {
     // With this limit, each batch becomes a chunk.
-    let small = Keep {
+    let small = Retention {
         bytes: 2_000,
         ..KEEP
     };
@@ -95,9 +95,9 @@ fn readers_see_lines_by_time_and_then_as_they_came() {
 }
 
 #[test]
-fn old_lines_go_by_age_and_by_size() {
+fn retention_removes_lines_by_age_and_size() {
     let mut logs = Logs::default();
-    let keep = Keep {
+    let keep = Retention {
         age: 16 * HOUR,
         ..KEEP
     };
@@ -113,7 +113,7 @@ fn old_lines_go_by_age_and_by_size() {
 
     let (count, bytes) = logs.size();
     assert_eq!(count, 2);
-    let keep = Keep { bytes, ..keep };
+    let keep = Retention { bytes, ..keep };
     logs.push(18 * HOUR, batch(None, "db", &[(18 * HOUR, "e")]), keep);
     assert_eq!(texts(&logs), ["e"]);
     assert_eq!(logs.labels().collect::<Vec<_>>(), [&labels("db")]);
@@ -121,13 +121,13 @@ fn old_lines_go_by_age_and_by_size() {
     logs.push(
         18 * HOUR,
         batch(None, "db", &[(18 * HOUR, "f")]),
-        Keep { bytes: 0, ..keep },
+        Retention { bytes: 0, ..keep },
     );
     assert_eq!(texts(&logs), ["f"]);
 }
 
 #[test]
-fn metadata_counts_as_memory_and_makes_no_stream() {
+fn metadata_counts_toward_size_and_creates_no_stream() {
     let mut logs = Logs::default();
     for number in 0..20_000 {
         let id = format!("{number:032x}");

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_has_a_name_and_a_password_or_a_token() {
+    fn basic_and_bearer_credentials_are_checked() {
         let users = Users::parse("# collectors\n\nann:s3:cret\nbob:t\n").expect("user file should be valid");
         let ann = users.login().expect("header should be valid");
         assert_eq!(ann, "Basic YW5uOnMzOmNyZXQ=");

@@ -26,25 +26,25 @@ fn lines(logs: &Program) -> Vec<Value> {
 }
 
 #[test]
-fn a_group_goes_on_from_the_moment_before_a_mistake() {
-    let group = Archived::new(env!("CARGO_BIN_EXE_logs"), 1);
-    let logs = group.start(&[]).remove(0);
+fn restore_discards_lines_after_the_chosen_time() {
+    let cluster = Archived::new(env!("CARGO_BIN_EXE_logs"), 1);
+    let logs = cluster.start(&[]).remove(0);
     push(&logs, "old");
-    let before = group.moment();
+    let before = cluster.moment();
     push(&logs, "a password");
-    group.moment();
+    cluster.moment();
     drop(logs);
 
-    group.restore(&before);
-    let logs = group.start(&[]).remove(0);
+    cluster.restore(&before);
+    let logs = cluster.start(&[]).remove(0);
     push(&logs, "new");
     assert_eq!(lines(&logs), ["old", "new"]);
     let (_, metrics) = logs.call("GET /metrics", "");
     assert!(metrics.contains("\nlogs_archive_is_writer 1\n"));
     assert!(metrics.contains("\nlogs_archive_clock_offset_seconds "));
-    let later = group.moment();
+    let later = cluster.moment();
     drop(logs);
 
-    group.restore(&later);
-    assert_eq!(lines(&group.start(&[])[0]), ["old", "new"]);
+    cluster.restore(&later);
+    assert_eq!(lines(&cluster.start(&[])[0]), ["old", "new"]);
 }

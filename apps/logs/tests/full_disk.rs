@@ -39,7 +39,7 @@ fn cluster_survives_full_disks() {
     let app = App {
         binary: env!("CARGO_BIN_EXE_logs"),
         // With this limit, a chunk has 512 KiB.
-        flags: &["--keep-mib=8"],
+        flags: &["--retention-mib=8"],
         is_durable: true,
         rejection: "503 disk is full",
         write: push,
@@ -54,7 +54,7 @@ fn cluster_survives_full_disks() {
     // Retention deletes lines although no new ones are accepted.
     assert!(cluster.disks.iter().all(|disk| chunk_files(disk) > 1));
     cluster.disks.iter().for_each(Disk::fill);
-    cluster.restart(0, &["--keep-mib=0"]);
+    cluster.restart(0, &["--retention-mib=0"]);
     for disk in &cluster.disks {
         eventually(|| ensure(chunk_files(disk) == 1, "old chunks remain"));
     }

@@ -7,7 +7,7 @@ mod program;
 use program::Program;
 
 #[test]
-fn foreign_web_pages_are_refused() {
+fn unknown_origins_and_hosts_are_rejected() {
     let logs = Program::start(env!("CARGO_BIN_EXE_logs"), &["--allow-host=logs.test"]);
     let web_socket = [
         "Host: localhost",
@@ -28,7 +28,7 @@ fn foreign_web_pages_are_refused() {
 }
 
 #[test]
-fn broken_connections_of_syslog_do_not_fill_the_log() {
+fn invalid_relp_connections_do_not_flood_the_log() {
     let logs = Program::start(env!("CARGO_BIN_EXE_logs"), &[]);
     for _ in 0..20 {
         assert_eq!(logs.status("1 syslog no-length", &[]), None);

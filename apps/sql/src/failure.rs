@@ -42,7 +42,7 @@ impl Failure {
     }
 
     /// Creates the failure for a transaction that is based on an outdated state.
-    pub fn overtaken() -> Self {
+    pub fn outdated() -> Self {
         Self::busy("another transaction was committed first")
     }
 
@@ -160,7 +160,7 @@ impl From<PagesError> for Failure {
         match error {
             PagesError::Sqlite(error) => error.into(),
             PagesError::File(error) => Self::new("SQLITE_IOERR", error.to_string()),
-            PagesError::Overtaken => Self::overtaken(),
+            PagesError::Outdated => Self::outdated(),
             PagesError::Closed => Self::no_leader(error),
             PagesError::Damaged(finding) => {
                 let text = format!(

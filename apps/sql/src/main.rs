@@ -17,12 +17,12 @@ use std::process::ExitCode;
 
 use apps_group::{
     ArchiveCommand, Port, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions,
-    ThreeOptions, WebOptions,
+    DemoOptions, WebOptions,
 };
 use clap::Parser;
 use tokio::runtime;
 
-use crate::http::{Site, SiteOptions, connections};
+use crate::http::{Api, ApiOptions, connections};
 use crate::past::ExportOptions;
 use crate::service::Service;
 use crate::state::machine::Machine;
@@ -40,7 +40,7 @@ const STACK_BYTES: usize = 8 << 20;
 #[command(version)]
 enum Options {
     /// Run a three-replica cluster on this host
-    Demo(ThreeOptions),
+    Demo(DemoOptions),
     /// Run one replica
     Serve(ServeOptions),
     /// Replace a lost replica with a new one
@@ -104,12 +104,12 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     // This raises the open file limit, which determines how many databases stay open.
     let port = Port::new(listener)?;
     let service = Service::start(&options.replica)?;
-    apps_group::end_process_with(&service.replica, &service.archiving, &options.replica)?;
-    let (has_login, domain) = (token.is_some(), options.domain.clone());
+    apps_group::exit_with_replica(&service.replica, &service.archiving, &options.replica)?;
+    let (has_auth, domain) = (token.is_some(), options.domain.clone());
     let mut web = options.web.clone();
     web.allow_host
         .extend(domain.iter().flat_map(|name| [name.clone(), format!("*.{name}")]));
-    let site = Site::new(service, SiteOptions { token, domain });
-    site.meet_peers(address.port());
-    connections::serve(port, web.guard(site.pages(), address, has_login)).await
+    let api = Api::new(service, ApiOptions { token, domain });
+    api.start_peer_tasks(address.port());
+    connections::serve(port, web.guard(api.pages(), address, has_auth)).await
 }

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use apps_group::{Archiving, DiskSpace, ReplicaOptions, Restorable, StatusChanges, patiently};
+use apps_group::{Archiving, DiskSpace, ReplicaOptions, Restorable, StatusChanges, propose_options};
 use little_raft::Replica;
 use little_raft::cluster::ReplicaId;
 use little_raft::error::{ProposeError, ReadError};
@@ -77,7 +77,7 @@ impl Service {
             current,
         };
         let (replica, archiving) =
-            options.start_durable(Machine::GROUP, OLD_FILES, move |dir| factory.open(dir))?;
+            options.start_durable(Machine::CLUSTER_NAME, OLD_FILES, move |dir| factory.open(dir))?;
         disk.attach(&replica);
         let (sender, leadership) = watch::channel(None);
         tokio::spawn(follow_leadership(StatusChanges::new(&replica), sender));
@@ -215,7 +215,7 @@ impl Service {
             staged,
             pages: last,
         });
-        self.carry_out(Command { action, receipts }, term)?;
+        self.dispatch(Command { action, receipts }, term)?;
         self.commits.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
@@ -224,15 +224,15 @@ impl Service {
     ///
     /// # Errors
     /// If the command is rejected, or the outcome is unknown.
-    pub fn carry_out(&self, command: Command, term: Option<u64>) -> Result<(), Failure> {
+    pub fn dispatch(&self, command: Command, term: Option<u64>) -> Result<(), Failure> {
         if matches!(command.action, Action::Create(..) | Action::Fork(..)) {
             self.disk.admit()?;
         }
         match self.propose(command, term)? {
-            Outcome::Made => Ok(()),
+            Outcome::Applied => Ok(()),
             Outcome::Conflict => {
                 self.conflicts.fetch_add(1, Ordering::Relaxed);
-                Err(Failure::overtaken())
+                Err(Failure::outdated())
             }
             Outcome::Missing(name) => Err(Failure::missing(&name)),
             Outcome::Exists(name) => Err(Failure::exists(&name)),
@@ -246,7 +246,7 @@ impl Service {
     }
 
     fn propose(&self, command: Command, term: Option<u64>) -> Result<Outcome, ProposeError> {
-        let options = term.map_or(patiently(), |term| patiently().in_term(term));
+        let options = term.map_or(propose_options(), |term| propose_options().in_term(term));
         let proposed = apps_group::propose(&self.replica, command, options);
         self.runtime.block_on(proposed)
     }

@@ -50,21 +50,21 @@ fn refusal(sql: &Program, path: &str, moment: &str) -> String {
 }
 
 #[test]
-fn three_replicas_go_on_from_the_moment_before_a_mistake() {
-    let group = Archived::new(SQL, 3);
-    let sql = group.start(&[]);
+fn cluster_is_restored_to_before_a_mistake() {
+    let cluster = Archived::new(SQL, 3);
+    let sql = cluster.start(&[]);
     create(&sql[0], "ada");
-    let before = group.moment();
+    let before = cluster.moment();
     run(&sql[1], "ada", "UPDATE t SET x = 'wrong'");
-    let after = group.moment();
+    let after = cluster.moment();
     drop(sql);
 
-    group.restore(&before);
-    let sql = group.start(&[]);
+    cluster.restore(&before);
+    let sql = cluster.start(&[]);
     run(&sql[2], "ada", "INSERT INTO t VALUES ('new')");
     create(&sql[0], "bob");
     assert_eq!(rows(&sql[1], "ada"), "old,new");
-    let later = group.moment();
+    let later = cluster.moment();
     // The cluster can restore points on both its parent timeline and its own. Each replica forwards
     // the requests to the leader.
     for (index, replica) in sql.iter().enumerate() {
@@ -77,12 +77,12 @@ fn three_replicas_go_on_from_the_moment_before_a_mistake() {
 }
 
 #[test]
-fn one_database_goes_back_while_another_takes_writes() {
-    let group = Archived::new(SQL, 1);
-    let sql = &group.start(&[])[0];
+fn one_database_is_restored_while_another_accepts_writes() {
+    let cluster = Archived::new(SQL, 1);
+    let sql = &cluster.start(&[])[0];
     create(sql, "ada");
     create(sql, "bob");
-    let before = group.moment();
+    let before = cluster.moment();
     run(sql, "ada", "DROP TABLE t");
     let mut count = 1;
     thread::scope(|scope| {
@@ -97,44 +97,44 @@ fn one_database_goes_back_while_another_takes_writes() {
     });
     assert_eq!(run(sql, "bob", "SELECT count(*) FROM t"), count.to_string());
     assert_eq!([rows(sql, "earlier"), rows(sql, "ada")], ["old", "old"]);
-    assert_eq!(scratch_files(&group), 0);
+    assert_eq!(scratch_files(&cluster), 0);
 }
 
-fn scratch_files(group: &Archived) -> usize {
-    let files = fs::read_dir(group.path("1/state")).expect("directory should exist");
+fn scratch_files(cluster: &Archived) -> usize {
+    let files = fs::read_dir(cluster.path("1/state")).expect("directory should exist");
     let is_scratch = |name: &str| name.starts_with("replay-");
     let names = files.flatten().map(|file| file.file_name());
     names.filter(|name| is_scratch(&name.to_string_lossy())).count()
 }
 
 #[test]
-fn a_deleted_database_comes_back_with_its_limits_and_as_a_file() {
-    let group = Archived::new(SQL, 1);
+fn deleted_database_can_be_restored_and_exported() {
+    let cluster = Archived::new(SQL, 1);
     // A crash during a replay leaves this directory behind.
-    fs::create_dir_all(group.path("1/state/replay-0/databases")).expect("directory should be created");
-    let sql = &group.start(&[])[0];
-    assert_eq!(scratch_files(&group), 0);
+    fs::create_dir_all(cluster.path("1/state/replay-0/databases")).expect("directory should be created");
+    let sql = &cluster.start(&[])[0];
+    assert_eq!(scratch_files(&cluster), 0);
     create(sql, "ada");
-    let before = group.moment();
+    let before = cluster.moment();
     manage(sql, "DELETE", "/ada", "");
     manage(sql, "POST", "/ada/restore", &at(&before));
     assert_eq!(rows(sql, "ada"), "old");
     assert!(manage(sql, "GET", "/ada/config", "").contains("54321"));
 
     let export = ["export", "archive", "ada", "ada.sqlite", "--at", &before];
-    group.run(&export).expect("export should succeed");
-    let file = rusqlite::Connection::open(group.path("ada.sqlite")).expect("exported file should open");
+    cluster.run(&export).expect("export should succeed");
+    let file = rusqlite::Connection::open(cluster.path("ada.sqlite")).expect("exported file should open");
     let row = file.query_row("SELECT x FROM t", [], |row| row.get(0));
     assert_eq!(row, Ok("old".to_owned()));
-    assert!(group.run(&export).is_err_and(|error| error.contains("exists")));
+    assert!(cluster.run(&export).is_err_and(|error| error.contains("exists")));
 }
 
 #[test]
-fn a_refused_restore_says_why_and_leaves_no_database() {
-    let group = Archived::new(SQL, 1);
-    let sql = &group.start(&[])[0];
+fn rejected_restore_reports_the_reason_and_creates_nothing() {
+    let cluster = Archived::new(SQL, 1);
+    let sql = &cluster.start(&[])[0];
     create(sql, "ada");
-    let moment = &group.moment();
+    let moment = &cluster.moment();
     for (path, moment, reason) in [
         ("/ada/fork/new", "2001-01-01T00:00:00", "MOMENT_NOT_FOUND"),
         ("/ada/fork/new", "yesterday", "expected a time such as"),
@@ -156,19 +156,19 @@ fn a_refused_restore_says_why_and_leaves_no_database() {
 
 #[test]
 fn only_the_operator_may_restore() {
-    let group = Archived::new(SQL, 1);
-    fs::write(group.path("token"), "the-token-of-the-operator").expect("file should be writable");
-    let sql = &group.serve(&["--token-file=token"])[0];
+    let cluster = Archived::new(SQL, 1);
+    fs::write(cluster.path("token"), "the-token-of-the-operator").expect("file should be writable");
+    let sql = &cluster.serve(&["--token-file=token"])[0];
     for path in ["/default/restore", "/default/fork/new"] {
         assert!(refusal(sql, path, &now()).contains("AUTH_REJECTED"));
     }
 }
 
 #[test]
-fn a_store_that_fails_costs_no_write_and_is_reported() {
-    let group = Archived::new(SQL, 1);
-    fs::write(group.path("archive"), "no directory").expect("file should be writable");
-    let sql = &group.serve(&[])[0];
+fn archive_failure_is_reported_and_does_not_block_writes() {
+    let cluster = Archived::new(SQL, 1);
+    fs::write(cluster.path("archive"), "no directory").expect("file should be writable");
+    let sql = &cluster.serve(&[])[0];
     create(sql, "ada");
     let wait_for = |part: &str, read: &dyn Fn() -> String| {
         eventually(|| Some(read()).filter(|text| text.contains(part)).ok_or_else(read))
@@ -179,6 +179,6 @@ fn a_store_that_fails_costs_no_write_and_is_reported() {
     let metrics = wait_for(metric, &|| sql.call("GET /metrics", "").1);
     assert!(!metrics.contains(&format!("{metric}0")));
 
-    fs::remove_file(group.path("archive")).expect("file should exist");
+    fs::remove_file(cluster.path("archive")).expect("file should exist");
     wait_for(r#""behind_since":null"#, &|| manage(sql, "GET", "", ""));
 }

@@ -11,7 +11,7 @@ use program::Program;
 const SQL: &str = env!("CARGO_BIN_EXE_sql");
 
 #[test]
-fn foreign_web_pages_are_refused() {
+fn unknown_origins_and_hosts_are_rejected() {
     let sql = Program::start(SQL, &["--allow-host=db.test"]);
     for call in ["POST /v2/pipeline", "PUT /file", "GET /file"] {
         let foreign = ["Host: localhost", "Origin: https://evil.test"];
@@ -22,7 +22,7 @@ fn foreign_web_pages_are_refused() {
 }
 
 #[test]
-fn the_head_of_a_request_has_a_bound() {
+fn header_size_is_limited() {
     let sql = Program::start(SQL, &[]);
     let status = |bytes| sql.status("GET /v2", &[&format!("Cookie: {}", "x".repeat(bytes))]);
     assert_eq!(status(30_000), Some(200));
@@ -30,7 +30,7 @@ fn the_head_of_a_request_has_a_bound() {
 }
 
 #[test]
-fn a_byte_after_a_call_does_not_hide_that_its_caller_has_left() {
+fn disconnect_is_detected_after_trailing_bytes() {
     let sql = Program::start(SQL, &[]);
     let endless =
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";

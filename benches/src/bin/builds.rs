@@ -9,13 +9,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use little_raft_benches::{
-    Group, Options, Pace, RECORD_BYTES, Report, Spread, be_replica_if_asked,
+    Group, Options, WriteStats, RECORD_BYTES, Report, Spread, run_replica_if_child,
 };
 
 const CLIENTS: [u64; 3] = [1, 64, 256];
 
 fn main() -> ExitCode {
-    be_replica_if_asked();
+    run_replica_if_child();
     let options = Options::from_command_line();
     let before: PathBuf = options
         .find("--before")
@@ -68,8 +68,8 @@ fn tell(
     report: &mut Report,
     name: &str,
     unit: &'static str,
-    paces: &[Vec<Pace>; 2],
-    pick: fn(&Pace) -> f64,
+    paces: &[Vec<WriteStats>; 2],
+    pick: fn(&WriteStats) -> f64,
 ) {
     let [before, after] = paces
         .each_ref()

@@ -1,10 +1,10 @@
-//! Measures how long writes are unavailable after the leader is killed or paused. With `--calm`,
-//! checks that the cluster keeps its leader under load. With `--lame`, measures how much a paused
+//! Measures how long writes are unavailable after the leader is killed or paused. With `--no-faults`,
+//! checks that the cluster keeps its leader under load. With `--paused-follower`, measures how much a paused
 //! follower reduces throughput.
 //!
 //! - `failover [--witness] [--rounds 7] [--dir path] [--json]`
-//! - `failover --calm [--minutes 5] [--clients 64] [--dir path] [--json]`
-//! - `failover --lame [--rounds 7] [--clients 64] [--dir path] [--json]`
+//! - `failover --no-faults [--minutes 5] [--clients 64] [--dir path] [--json]`
+//! - `failover --paused-follower [--rounds 7] [--clients 64] [--dir path] [--json]`
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -12,7 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use little_raft_benches::{
-    Bound, Group, Options, RECORD_BYTES, Report, Spread, be_replica_if_asked,
+    Bound, Group, Options, RECORD_BYTES, Report, Spread, run_replica_if_child,
 };
 
 const BAR_MILLIS: f64 = 700.0;
@@ -22,33 +22,33 @@ const CLIENTS: u64 = 4;
 const UNDER_LOAD: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy)]
-enum Blow {
+enum Fault {
     Kill,
     Pause,
 }
 
 fn main() -> ExitCode {
-    be_replica_if_asked();
+    run_replica_if_child();
     let options = Options::from_command_line();
     let mut report = Report::new("failover", &options);
     let dir = options.find::<PathBuf>("--dir");
     let mut group = Group::start_with(dir, RECORD_BYTES, options.has("--witness"));
-    if options.has("--calm") {
-        calm(&mut group, &mut report, &options);
-    } else if options.has("--lame") {
-        lame(&mut group, &mut report, &options);
+    if options.has("--no-faults") {
+        no_faults(&mut group, &mut report, &options);
+    } else if options.has("--paused-follower") {
+        paused_follower(&mut group, &mut report, &options);
     } else {
-        blows(&mut group, &mut report, options.or("--rounds", 7));
+        measure_failovers(&mut group, &mut report, options.or("--rounds", 7));
     }
     drop(group);
     report.finish()
 }
 
-fn blows(group: &mut Group, report: &mut Report, rounds: u32) {
+fn measure_failovers(group: &mut Group, report: &mut Report, rounds: u32) {
     let (mut killed, mut paused) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
-        killed.push(gap(group, Blow::Kill));
-        paused.push(gap(group, Blow::Pause));
+        killed.push(gap(group, Fault::Kill));
+        paused.push(gap(group, Fault::Pause));
     }
     let bound = Bound::AtMost(BAR_MILLIS);
     report.bar(
@@ -67,24 +67,24 @@ fn blows(group: &mut Group, report: &mut Report, rounds: u32) {
 
 /// Kills or pauses the leader, and returns the milliseconds until another replica acknowledges a
 /// new write. Restores the old leader afterward.
-fn gap(group: &mut Group, blow: Blow) -> f64 {
+fn gap(group: &mut Group, fault: Fault) -> f64 {
     group.settle();
     let leader = group.leader();
     group.at(leader).begin_load(CLIENTS);
     thread::sleep(UNDER_LOAD);
     let others: Vec<u64> = group.writers().filter(|id| *id != leader).collect();
-    match blow {
-        Blow::Kill => group.at(leader).kill(),
-        Blow::Pause => group.at(leader).pause(),
+    match fault {
+        Fault::Kill => group.at(leader).kill(),
+        Fault::Pause => group.at(leader).pause(),
     }
     for id in &others {
         group.at(*id).probe();
     }
     let waited = others.iter().map(|id| group.at(*id).probed());
     let waited = waited.min().expect("another replica should accept writes");
-    match blow {
-        Blow::Kill => group.restart(leader),
-        Blow::Pause => {
+    match fault {
+        Fault::Kill => group.restart(leader),
+        Fault::Pause => {
             group.at(leader).resume();
             group.at(leader).end_load();
         }
@@ -94,7 +94,7 @@ fn gap(group: &mut Group, blow: Blow) -> f64 {
 
 /// Measures the throughput with a paused follower, relative to the throughput with all three
 /// replicas.
-fn lame(group: &mut Group, report: &mut Report, options: &Options) {
+fn paused_follower(group: &mut Group, report: &mut Report, options: &Options) {
     const TIME: Duration = Duration::from_secs(2);
     let clients = options.or("--clients", 64);
     let (mut with_all, mut with_two) = (Vec::new(), Vec::new());
@@ -119,7 +119,7 @@ fn lame(group: &mut Group, report: &mut Report, options: &Options) {
 }
 
 /// Checks that the term does not change under full load.
-fn calm(group: &mut Group, report: &mut Report, options: &Options) {
+fn no_faults(group: &mut Group, report: &mut Report, options: &Options) {
     let minutes: f64 = options.or("--minutes", 5.0);
     let leader = group.leader();
     let before = group.at(leader).status();

@@ -7,13 +7,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use little_raft_benches::{
-    Bound, Group, Options, RECORD_BYTES, Report, Spread, be_replica_if_asked,
+    Bound, Group, Options, RECORD_BYTES, Report, Spread, run_replica_if_child,
 };
 
 const CLIENTS: u64 = 256;
 
 fn main() -> ExitCode {
-    be_replica_if_asked();
+    run_replica_if_child();
     let options = Options::from_command_line();
     let mut report = Report::new("record", &options);
     let time = Duration::from_secs_f64(options.or("--seconds", 3.0));

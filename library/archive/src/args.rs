@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 
-use crate::{Archive, ArchiveError, HistoryId, Key, Moment, Settings, time};
+use crate::{Archive, ArchiveError, TimelineId, Key, RecoveryTarget, Settings, time};
 
 /// The flags for a replica that writes an archive.
 #[derive(Args, Clone, Debug)]
@@ -39,7 +39,7 @@ pub struct KeyArgs {
 
 /// The flags that select a point in time.
 #[derive(Args, Clone, Debug)]
-pub struct MomentArgs {
+pub struct RecoveryTargetArgs {
     /// The encryption key.
     #[command(flatten)]
     pub key: KeyArgs,
@@ -52,7 +52,7 @@ pub struct MomentArgs {
     pub at_cluster_time: Option<SystemTime>,
     /// Timeline in which to look up the point in time. Required if more than one matches.
     #[arg(long, value_name = "ID")]
-    pub from_history: Option<HistoryId>,
+    pub from_timeline: Option<TimelineId>,
 }
 
 /// The flags that control what a restore writes.
@@ -62,7 +62,7 @@ pub struct AccessArgs {
     #[arg(long)]
     pub dry_run: bool,
     /// Restore without write access to the archive. Pass the same point in time to all members
-    /// instead of --history.
+    /// instead of --timeline.
     #[arg(long)]
     pub read_only: bool,
 }
@@ -112,7 +112,7 @@ impl KeyArgs {
     }
 }
 
-impl MomentArgs {
+impl RecoveryTargetArgs {
     /// Opens the archive at `url`, restricted to the selected timeline if there is one.
     ///
     /// # Errors
@@ -120,9 +120,9 @@ impl MomentArgs {
     pub fn open(&self, url: &str) -> Result<Archive, ArchiveError> {
         let archive = self.key.open(url)?;
         Ok(self
-            .from_history
+            .from_timeline
             .into_iter()
-            .fold(archive, Archive::in_history))
+            .fold(archive, Archive::in_timeline))
     }
 
     /// Returns whether a time was given.
@@ -131,10 +131,10 @@ impl MomentArgs {
     }
 
     /// Returns the selected recovery target.
-    pub fn moment<M>(&self) -> Moment<M> {
-        let at = self.at.map(Moment::At);
-        at.or(self.at_cluster_time.map(Moment::ClusterTime))
-            .unwrap_or(Moment::Newest)
+    pub fn moment<M>(&self) -> RecoveryTarget<M> {
+        let at = self.at.map(RecoveryTarget::At);
+        at.or(self.at_cluster_time.map(RecoveryTarget::ClusterTime))
+            .unwrap_or(RecoveryTarget::Newest)
     }
 }
 

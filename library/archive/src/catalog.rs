@@ -3,32 +3,32 @@
 use object_store::ObjectMeta;
 
 use crate::bucket::Bucket;
-use crate::clock::{Sample, WallClock};
+use crate::clock::{ClockSample, WallClock};
 use crate::error::{ArchiveError, Result};
-use crate::names::{HistoryId, SegmentName, SnapshotName};
-use crate::segment::{End, Segment};
+use crate::names::{TimelineId, SegmentName, SnapshotName};
+use crate::segment::{ChainEnd, Segment};
 
 impl Bucket {
     /// Returns the snapshots, oldest first.
-    pub fn snapshots(&self, history: HistoryId) -> Result<Vec<SnapshotName>> {
-        self.names(&history.snapshots(), SnapshotName::parse)
+    pub fn snapshots(&self, timeline: TimelineId) -> Result<Vec<SnapshotName>> {
+        self.names(&timeline.snapshots(), SnapshotName::parse)
     }
 
     /// Returns the archived clock samples, oldest first.
-    pub fn samples(&self, history: HistoryId) -> Result<Vec<Sample>> {
-        self.names(&history.clock(), Sample::parse)
+    pub fn samples(&self, timeline: TimelineId) -> Result<Vec<ClockSample>> {
+        self.names(&timeline.clock(), ClockSample::parse)
     }
 
     /// Returns the wall clock of the timeline that ends with `end`.
-    pub fn wall_clock(&self, end: &End) -> Result<WallClock> {
-        Ok(WallClock::new(self.samples(end.history.id)?, end.clock))
+    pub fn wall_clock(&self, end: &ChainEnd) -> Result<WallClock> {
+        Ok(WallClock::new(self.samples(end.timeline.id)?, end.clock))
     }
 
     /// Returns the hourly segment directories, oldest first, starting with the one that contains
     /// `first`.
-    pub fn hours(&self, history: HistoryId, first: SegmentName) -> Result<Vec<String>> {
-        let (first, mut hours) = (first.folder(history), Vec::new());
-        for day in self.folders(&history.log())? {
+    pub fn hours(&self, timeline: TimelineId, first: SegmentName) -> Result<Vec<String>> {
+        let (first, mut hours) = (first.folder(timeline), Vec::new());
+        for day in self.folders(&timeline.log())? {
             if day >= first || first.starts_with(&day) {
                 hours.extend(self.folders(&day)?);
             }
@@ -44,15 +44,15 @@ impl Bucket {
 
     /// Returns the end of a timeline, if it has a segment. Corrupt segments are skipped, so that
     /// one of them cannot block all restores.
-    pub fn end(&self, history: HistoryId) -> Result<Option<End>> {
+    pub fn end(&self, timeline: TimelineId) -> Result<Option<ChainEnd>> {
         let first_whole = |segments: Vec<SegmentName>| {
             let mut ends = segments
                 .into_iter()
                 .rev()
-                .map(|segment| self.end_of(history, segment));
+                .map(|segment| self.end_of(timeline, segment));
             ends.find(|end| !matches!(end, Err(ArchiveError::Damaged { .. })))
         };
-        for day in self.folders(&history.log())?.iter().rev() {
+        for day in self.folders(&timeline.log())?.iter().rev() {
             for hour in self.folders(day)?.iter().rev() {
                 if let Some(end) = first_whole(self.segments(hour)?) {
                     return end.map(Some);
@@ -62,8 +62,8 @@ impl Bucket {
         first_whole(vec![SegmentName::BEGIN]).transpose()
     }
 
-    pub fn end_of(&self, history: HistoryId, segment: SegmentName) -> Result<End> {
-        Ok(self.read::<Segment>(&segment.path(history))?.end)
+    pub fn end_of(&self, timeline: TimelineId, segment: SegmentName) -> Result<ChainEnd> {
+        Ok(self.read::<Segment>(&segment.path(timeline))?.end)
     }
 
     pub fn names<N: Ord>(&self, folder: &str, parse: fn(&str) -> Option<N>) -> Result<Vec<N>> {

@@ -1,14 +1,14 @@
 //! Translates between cluster time and wall-clock time.
 //!
 //! Entries and object names use cluster time, which follows a jump of the leader's wall clock at
-//! only 0.1 s per second. Users specify wall-clock times, so the writer archives [`Sample`]s of
+//! only 0.1 s per second. Users specify wall-clock times, so the writer archives [`ClockSample`]s of
 //! both clocks, and readers interpolate between them.
 
 use std::time::SystemTime;
 
 use little_raft_core::codec_struct;
 
-use crate::time::{moment, nanos};
+use crate::time::{system_time, nanos};
 
 /// The change of the offset, in nanoseconds, at which the writer archives a sample. A larger change
 /// between two consecutive samples is therefore a jump.
@@ -18,14 +18,14 @@ const SETTLED: u64 = STEP / 10;
 
 /// A simultaneous reading of both clocks, in nanoseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Sample {
+pub(crate) struct ClockSample {
     pub cluster: u64,
     pub wall: u64,
 }
 
-codec_struct! { Sample { cluster, wall } }
+codec_struct! { ClockSample { cluster, wall } }
 
-impl Sample {
+impl ClockSample {
     /// Reads both clocks, and retries if the thread was preempted in between.
     pub fn read(cluster: impl Fn() -> u64, wall: fn() -> SystemTime) -> Self {
         loop {
@@ -75,15 +75,15 @@ fn saturate(value: i128) -> u64 {
 
 /// A filter that selects the samples to archive.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Recorder {
-    archived: Sample,
+pub(crate) struct SampleFilter {
+    archived: ClockSample,
     /// The newest sample. Its offset is within [`STEP`] of the archived one.
-    pub latest: Sample,
+    pub latest: ClockSample,
 }
 
-impl Recorder {
+impl SampleFilter {
     /// Continues after the last archived sample and the sample of the last segment.
-    pub fn resume(archived: Option<Sample>, latest: Sample) -> Self {
+    pub fn resume(archived: Option<ClockSample>, latest: ClockSample) -> Self {
         let archived = archived.unwrap_or_default();
         let latest = latest.max(archived);
         Self { archived, latest }
@@ -91,12 +91,12 @@ impl Recorder {
 
     /// Takes a new reading, and returns the samples to archive, if any. The previous reading is one
     /// of them, so that readers can locate a jump precisely.
-    pub fn observe(&mut self, mut now: Sample) -> Option<[Sample; 2]> {
+    pub fn observe(&mut self, mut now: ClockSample) -> Option<[ClockSample; 2]> {
         // After a restart, cluster time can be earlier than the end of the archive.
         now.cluster = now.cluster.max(self.latest.cluster.saturating_add(1));
         let was_in_sync = self.archived.offset() == 0;
         if now.wall.abs_diff(now.cluster) < if was_in_sync { STEP } else { SETTLED } {
-            now = Sample::in_sync(now.cluster);
+            now = ClockSample::in_sync(now.cluster);
         }
         let previous = std::mem::replace(&mut self.latest, now);
         let has_settled = now.offset() == 0 && !was_in_sync;
@@ -111,7 +111,7 @@ impl Recorder {
 #[derive(Clone, Debug)]
 pub struct WallClock {
     /// Ordered by cluster time, and never empty.
-    samples: Vec<Sample>,
+    samples: Vec<ClockSample>,
 }
 
 /// The result of translating a wall-clock time to cluster time.
@@ -126,7 +126,7 @@ pub(crate) enum Translation {
 
 impl WallClock {
     /// Combines the archived samples with the sample of the last segment.
-    pub(crate) fn new(mut samples: Vec<Sample>, latest: Sample) -> Self {
+    pub(crate) fn new(mut samples: Vec<ClockSample>, latest: ClockSample) -> Self {
         samples.push(latest);
         samples.sort();
         samples.dedup();
@@ -136,16 +136,16 @@ impl WallClock {
     /// Returns the wall-clock time that corresponds to a cluster time, such as
     /// [`Context::time`](little_raft::Context::time), in nanoseconds since the Unix epoch.
     pub fn at(&self, cluster: u64) -> SystemTime {
-        moment(self.sample_at(cluster).wall)
+        system_time(self.sample_at(cluster).wall)
     }
 
-    fn sample_at(&self, cluster: u64) -> Sample {
+    fn sample_at(&self, cluster: u64) -> ClockSample {
         let next = self.samples.partition_point(|sample| sample.cluster <= cluster);
         let from = self.samples[next.saturating_sub(1)];
         match self.samples.get(next) {
             Some(&to) if next > 0 && is_steady(from, to) => {
                 let wall = interpolate(cluster, [from.cluster, to.cluster], [from.wall, to.wall]);
-                Sample { cluster, wall }
+                ClockSample { cluster, wall }
             }
             _ => from.moved_to(cluster),
         }
@@ -156,7 +156,7 @@ impl WallClock {
         let pairs = self.samples.windows(2);
         let jumps = pairs.filter(|pair| pair[0].drift(pair[1]) >= STEP && !is_steady(pair[0], pair[1]));
         jumps
-            .map(|pair| (moment(pair[0].wall), moment(pair[1].wall)))
+            .map(|pair| (system_time(pair[0].wall), system_time(pair[1].wall)))
             .collect()
     }
 
@@ -194,7 +194,7 @@ impl WallClock {
     }
 
     /// Returns the samples that cover a range of cluster time.
-    fn between(&self, first: u64, last: u64) -> Vec<Sample> {
+    fn between(&self, first: u64, last: u64) -> Vec<ClockSample> {
         let inner = self.samples.iter().copied();
         let inner = inner.filter(|sample| first < sample.cluster && sample.cluster < last);
         // A jump that is in progress at `last` must remain visible.
@@ -209,13 +209,13 @@ impl WallClock {
 }
 
 /// Returns whether both clocks ran at about the same rate between two samples.
-fn is_steady(from: Sample, to: Sample) -> bool {
+fn is_steady(from: ClockSample, to: ClockSample) -> bool {
     let (drift, elapsed) = (from.drift(to), to.cluster.saturating_sub(from.cluster));
     drift < STEP && drift <= elapsed / 2 + SETTLED
 }
 
 /// Returns whether the wall clock may have shown `wall` between two samples that enclose a jump.
-fn is_near_jump(wall: u64, from: Sample, to: Sample) -> bool {
+fn is_near_jump(wall: u64, from: ClockSample, to: ClockSample) -> bool {
     let elapsed = to.cluster.saturating_sub(from.cluster).max(STEP);
     let is_within = |distance: Option<u64>| distance.is_some_and(|distance_nanos| distance_nanos <= elapsed);
     is_within(wall.checked_sub(from.wall)) || is_within(to.wall.checked_sub(wall))
@@ -237,27 +237,27 @@ mod tests {
 
     /// A leader whose cluster time follows its wall clock as in the library.
     struct Leader {
-        now: Sample,
-        recorder: Recorder,
-        archived: Vec<Sample>,
+        now: ClockSample,
+        recorder: SampleFilter,
+        archived: Vec<ClockSample>,
     }
 
     impl Leader {
         fn new() -> Self {
-            let now = Sample::in_sync(START);
+            let now = ClockSample::in_sync(START);
             Self {
                 now,
-                recorder: Recorder::resume(None, now),
+                recorder: SampleFilter::resume(None, now),
                 archived: Vec::new(),
             }
         }
 
         /// Advances the clocks, and returns the readings.
-        fn run(&mut self, seconds: u64) -> Vec<Sample> {
+        fn run(&mut self, seconds: u64) -> Vec<ClockSample> {
             let tick = |_| {
                 let (wall, cluster) = (self.now.wall + TICK, self.now.cluster + TICK);
                 let cluster = wall.clamp(cluster - TICK / 10, cluster + TICK / 10);
-                self.now = Sample { cluster, wall };
+                self.now = ClockSample { cluster, wall };
                 let samples = self.recorder.observe(self.now);
                 self.archived.extend(samples.into_iter().flatten());
                 self.now
@@ -271,10 +271,10 @@ mod tests {
 
         fn find(&self, wall: u64) -> Translation {
             let latest = self.recorder.latest;
-            WallClock::new(self.archived.clone(), latest).find(moment(wall), START, latest.cluster)
+            WallClock::new(self.archived.clone(), latest).find(system_time(wall), START, latest.cluster)
         }
 
-        fn assert_translates(&self, readings: &[Sample]) {
+        fn assert_translates(&self, readings: &[ClockSample]) {
             for reading in readings {
                 let found = self.find(reading.wall);
                 let is_close = |time: u64| time.abs_diff(reading.cluster) <= 2 * SETTLED;
@@ -341,7 +341,7 @@ mod tests {
         let mut leader = Leader::new();
         leader.run(100);
         // Cluster time resumes at the last entry, although the archive ends later.
-        leader.now = Sample::in_sync(START + 50 * STEP);
+        leader.now = ClockSample::in_sync(START + 50 * STEP);
         let after = leader.run(100);
         assert!(after[..99].iter().all(|sample| leader.is_ambiguous(sample.wall)));
         leader.assert_translates(&after[104..]);

@@ -8,7 +8,7 @@ use little_raft::error::ReadError;
 use little_raft_tools::RecoverError;
 
 use crate::time::Utc;
-use crate::{Contents, HistoryId};
+use crate::{Contents, TimelineId};
 
 pub(crate) type Result<T, E = ArchiveError> = std::result::Result<T, E>;
 
@@ -96,16 +96,16 @@ pub enum ArchiveError {
         "point in time not found in the archive: {0}; run `archive list` to see what can be \
          restored"
     )]
-    NoSuchMoment(String),
+    TargetNotFound(String),
     /// Entries before the requested point in time are missing.
     #[error(
-        "timeline {history} has a gap after '{}' {}; choose a point in time outside the gap",
+        "timeline {timeline} has a gap after '{}' {}; choose a point in time outside the gap",
         Utc(*after),
         until.map_or("and no later snapshot".into(), |time| format!("and resumes at '{}'", Utc::after(time)))
     )]
     Gap {
         /// The id of the timeline.
-        history: HistoryId,
+        timeline: TimelineId,
         /// The last restorable time before the gap.
         after: SystemTime,
         /// The first restorable time after the gap, if any.
@@ -115,7 +115,7 @@ pub enum ArchiveError {
     /// unknown.
     #[error(
         "the archive may lack the last changes of revision {revision}, for example to permissions; \
-         for its last archived state, use --from-history {history} --at-cluster-time {} ({cause})",
+         for its last archived state, use --from-timeline {timeline} --at-cluster-time {} ({cause})",
         // Rounding this time could drop the last entry, or move it into the gap.
         humantime::format_rfc3339_nanos(*cluster_time)
     )]
@@ -123,55 +123,55 @@ pub enum ArchiveError {
         /// The revision.
         revision: u64,
         /// The id of the timeline.
-        history: HistoryId,
-        /// The last [cluster time](crate::Moment::ClusterTime) before the missing entries.
+        timeline: TimelineId,
+        /// The last [cluster time](crate::RecoveryTarget::ClusterTime) before the missing entries.
         cluster_time: SystemTime,
         /// The gap or the corrupt object.
         cause: Box<Self>,
     },
     /// More than one timeline matches. The error lists the candidates.
     #[error(
-        "more than one timeline matches; choose one with --from-history:\n{}",
+        "more than one timeline matches; choose one with --from-timeline:\n{}",
         .0.to_string().trim_end()
     )]
     Ambiguous(Contents),
     /// The leader's wall clock jumped, so that it skipped or repeated the requested time.
     #[error(
-        "the time is ambiguous in timeline {history}, because the leader's clock skipped or \
+        "the time is ambiguous in timeline {timeline}, because the leader's clock skipped or \
          repeated it; use --at-cluster-time with {}",
         Vec::from_iter(cluster_times.iter().map(|time| format!("'{}'", Utc(*time)))).join(" or ")
     )]
     AmbiguousTime {
         /// The id of the timeline.
-        history: HistoryId,
-        /// The candidate [cluster times](crate::Moment::ClusterTime).
+        timeline: TimelineId,
+        /// The candidate [cluster times](crate::RecoveryTarget::ClusterTime).
         cluster_times: Vec<SystemTime>,
     },
     /// The timeline does not exist.
     #[error(
         "timeline {0} not found in the archive; run `archive list` to see the available timelines"
     )]
-    NoSuchHistory(HistoryId),
+    TimelineNotFound(TimelineId),
     /// The timeline was not created by a restore.
     #[error(
         "timeline {0} was not created by a restore, so no member can be restored into it; to \
-         restore a point in time from it, use --from-history"
+         restore a point in time from it, use --from-timeline"
     )]
-    NotRestored(HistoryId),
+    NotRestored(TimelineId),
     /// The timeline was created for a different cluster.
     #[error(
         "timeline {0} was created for different members or a different cluster token; use the \
          same values for every member"
     )]
-    OtherMembers(HistoryId),
+    OtherMembers(TimelineId),
     /// Another member of this cluster has already been restored.
     #[error(
         "another member has already been restored to '{time}' and created timeline {0}; restore \
-         this member with `--history {0}` instead of a point in time; to use a different point in \
+         this member with `--timeline {0}` instead of a point in time; to use a different point in \
          time, start over with that member or use a new cluster token for all members",
         time = Utc(*.1)
     )]
-    Opened(HistoryId, SystemTime),
+    AlreadyRestored(TimelineId, SystemTime),
     /// The state machine failed during a replay.
     #[error("cannot apply the archived entries: {0}")]
     Replay(io::Error),

@@ -5,7 +5,7 @@
 //! for any state machine.
 //!
 //! - [`Archive::write`] archives a running cluster.
-//! - [`Archive::replay`] replays a new state machine up to a [`Moment`], and [`Past::restore`]
+//! - [`Archive::replay`] replays a new state machine up to a [`RecoveryTarget`], and [`PastState::restore`]
 //!   creates a new cluster from the result.
 //! - [`Archive::contents`] lists the time ranges that can be restored.
 //!
@@ -24,7 +24,7 @@ mod bucket;
 mod catalog;
 mod clock;
 mod error;
-mod history;
+mod timeline;
 mod http;
 mod names;
 mod read;
@@ -49,10 +49,10 @@ use object_store::ObjectStore;
 use crate::bucket::Bucket;
 pub use crate::clock::WallClock;
 pub use crate::error::ArchiveError;
-pub use crate::history::Branch;
-pub use crate::names::HistoryId;
+pub use crate::timeline::Branch;
+pub use crate::names::TimelineId;
 use crate::names::SnapshotName;
-pub use crate::read::{Contents, Moment, Overview, Past, Span};
+pub use crate::read::{Contents, RecoveryTarget, TimelineSummary, PastState, Span};
 use crate::request::Timeouts;
 pub use crate::seal::Key;
 #[cfg(feature = "clap")]
@@ -64,7 +64,7 @@ pub use crate::write::{Archiver, Settings, Status};
 pub struct Archive {
     bucket: Bucket,
     /// The timeline to which lookups are restricted.
-    only: Option<HistoryId>,
+    only: Option<TimelineId>,
     /// The cluster to whose timelines lookups are restricted.
     cluster: Option<u64>,
     /// An exclusive upper bound on the snapshots that a replay may use.
@@ -123,7 +123,7 @@ impl Archive {
 
     /// Restricts lookups to one timeline. This is required if more than one matches a recovery
     /// target.
-    pub fn in_history(mut self, id: HistoryId) -> Self {
+    pub fn in_timeline(mut self, id: TimelineId) -> Self {
         self.only = Some(id);
         self
     }
@@ -135,7 +135,7 @@ impl Archive {
         self
     }
 
-    /// Starts a replay to the [newest](Moment::Newest) state from a snapshot before `time`, or from
+    /// Starts a replay to the [newest](RecoveryTarget::Newest) state from a snapshot before `time`, or from
     /// the first snapshot after the last gap if that is later. The state machine then observes all
     /// commands since that snapshot.
     pub fn since(mut self, time: SystemTime) -> Self {
@@ -145,8 +145,8 @@ impl Archive {
 
     /// Restricts replays to the timeline of `past`, and to snapshots older than the one it used.
     /// Use this if the state turns out to be corrupt after a replay.
-    pub fn before_snapshot_of<M>(mut self, past: &Past<M>) -> Self {
+    pub fn before_snapshot_of<M>(mut self, past: &PastState<M>) -> Self {
         self.before = Some(past.snapshot);
-        self.in_history(past.history)
+        self.in_timeline(past.timeline)
     }
 }

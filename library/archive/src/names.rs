@@ -7,17 +7,17 @@ use std::str::FromStr;
 use chrono::NaiveDateTime;
 use little_raft_core::codec_struct;
 
-use crate::clock::Sample;
+use crate::clock::ClockSample;
 use crate::time::calendar;
 
 /// The directory that contains one record per timeline.
-pub(crate) const HISTORIES: &str = "histories";
+pub(crate) const TIMELINES_DIR: &str = "histories";
 const TIME: &str = "%FT%H%M%S%.9fZ";
 
 /// The id of a timeline, which contains everything that one cluster has archived. It is random, and
 /// is displayed as 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct HistoryId(pub u64);
+pub struct TimelineId(pub u64);
 
 /// The name of a segment, which is derived from the previous segment. Two competing writers
 /// therefore choose the same name, and only one can create it.
@@ -39,12 +39,12 @@ pub(crate) struct SnapshotName {
 }
 
 codec_struct! {
-    HistoryId { 0 }
+    TimelineId { 0 }
     SegmentName { number, from }
     SnapshotName { time, segment, revision }
 }
 
-impl HistoryId {
+impl TimelineId {
     pub(crate) fn log(self) -> String {
         format!("{self}/log")
     }
@@ -67,13 +67,13 @@ impl HistoryId {
     }
 }
 
-impl fmt::Display for HistoryId {
+impl fmt::Display for TimelineId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
     }
 }
 
-impl FromStr for HistoryId {
+impl FromStr for TimelineId {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -87,16 +87,16 @@ impl SegmentName {
     pub const BEGIN: Self = Self { number: 0, from: 0 };
 
     /// Returns the directory for the segment's hour.
-    pub fn folder(self, history: HistoryId) -> String {
-        format!("{}/{}", history.log(), calendar(self.from).format("%F/%H"))
+    pub fn folder(self, timeline: TimelineId) -> String {
+        format!("{}/{}", timeline.log(), calendar(self.from).format("%F/%H"))
     }
 
-    pub fn path(self, history: HistoryId) -> String {
+    pub fn path(self, timeline: TimelineId) -> String {
         if self == Self::BEGIN {
-            return format!("{}/begin", history.log());
+            return format!("{}/begin", timeline.log());
         }
         let from = calendar(self.from).format(TIME);
-        format!("{}/{from}_{}", self.folder(history), self.number)
+        format!("{}/{from}_{}", self.folder(timeline), self.number)
     }
 
     pub fn parse(file: &str) -> Option<Self> {
@@ -107,8 +107,8 @@ impl SegmentName {
 }
 
 impl SnapshotName {
-    pub fn path(self, history: HistoryId) -> String {
-        let (folder, time) = (history.snapshots(), calendar(self.time).format(TIME));
+    pub fn path(self, timeline: TimelineId) -> String {
+        let (folder, time) = (timeline.snapshots(), calendar(self.time).format(TIME));
         format!("{folder}/{time}_{}_{}", self.segment, self.revision)
     }
 
@@ -122,10 +122,10 @@ impl SnapshotName {
     }
 }
 
-impl Sample {
-    pub fn path(self, history: HistoryId) -> String {
+impl ClockSample {
+    pub fn path(self, timeline: TimelineId) -> String {
         let [cluster, wall] = [self.cluster, self.wall].map(|nanos| calendar(nanos).format(TIME));
-        format!("{}/{cluster}_{wall}", history.clock())
+        format!("{}/{cluster}_{wall}", timeline.clock())
     }
 
     pub fn parse(file: &str) -> Option<Self> {

@@ -142,7 +142,7 @@ mod tests {
     const CONTENT: &[u8] = b"a secret that is too short to be packed";
 
     #[test]
-    fn each_flipped_bit_each_lost_end_and_another_name_are_noticed() {
+    fn bit_flips_truncation_and_renaming_are_detected() {
         for key in [None, Key::new(&[1; 32])] {
             let open = |name, object: &[u8]| unseal(key.as_ref(), name, object);
             let object = seal(key.as_ref(), "name", CONTENT).expect("sealing should succeed");
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn object_of_another_version_is_not_corrupted() {
+    fn object_of_another_version_is_not_reported_as_corrupt() {
         for content in [&b"LRA9p...."[..], b"LRA2p...."] {
             let object = [content, &checksum("name", content)].concat();
             let result = unseal(None, "name", &object);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn only_its_key_opens_an_object_and_only_under_its_name() {
+    fn decryption_requires_matching_key_and_name() {
         let (key, other) = (Key::new(&[1; 32]), Key::new(&[2; 32]));
         let object = seal(key.as_ref(), "name", CONTENT).expect("sealing should succeed");
         let plain = seal(None, "name", CONTENT).expect("sealing should succeed");

@@ -5,19 +5,19 @@ use little_raft::raw::Position;
 use little_raft::storage::Entry;
 use little_raft_core::codec_struct;
 
-use crate::clock::Sample;
-use crate::history::History;
+use crate::clock::ClockSample;
+use crate::timeline::Timeline;
 use crate::names::SegmentName;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
-    pub end: End,
+    pub end: ChainEnd,
     pub entries: Vec<Entry>,
 }
 
 /// The state of the chain after a segment, from which the next writer resumes.
 #[derive(Clone, Debug)]
-pub(crate) struct End {
+pub(crate) struct ChainEnd {
     /// The name of this segment.
     pub name: SegmentName,
     /// The number of the first segment since the last gap. If it is higher than this segment's
@@ -38,17 +38,17 @@ pub(crate) struct End {
     /// The interval at which the writer adds a segment while the cluster is idle, in nanoseconds.
     pub idle_interval: u64,
     /// The writer's latest reading of both clocks.
-    pub clock: Sample,
+    pub clock: ClockSample,
     /// A copy of the timeline's record, so that the timeline survives the loss of that object.
-    pub history: History,
+    pub timeline: Timeline,
 }
 
 codec_struct! {
     Segment { end, entries }
-    End { name, run, until, last, directories, revision, retention, idle_interval, clock, history }
+    ChainEnd { name, run, until, last, directories, revision, retention, idle_interval, clock, timeline }
 }
 
-impl End {
+impl ChainEnd {
     pub fn is_gap(&self) -> bool {
         self.run > self.name.number
     }

@@ -8,7 +8,7 @@ use little_raft::raw::{Position, Snapshot};
 use little_raft_core::codec_struct;
 
 use crate::bucket::Bucket;
-use crate::names::{HistoryId, SegmentName};
+use crate::names::{TimelineId, SegmentName};
 
 /// The uncompressed size of a part.
 const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 8 << 20 };
@@ -37,8 +37,8 @@ pub(crate) struct Parts {
 }
 
 impl Parts {
-    pub fn new(bucket: Bucket, history: HistoryId, begun: u64) -> Self {
-        let folder = history.parts_of(begun);
+    pub fn new(bucket: Bucket, timeline: TimelineId, begun: u64) -> Self {
+        let folder = timeline.parts_of(begun);
         Self {
             bucket,
             folder,

@@ -42,7 +42,7 @@ fn date(text: &str) -> Option<SystemTime> {
         zoned.map(|parsed| parsed.naive_utc()).or_else(|_| plain()).ok()
     })?;
     let nanos = time.and_utc().timestamp_nanos_opt()?;
-    Some(moment(nanos.try_into().ok()?))
+    Some(system_time(nanos.try_into().ok()?))
 }
 
 /// A wrapper that displays a time in a format that [`parse`] accepts, rounded down to a
@@ -64,19 +64,19 @@ impl fmt::Display for Utc {
 }
 
 /// Converts nanoseconds since the Unix epoch to a `SystemTime`.
-pub(crate) fn moment(nanos: u64) -> SystemTime {
+pub(crate) fn system_time(nanos: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_nanos(nanos)
 }
 
 pub(crate) fn nanos(time: SystemTime) -> u64 {
-    length(
+    duration_nanos(
         time.duration_since(SystemTime::UNIX_EPOCH)
             .unwrap_or_default(),
     )
 }
 
 /// Returns a duration in nanoseconds.
-pub(crate) fn length(duration: Duration) -> u64 {
+pub(crate) fn duration_nanos(duration: Duration) -> u64 {
     duration.as_nanos().try_into().unwrap_or(u64::MAX)
 }
 
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_is_in_utc_unless_it_has_a_zone() {
+    fn time_without_offset_is_utc() {
         for text in [
             "2026-12-20 03:12:00",
             "2026-12-20 03:12",

@@ -3,7 +3,7 @@
 //!
 //! Decoding [`Format::Wire`] never panics and never allocates more than the length of the input.
 
-mod lists;
+mod fields;
 mod macros;
 mod values;
 

@@ -4,7 +4,7 @@
 use alloc::boxed::Box;
 
 use crate::raft::Common;
-use crate::{Base, HardState, Write, codec_struct};
+use crate::{SnapshotMeta, HardState, Write, codec_struct};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disk {
@@ -16,7 +16,7 @@ pub(crate) struct Disk {
     /// issued yet.
     pub(crate) hard_state_write: u64,
     /// New snapshot metadata to include in the next write.
-    base: Option<Box<Base>>,
+    base: Option<Box<SnapshotMeta>>,
     /// When the disk last became busy or completed a write, or `None` if it is idle.
     pub(crate) busy_since: Option<u64>,
 }
@@ -76,7 +76,7 @@ impl Common {
     }
 
     /// Moves the start of the log past the snapshot `base`. The next write persists the change.
-    pub(crate) fn begin_log_after(&mut self, base: Base) {
+    pub(crate) fn begin_log_after(&mut self, base: SnapshotMeta) {
         self.log.begin_after(&base);
         self.disk.base = Some(Box::new(base));
         self.disk.save_hard_state();

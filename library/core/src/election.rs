@@ -23,7 +23,7 @@ use crate::follower::FollowerState;
 use crate::leader::Leader;
 use crate::message::{Body, RequestVote, RequestVoteReply, VoteKind};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Campaign, Position, RaftEvent, ReplicaId, VoteRefusal, codec_struct};
+use crate::{Campaign, Position, RaftEvent, ReplicaId, VoteRejection, codec_struct};
 
 /// The state of a candidate or pre-candidate.
 #[derive(Clone, Debug, Hash)]
@@ -127,26 +127,26 @@ impl Raft {
         // transfer is exempt, because the leader has given up its lease (see `Leader::has_lease`).
         let is_transfer = request.kind == VoteKind::Transfer;
         if term >= self.common.term && self.common.supports_leader() && !is_transfer {
-            let refusal = VoteRefusal::HasLeader(self.common.leader);
-            return self.common.report_refusal(from, refusal);
+            let refusal = VoteRejection::HasLeader(self.common.leader);
+            return self.common.report_rejection(from, refusal);
         }
         if !self.common.may_vote() {
-            return self.common.report_refusal(from, VoteRefusal::MayNotVote);
+            return self.common.report_rejection(from, VoteRejection::MayNotVote);
         }
         if !self.adopt_term(from, term, false) {
             return;
         }
         let common = &mut self.common;
         let refusal = match common.vote {
-            _ if term < common.term => Some(VoteRefusal::OldTerm),
-            Some(other) if other != from => Some(VoteRefusal::Voted(other)),
+            _ if term < common.term => Some(VoteRejection::StaleTerm),
+            Some(other) if other != from => Some(VoteRejection::Voted(other)),
             // If this term already has a leader, no vote is needed, and this replica may have lost
             // the record of its earlier vote.
-            None if common.follower.has_leader() => Some(VoteRefusal::HasLeader(common.leader)),
-            _ => common.reason_of_log(request.last),
+            None if common.follower.has_leader() => Some(VoteRejection::HasLeader(common.leader)),
+            _ => common.check_up_to_date(request.last),
         };
         if let Some(refusal) = refusal {
-            common.report_refusal(from, refusal);
+            common.report_rejection(from, refusal);
         } else if common.vote.is_none() {
             common.vote_for(from);
             common.reset_election_timer();
@@ -169,13 +169,13 @@ impl Raft {
         }
         let common = &mut self.common;
         let refusal = match common.leader {
-            _ if !common.may_vote() => Some(VoteRefusal::MayNotVote),
-            leader if supports_leader => Some(VoteRefusal::HasLeader(leader)),
-            _ if term < common.term => Some(VoteRefusal::OldTerm),
-            _ => common.reason_of_log(request.last),
+            _ if !common.may_vote() => Some(VoteRejection::MayNotVote),
+            leader if supports_leader => Some(VoteRejection::HasLeader(leader)),
+            _ if term < common.term => Some(VoteRejection::StaleTerm),
+            _ => common.check_up_to_date(request.last),
         };
         if let Some(refusal) = refusal {
-            common.report_refusal(from, refusal);
+            common.report_rejection(from, refusal);
         }
         let reply = request.reply(refusal.is_none());
         // Reply with the higher of the two terms. The candidate would drop a reply with a lower
@@ -188,8 +188,8 @@ impl Raft {
     /// Starts an election immediately if this replica is not eligible to lead and has just rejected
     /// a candidate for a stale log, because it is possible that no eligible replica has the latest
     /// entries.
-    fn campaign_for_log(&mut self, refusal: Option<VoteRefusal>) {
-        let Some(VoteRefusal::OldLog(last)) = refusal else {
+    fn campaign_for_log(&mut self, refusal: Option<VoteRejection>) {
+        let Some(VoteRejection::StaleLog(last)) = refusal else {
             return;
         };
         let common = &self.common;
@@ -199,7 +199,7 @@ impl Raft {
         // The leader may still be alive: it may itself have sent this request during an earlier
         // transfer.
         let is_free = matches!(self.state, ServerState::Follower) && !common.has_live_leader();
-        if is_free && can_help && !common.is_able_to_lead() {
+        if is_free && can_help && !common.is_eligible_to_lead() {
             self.election_timeout();
         }
     }
@@ -250,7 +250,7 @@ impl Raft {
     /// §3.10).
     pub(crate) fn handle_timeout_now(&mut self, from: ReplicaId) {
         let common = &self.common;
-        if common.leader == Some(from) && common.is_able_to_lead() && common.may_campaign() {
+        if common.leader == Some(from) && common.is_eligible_to_lead() && common.may_campaign() {
             let transfer = RaftEvent::Campaigns(Campaign::Transfer(from));
             self.common.out.events.push(transfer);
             self.become_candidate(VoteKind::Transfer);
@@ -294,12 +294,12 @@ impl Common {
     // ANCHOR_END: is_up_to_date
 
     /// Returns a rejection if the candidate's log, which ends at `last`, is not up-to-date.
-    fn reason_of_log(&self, last: Position) -> Option<VoteRefusal> {
-        (!self.is_up_to_date(last)).then_some(VoteRefusal::OldLog(last))
+    fn check_up_to_date(&self, last: Position) -> Option<VoteRejection> {
+        (!self.is_up_to_date(last)).then_some(VoteRejection::StaleLog(last))
     }
 
-    fn report_refusal(&mut self, candidate: ReplicaId, reason: VoteRefusal) {
-        let event = RaftEvent::VoteRefused(candidate, reason);
+    fn report_rejection(&mut self, candidate: ReplicaId, reason: VoteRejection) {
+        let event = RaftEvent::VoteRejected(candidate, reason);
         self.out.events.push(event);
     }
 

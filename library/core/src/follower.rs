@@ -71,7 +71,7 @@ impl Common {
             return Ok(());
         }
         let is_empty = append.entries.is_empty();
-        let matched = self.take_entries(prev, append.entries).max(self.committed);
+        let matched = self.merge_entries(prev, append.entries).max(self.committed);
         let follower = &mut self.follower;
         // Reply immediately if there is nothing to sync or if reads are waiting. Otherwise, reply
         // after the sync.
@@ -115,7 +115,7 @@ impl Common {
     ///
     /// Returns the index up to which the log matches the leader's. Entries that conflict with
     /// committed entries are ignored, because no correct leader sends them.
-    pub(crate) fn take_entries(&mut self, prev: u64, entries: Arc<[Entry]>) -> u64 {
+    pub(crate) fn merge_entries(&mut self, prev: u64, entries: Arc<[Entry]>) -> u64 {
         let (committed, log) = (self.committed, &self.log);
         let is_known =
             |entry: &&Entry| entry.position.index <= committed || log.contains(entry.position);
@@ -210,7 +210,7 @@ impl Common {
         Body::AppendEntriesReply(AppendEntriesReply {
             stamp,
             promise,
-            is_able_to_lead: self.is_able_to_lead() && !self.is_apply_stalled,
+            is_eligible_to_lead: self.is_eligible_to_lead() && !self.is_apply_stalled,
             applied: self.log.applied,
             outcome,
         })
@@ -218,7 +218,7 @@ impl Common {
 
     /// Rejects a request from the leader of an earlier term, so that it discovers the current term.
     /// Other stale messages get no reply.
-    pub(crate) fn reject_former_term(&mut self, from: ReplicaId, body: Body) {
+    pub(crate) fn reject_stale_term(&mut self, from: ReplicaId, body: Body) {
         let prev = match body {
             Body::AppendEntries(append) => append.prev.index,
             Body::Heartbeat(_) => 0,

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::{
-    Base, Codec, Entry, EntryKind, HardState, Member, Message, Position, Question, ReplicaId, Role,
+    SnapshotMeta, Codec, Entry, EntryKind, HardState, Member, Message, Position, Question, ReplicaId, Role,
     Timing,
 };
 
@@ -63,7 +63,7 @@ pub enum Input {
     Compact(u64),
     /// This snapshot has been received completely and is durable. It is installed if it is still
     /// ahead of the commit index.
-    SnapshotStored(Base),
+    SnapshotStored(SnapshotMeta),
     /// Whether the disk has space for new entries. A leader with a full disk rejects proposals and
     /// transfers leadership.
     HasDiskSpace(bool),
@@ -145,7 +145,7 @@ pub struct Restored {
     /// The hard state.
     pub hard_state: HardState,
     /// The metadata of the snapshot that precedes the log.
-    pub base: Base,
+    pub base: SnapshotMeta,
     /// The first position of each term after the snapshot, in order.
     pub terms: Vec<Position>,
     /// The last index of the log, or the snapshot index if the log is empty.

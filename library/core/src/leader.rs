@@ -115,7 +115,7 @@ impl Leader {
     pub(crate) fn heartbeat_timeout(&mut self, common: &mut Common) {
         let now = common.now.monotonic;
         self.transfer.take_if(|transfer| now >= transfer.until);
-        self.hand_over_if_unable_to_lead(common);
+        self.transfer_if_ineligible(common);
         if self.transfer.is_none() {
             // A failed transfer may have delayed a membership change.
             self.continue_change(common);
@@ -195,7 +195,7 @@ impl Leader {
         let waits = |id: ReplicaId, peer: &Progress| {
             peer.could_take_over(common, id)
                 && peer.fetching == peer.next_index
-                && !common.is_able_to_lead()
+                && !common.is_eligible_to_lead()
         };
         let waiting = self.progress.iter().filter(|(id, peer)| waits(**id, peer));
         let since = waiting.map(|(_, peer)| peer.progress_at).min();
@@ -206,7 +206,7 @@ impl Leader {
     /// leadership transfer.
     fn has_left(&self, common: &Common) -> bool {
         let is_committed = common.log.membership_index() <= common.committed;
-        let has_handed_over = self.last_transferee.is_some();
-        is_committed && has_handed_over && !common.log.membership().is_voter(common.config.id)
+        let has_tried_transfer = self.last_transferee.is_some();
+        is_committed && has_tried_transfer && !common.log.membership().is_voter(common.config.id)
     }
 }

@@ -27,7 +27,7 @@
 extern crate alloc;
 
 mod apply;
-mod base;
+mod snapshot_meta;
 mod chunks;
 mod codec;
 mod config;
@@ -44,7 +44,7 @@ mod outbox;
 mod output;
 mod progress;
 mod proposals;
-mod questions;
+mod queries;
 mod quorum;
 mod raft;
 mod random;
@@ -57,7 +57,7 @@ mod transfer;
 mod types;
 mod witness;
 
-pub use base::Base;
+pub use snapshot_meta::SnapshotMeta;
 pub use chunks::Chunks;
 pub use codec::{Codec, DecodeError, Format};
 pub use config::{Config, ConfigError, Leases, Timing};
@@ -67,7 +67,7 @@ pub use log::term_at;
 pub use message::Message;
 pub use output::*;
 pub use proposals::prefix_of;
-pub use questions::Question;
+pub use queries::Question;
 pub use raft::Raft;
 pub use standing::RENEWAL_SILENCE;
 pub use types::*;

@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::{Apply, Base, Chunks, Entry, Membership, Position, Restored, codec_struct};
+use crate::{Apply, SnapshotMeta, Chunks, Entry, Membership, Position, Restored, codec_struct};
 
 /// A replica's log. Entries that are not cached must be read from storage.
 #[derive(Clone, Debug, Hash)]
@@ -13,7 +13,7 @@ pub(crate) struct Log {
     /// The snapshot position, followed by the first position of each later term. Invariant: never
     /// empty.
     terms: Vec<Position>,
-    /// The first positions of the most recent terms in the snapshot, as in [`Base`].
+    /// The first positions of the most recent terms in the snapshot, as in [`SnapshotMeta`].
     terms_before: Vec<Position>,
     /// The snapshot's membership, followed by those in the log, each with its index. Invariant:
     /// never empty.
@@ -168,8 +168,8 @@ impl Log {
     }
 
     /// Returns the metadata for a snapshot at `index`.
-    pub(crate) fn base_at(&self, index: u64) -> Base {
-        let mut base = Base {
+    pub(crate) fn base_at(&self, index: u64) -> SnapshotMeta {
+        let mut base = SnapshotMeta {
             position: self.base(),
             membership: Membership::default(),
             terms: self.terms_before.clone(),
@@ -234,7 +234,7 @@ impl Log {
     /// Moves the start of the log past the snapshot `base`. If the log contains the snapshot's last
     /// entry, the entries after it are retained. Otherwise, the entire log is discarded (Raft
     /// Figure 13, steps 6 and 7).
-    pub(crate) fn begin_after(&mut self, base: &Base) {
+    pub(crate) fn begin_after(&mut self, base: &SnapshotMeta) {
         let index = base.position.index;
         assert!(index >= self.base().index, "the snapshot index must not decrease");
         let keeps_rest = self.contains(base.position);

@@ -20,7 +20,7 @@ use crate::progress::Progress;
 use crate::raft::Common;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Change, ChangeError, Codec, Entry, EntryKind, Member, Membership, Proposal, Refusal, ReplicaId,
+    Change, ChangeError, Codec, Entry, EntryKind, Member, Membership, Proposal, Rejection, ReplicaId,
     Role,
 };
 
@@ -67,7 +67,7 @@ impl Membership {
     /// Fails if a change is invalid, or if no voter that is eligible to lead would remain.
     pub fn changed(&self, changes: &[Change]) -> Result<Self, ChangeError> {
         if self.is_joint() {
-            return Err(ChangeError::UnderWay);
+            return Err(ChangeError::InProgress);
         }
         let mut joint = self.next_version();
         for change in changes {
@@ -218,21 +218,21 @@ impl Leader {
         common: &mut Common,
         number: u64,
         changes: &[Change],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         if !self.may_change_membership(common) {
-            return Err(Refusal::Change(ChangeError::UnderWay));
+            return Err(Rejection::Change(ChangeError::InProgress));
         }
         let next = common.log.membership().changed(changes);
-        let next = next.map_err(Refusal::Change)?;
+        let next = next.map_err(Rejection::Change)?;
         for change in changes {
             if let Change::Renew(id, last) = change {
                 let check = self.check_renewal(common, *id, *last);
-                check.map_err(Refusal::Change)?;
+                check.map_err(Rejection::Change)?;
             }
         }
         if next.is_joint() {
             let check = self.check_new_voters(common, &next);
-            check.map_err(Refusal::Change)?;
+            check.map_err(Rejection::Change)?;
         }
         self.append_membership(common, number, &next);
         Ok(())
@@ -254,15 +254,15 @@ impl Leader {
         if let Some(id) = new_voters.find(|id| !has_caught_up(*id)) {
             let peer = self.progress.get(&id).filter(|_| is_in_contact(id));
             let lacks = peer.map(|peer| common.log.last().index - peer.match_index);
-            Err(ChangeError::Lags(id, lacks))
+            Err(ChangeError::Lagging(id, lacks))
         } else if !after.has_quorum(is_in_contact) {
             let absent = after.voters().filter(|id| !is_in_contact(*id));
             Err(ChangeError::NoQuorum(absent.collect()))
         } else if !after.has_quorum(has_answered) {
             // This leader was just elected and has not received their replies yet.
-            Err(ChangeError::UnderWay)
+            Err(ChangeError::InProgress)
         } else if !self.has_possible_successor(common, &after) {
-            Err(ChangeError::NobodyToLead)
+            Err(ChangeError::NoEligibleLeader)
         } else {
             Ok(())
         }

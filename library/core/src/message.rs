@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{Base, Entry, Position, Proposal, Refusal, ReplicaId, codec_enum, codec_struct};
+use crate::{SnapshotMeta, Entry, Position, Proposal, Rejection, ReplicaId, codec_enum, codec_struct};
 
 /// A message from one replica to another.
 ///
@@ -66,12 +66,12 @@ pub enum Body {
     /// The reply to [`InstallSnapshot`].
     InstallSnapshotReply(InstallSnapshotReply),
     /// Snapshot metadata for a witness, which needs no snapshot data.
-    BeginLogAfter(Box<Base>),
+    BeginLogAfter(Box<SnapshotMeta>),
     /// A proposal that a follower forwards to the leader.
     Forward(Forward),
     /// The proposal with this number will never be appended. A successful [`Forward`] gets no
     /// reply.
-    ForwardRefused(u64, Refusal),
+    ForwardRefused(u64, Rejection),
     /// A follower's request for a read index (thesis §6.4). The number is unique per follower.
     ReadIndex(u64),
     /// The reply to [`Body::ReadIndex`].
@@ -193,7 +193,7 @@ pub struct AppendEntriesReply {
     pub promise: u64,
     /// Whether the follower is eligible to lead: it is a voter, has a state machine that is not
     /// stalled, and has free disk space.
-    pub is_able_to_lead: bool,
+    pub is_eligible_to_lead: bool,
     /// The follower's applied index. The algorithm ignores it; the engine uses it to detect that
     /// the leader's state machine is stalled.
     pub applied: u64,
@@ -227,7 +227,7 @@ pub struct InstallSnapshot {
     /// chunk's number.
     pub number: u64,
     /// The snapshot's metadata.
-    pub base: Base,
+    pub base: SnapshotMeta,
     /// Identifies the snapshot's bytes, since two replicas may serialize the same state
     /// differently.
     pub content: Content,
@@ -346,7 +346,7 @@ codec_struct! {
     RequestVoteReply { number, kind, granted }
     AppendEntries { stamp, prev, committed, compact_to, entries, time, acknowledged }
     Heartbeat { stamp, committed }
-    AppendEntriesReply { stamp, promise, is_able_to_lead, applied, outcome }
+    AppendEntriesReply { stamp, promise, is_eligible_to_lead, applied, outcome }
     InstallSnapshot { number, base, content, offset, data, done }
     InstallSnapshotReply { number, outcome }
     Forward { process, number, proposal }

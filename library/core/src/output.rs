@@ -9,7 +9,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::message::{InstallSnapshot, InstallSnapshotReply};
-use crate::{Base, Entry, HardState, Message, Position, Question, ReplicaId, Timing};
+use crate::{SnapshotMeta, Entry, HardState, Message, Position, Question, ReplicaId, Timing};
 
 /// The work that the caller must perform, as returned by [`Raft::outputs`](crate::Raft::outputs).
 ///
@@ -29,14 +29,14 @@ pub struct Outputs {
     /// A snapshot to restore the state machine from, before applying anything in `apply`. It is the
     /// snapshot from the last [`Input::SnapshotStored`](crate::Input::SnapshotStored). Report
     /// completion with [`Input::Applied`](crate::Input::Applied).
-    pub install: Option<Base>,
+    pub install: Option<SnapshotMeta>,
     /// Committed, locally durable entries to apply in order. Report completion with
     /// [`Input::Applied`](crate::Input::Applied).
     pub apply: Apply,
     /// Rejected proposals, by number. They will never be appended.
-    pub refused: Vec<(u64, Refusal)>,
+    pub refused: Vec<(u64, Rejection)>,
     /// Read indexes, by ticket. A read can be served once the state machine has applied its index.
-    pub reads: Vec<(u64, Result<u64, Refusal>)>,
+    pub reads: Vec<(u64, Result<u64, Rejection>)>,
     /// Queries for the leader's state machine, ordered by the index that it must apply first.
     /// Respond to each with [`Input::Answer`](crate::Input::Answer).
     pub questions: Vec<Question>,
@@ -64,7 +64,7 @@ pub struct Write {
     pub hard_state: HardState,
     /// New snapshot metadata. If the log contains the snapshot's last entry, the entries after it
     /// are retained. Otherwise, the entire log is discarded.
-    pub base: Option<Box<Base>>,
+    pub base: Option<Box<SnapshotMeta>>,
     /// Consecutive new entries. They replace all existing entries at or after the first one's
     /// index.
     pub entries: Arc<[Entry]>,
@@ -114,7 +114,7 @@ pub struct Fetch {
 /// The reason why a proposal or read was rejected. A rejected proposal was not appended to the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum Refusal {
+pub enum Rejection {
     /// No leader is known. Retry after the next election.
     NoLeader,
     /// A leadership transfer is in progress. Retry shortly.
@@ -143,7 +143,7 @@ pub enum Refusal {
 pub enum ChangeError {
     /// The previous change or the first entry of the leader's term is not committed yet. Retry
     /// later.
-    UnderWay,
+    InProgress,
     /// No member has this id.
     Unknown(ReplicaId),
     /// A member with this id already exists.
@@ -156,16 +156,16 @@ pub enum ChangeError {
     /// committed. The listed voters are unreachable.
     NoQuorum(Vec<ReplicaId>),
     /// The new voters include witnesses, and too few full replicas have caught up.
-    NobodyToLead,
+    NoEligibleLeader,
     /// The new voter lags by this many entries, or is unreachable if the value is `None`.
-    Lags(ReplicaId, Option<u64>),
+    Lagging(ReplicaId, Option<u64>),
     /// The timeouts are invalid.
     Timing(Timing),
     /// The member is a witness, which cannot have a leadership priority.
     Witness(ReplicaId),
     /// The member cannot be re-admitted, because it has responded within the last ten election
     /// timeouts, or the leader was elected too recently to rule that out.
-    StillAnswers(ReplicaId),
+    StillActive(ReplicaId),
     /// The member cannot be re-admitted, because its log is more up-to-date than the leader's.
     NewerLog(ReplicaId),
     /// The list of changes cannot be decoded.
@@ -201,7 +201,7 @@ pub enum RaftEvent {
     /// This replica started a pre-vote or an election.
     Campaigns(Campaign),
     /// This replica rejected the candidate's vote or pre-vote request.
-    VoteRefused(ReplicaId, VoteRefusal),
+    VoteRejected(ReplicaId, VoteRejection),
     /// This replica stepped down as leader.
     SteppedDown(StepDown),
     /// This replica was removed from the cluster, and its peers no longer respond to it.
@@ -246,13 +246,13 @@ pub enum Campaign {
 /// The reason why a vote request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum VoteRefusal {
+pub enum VoteRejection {
     /// The leader is alive (leader stickiness) or may rely on a lease promise.
     HasLeader(Option<ReplicaId>),
     /// The candidate's log, which ends at this position, is less up-to-date than this replica's.
-    OldLog(Position),
+    StaleLog(Position),
     /// The candidate's term is stale.
-    OldTerm,
+    StaleTerm,
     /// This replica has voted for another candidate in this term.
     Voted(ReplicaId),
     /// This replica is currently not allowed to vote, because its id may be bound to another data
@@ -290,7 +290,7 @@ pub enum IgnoreReason {
     RecipientDirectoryId,
     /// The message was sent before the sender's last restart, or by a second process running on a
     /// copy of its data directory.
-    FormerBoot,
+    StaleIncarnation,
     /// The term is implausibly far above this replica's. The replica has raised its own term by a
     /// bounded step.
     DistantTerm,

@@ -37,7 +37,7 @@ pub(crate) struct Progress {
     /// When `match_index` last advanced or the follower reconnected.
     pub(crate) progress_at: u64,
     /// Whether the follower is eligible to lead, according to its latest reply.
-    pub(crate) is_able_to_lead: bool,
+    pub(crate) is_eligible_to_lead: bool,
     /// The latest round of read confirmation that the follower has acknowledged.
     pub(crate) read_round: u64,
     /// When the follower's lease promise expires, on the leader's clock.
@@ -58,7 +58,7 @@ pub(crate) struct Progress {
 codec_struct! {
     Progress {
         match_index, acknowledged, next_index, state, last_request, last_request_at_change, last_contact, advanced_at, progress_at,
-        is_able_to_lead, read_round, lease_until, awaited_commit, sent_committed, compact_to, fetching, in_flight
+        is_eligible_to_lead, read_round, lease_until, awaited_commit, sent_committed, compact_to, fetching, in_flight
      }
 }
 
@@ -192,7 +192,7 @@ impl Progress {
 
     /// Returns whether this follower could become the next leader once it has caught up.
     pub(crate) fn could_take_over(&self, common: &Common, id: ReplicaId) -> bool {
-        common.log.membership().may_lead(id) && self.is_able_to_lead && self.is_in_contact(common)
+        common.log.membership().may_lead(id) && self.is_eligible_to_lead && self.is_in_contact(common)
     }
 
     /// Returns whether the follower is in contact and has persisted all entries up to `index`.

@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use crate::leader::Leader;
 use crate::message::{Body, Forward};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Change, ChangeError, Codec, EntryKind, Proposal, Refusal, ReplicaId, codec_struct};
+use crate::{Change, ChangeError, Codec, EntryKind, Proposal, Rejection, ReplicaId, codec_struct};
 
 /// Returns the prefix of a proposal number, which is its upper 32 bits. Each process picks a random
 /// prefix and uses the lower 32 bits as a counter.
@@ -46,10 +46,10 @@ impl Raft {
         let common = &mut self.common;
         // A witness has no state machine, so it cannot return the result of a command.
         let outcome = if common.config.witness && proposal.kind != EntryKind::Membership {
-            Err(Refusal::Witness)
+            Err(Rejection::Witness)
         } else if let ServerState::Leader(leader) = &mut self.state {
             let owner = (common.config.id, common.process);
-            leader.take_proposal(common, owner, number, proposal)
+            leader.accept_proposal(common, owner, number, proposal)
         } else if let Some(leader) = common.leader {
             let forward = Forward {
                 process: common.process,
@@ -58,7 +58,7 @@ impl Raft {
             };
             return common.send(leader, Body::Forward(forward));
         } else {
-            Err(Refusal::NoLeader)
+            Err(Rejection::NoLeader)
         };
         if let Err(refusal) = outcome {
             common.out.refused.push((number, refusal));
@@ -83,7 +83,7 @@ impl Leader {
             number,
             proposal,
         } = forward;
-        if let Err(refusal) = self.take_proposal(common, (from, process), number, proposal) {
+        if let Err(refusal) = self.accept_proposal(common, (from, process), number, proposal) {
             common.send(from, Body::ForwardRefused(number, refusal));
         } else if let Some(progress) = self.progress.get_mut(&from) {
             progress.awaited_commit = common.log.last().index;
@@ -91,13 +91,13 @@ impl Leader {
     }
 
     /// Appends a proposal if it is next in order. Late and duplicate proposals are dropped.
-    fn take_proposal(
+    fn accept_proposal(
         &mut self,
         common: &mut Common,
         owner: (ReplicaId, u64),
         number: u64,
         proposal: Proposal,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let prefix = self.prefixes.entry(prefix_of(number));
         let prefix = prefix.or_insert(Prefix {
             owner,
@@ -105,14 +105,14 @@ impl Leader {
             appended: 0,
         });
         if prefix.owner != owner {
-            return Err(Refusal::PrefixInUse);
+            return Err(Rejection::PrefixInUse);
         }
         if number <= prefix.seen {
             return Ok(());
         }
         prefix.seen = number;
         if prefix.appended < proposal.after {
-            return Err(Refusal::Gap(prefix.appended));
+            return Err(Rejection::Gap(prefix.appended));
         }
         self.append_proposal(common, number, proposal)?;
         let prefix = self.prefixes.entry(prefix_of(number));
@@ -126,28 +126,28 @@ impl Leader {
         common: &mut Common,
         number: u64,
         proposal: Proposal,
-    ) -> Result<(), Refusal> {
-        if !common.has_disk_space && !self.has_voter_able_to_lead(common) {
-            return Err(Refusal::DiskFull);
+    ) -> Result<(), Rejection> {
+        if !common.has_disk_space && !self.has_eligible_voter(common) {
+            return Err(Rejection::DiskFull);
         }
         // A witness, a learner or a replica with a full disk leads only until it can transfer
         // leadership.
-        if self.transfer.is_some() || !common.is_able_to_lead() {
-            return Err(Refusal::Transferring);
+        if self.transfer.is_some() || !common.is_eligible_to_lead() {
+            return Err(Rejection::Transferring);
         }
         if self.uncommitted_bytes >= common.config.uncommitted_bytes_max {
-            return Err(Refusal::Busy);
+            return Err(Rejection::Busy);
         }
         let version = common.log.membership().version;
         if proposal.members_version.is_some_and(|required| required != version) {
-            return Err(Refusal::OtherVersion(version));
+            return Err(Rejection::OtherVersion(version));
         }
         if proposal.kind != EntryKind::Membership {
             self.append(common, number, proposal);
             return Ok(());
         }
         let changes = Vec::<Change>::from_bytes(proposal.payload);
-        let changes = changes.or(Err(Refusal::Change(ChangeError::Unreadable)))?;
+        let changes = changes.or(Err(Rejection::Change(ChangeError::Unreadable)))?;
         self.change_membership(common, number, &changes)
     }
 }

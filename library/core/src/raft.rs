@@ -36,7 +36,7 @@ const TERM_STEP_MAX: u64 = 1 << 20;
 /// let members = vec![Member::voter(1, "localhost:7001")];
 /// let identity =
 ///     Identity { cluster: 9, replica: ReplicaId(1), directory_id: 5, boot: 1, initial_members: members.clone() };
-/// let base = Base { membership: Membership::initial(members), ..Base::default() };
+/// let base = SnapshotMeta { membership: Membership::initial(members), ..SnapshotMeta::default() };
 /// let restored = Restored { base, ..Restored::default() };
 /// let mut raft = Raft::new(Config::new(&identity), restored, Now::default()).unwrap();
 ///
@@ -110,7 +110,7 @@ pub(crate) struct Common {
     pub(crate) heartbeat_at: u64,
     /// The locally configured timeouts, and the cluster-wide timeouts from the membership.
     pub(crate) own_timing: Timing,
-    pub(crate) group_timing: Option<Timing>,
+    pub(crate) cluster_timing: Option<Timing>,
     /// The end of the grace period after a timeout change, during which the leader does not step
     /// down.
     pub(crate) no_step_down_before: Option<u64>,
@@ -129,7 +129,7 @@ pub(crate) struct Common {
 codec_struct! {
     Common {
         config, process, now, random, peers, outbox, term, vote, committed, log, standing, replaced_in, lost_up_to, leader,
-        leaderless_terms, follower, reads, last_contact, promised_until, election_at, heartbeat_at, own_timing, group_timing,
+        leaderless_terms, follower, reads, last_contact, promised_until, election_at, heartbeat_at, own_timing, cluster_timing,
         no_step_down_before, disk, has_disk_space, is_apply_stalled, applying, out, reported
      }
 }
@@ -170,7 +170,7 @@ impl Raft {
             election_at: u64::MAX,
             heartbeat_at: u64::MAX,
             own_timing: config.timing,
-            group_timing: None,
+            cluster_timing: None,
             no_step_down_before: None,
             disk: Disk::default(),
             has_disk_space: true,
@@ -184,7 +184,7 @@ impl Raft {
         for entry in memberships {
             common.append_if_membership(&entry);
         }
-        common.follow_group_timing();
+        common.follow_cluster_timing();
         common.update_replaced();
         common.update_was_member();
         if common.log.membership().voters().eq([common.config.id]) {
@@ -236,7 +236,7 @@ impl Raft {
         self.common.update_time(now);
         let state = self.state();
         let common = &mut self.common;
-        common.follow_group_timing();
+        common.follow_cluster_timing();
         if common.is_write_due() {
             common.out.write = Some(common.next_write());
         }
@@ -323,7 +323,7 @@ impl Raft {
             // The sender's data directory has already been bound.
             Body::Renew { .. } => {}
             // All other messages are valid only in the sender's term (Raft §5.1).
-            body if term < self.common.term => self.common.reject_former_term(from, body),
+            body if term < self.common.term => self.common.reject_stale_term(from, body),
             body => {
                 if self.adopt_term(from, term, body.is_from_leader()) {
                     self.handle_in_term(from, body);
@@ -338,7 +338,7 @@ impl Raft {
         let (common, from) = (&mut self.common, message.from);
         common.out.events.push(RaftEvent::Ignored(from, reason));
         match (reason, &message.body) {
-            (IgnoreReason::FormerBoot, _) => common.tell_later_start(from),
+            (IgnoreReason::StaleIncarnation, _) => common.tell_later_start(from),
             // This reply is the only way for an initial member to discover that its data directory
             // was wiped.
             (IgnoreReason::SenderDirectoryId, Body::RequestVote(_)) => {

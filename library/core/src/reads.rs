@@ -10,9 +10,9 @@ use bytes::Bytes;
 
 use crate::leader::Leader;
 use crate::message::Body;
-use crate::questions::Question;
+use crate::queries::Question;
 use crate::raft::Common;
-use crate::{Refusal, ReplicaId, codec_enum, codec_struct};
+use crate::{Rejection, ReplicaId, codec_enum, codec_struct};
 
 /// The maximum number of reads that can wait for the next round.
 const WAITING_MAX: usize = 1 << 16;
@@ -142,11 +142,11 @@ impl Leader {
 impl Common {
     pub(crate) fn read(&mut self, ticket: u64) {
         let refusal = if self.config.witness {
-            Refusal::Witness
+            Rejection::Witness
         } else if self.reads.waiting.len() >= WAITING_MAX {
             // Without a limit, reads would pile up while this replica can receive from the leader
             // but not send to it.
-            Refusal::Busy
+            Rejection::Busy
         } else {
             return self.reads.waiting.push(Reader::Local { ticket });
         };

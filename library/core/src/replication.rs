@@ -96,7 +96,7 @@ impl Leader {
         }
         progress.last_contact = progress.last_contact.max(sent);
         progress.read_round = progress.read_round.max(reply.stamp.round);
-        progress.is_able_to_lead = reply.is_able_to_lead;
+        progress.is_eligible_to_lead = reply.is_eligible_to_lead;
         if let Some(Leases { longest, drift }) = common.config.leases {
             let promised_until = sent + reply.promise.min(nanos(longest));
             let lease_until = promised_until.saturating_sub(nanos(drift));
@@ -122,7 +122,7 @@ impl Leader {
             AppendOutcome::Heartbeat => {}
         }
         self.confirm_reads(common);
-        self.hand_over_if_unable_to_lead(common);
+        self.transfer_if_ineligible(common);
         self.send_timeout_now(common);
     }
 

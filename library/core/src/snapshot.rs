@@ -12,7 +12,7 @@ use core::iter;
 use crate::message::{Body, InstallSnapshot};
 use crate::progress::{Progress, ProgressState};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Base, Message, Position, ReplicaId};
+use crate::{SnapshotMeta, Message, Position, ReplicaId};
 
 impl Raft {
     /// Wraps a snapshot chunk, or the reply to one, in a message.
@@ -30,7 +30,7 @@ impl Raft {
 
     /// Installs snapshot metadata on a witness, which has no state machine and so needs no snapshot
     /// data.
-    pub(crate) fn handle_begin_log_after(&mut self, from: ReplicaId, base: Base) {
+    pub(crate) fn handle_begin_log_after(&mut self, from: ReplicaId, base: SnapshotMeta) {
         let is_wanted = self.common.leader == Some(from) && self.common.config.witness;
         if !is_wanted || !self.may_install(&base) {
             return;
@@ -46,7 +46,7 @@ impl Raft {
 
     /// Installs a stored snapshot, unless this replica has caught up by other means since the last
     /// chunk arrived.
-    pub(crate) fn snapshot_stored(&mut self, base: Base) {
+    pub(crate) fn snapshot_stored(&mut self, base: SnapshotMeta) {
         let leads = matches!(self.state, ServerState::Leader(_));
         if !leads && self.may_install(&base) {
             self.common.install_snapshot(base);
@@ -54,7 +54,7 @@ impl Raft {
     }
 
     /// Returns whether the snapshot is valid and ahead of the commit index.
-    fn may_install(&mut self, base: &Base) -> bool {
+    fn may_install(&mut self, base: &SnapshotMeta) -> bool {
         let (Position { index, term }, common) = (base.position, &self.common);
         if !base.is_plausible() || term > common.term {
             return false;
@@ -76,7 +76,7 @@ impl Common {
     /// Installs a durable snapshot. The log, the membership and the commit index advance together.
     ///
     /// The state machine then loads the snapshot; see [`Outputs::install`](crate::Outputs).
-    fn install_snapshot(&mut self, base: Base) {
+    fn install_snapshot(&mut self, base: SnapshotMeta) {
         let index = base.position.index;
         self.committed = index;
         // The leader has all committed entries, so the logs match up to here. `acknowledge` replies

@@ -21,7 +21,7 @@ impl Common {
     pub(crate) fn reset_election_timer(&mut self) {
         let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
         let timeout = self.config.timing.election_nanos() << doublings;
-        let least = if self.is_able_to_lead() {
+        let least = if self.is_eligible_to_lead() {
             timeout
         } else {
             2 * timeout
@@ -45,10 +45,10 @@ impl Common {
     }
 
     /// Applies the timeouts from the membership, or this replica's own if the membership has none.
-    pub(crate) fn follow_group_timing(&mut self) {
-        let group_timing = self.log.membership().timing;
-        if mem::replace(&mut self.group_timing, group_timing) != group_timing {
-            self.set_timing(group_timing.unwrap_or(self.own_timing));
+    pub(crate) fn follow_cluster_timing(&mut self) {
+        let cluster_timing = self.log.membership().timing;
+        if mem::replace(&mut self.cluster_timing, cluster_timing) != cluster_timing {
+            self.set_timing(cluster_timing.unwrap_or(self.own_timing));
         }
     }
 

@@ -34,7 +34,7 @@ impl Leader {
         let is_possible = |id: ReplicaId| members.may_lead(id) && to.is_none_or(|to| to == id);
         let rank = |id: ReplicaId, peer: &Progress| {
             let is_next = self.last_transferee > Some(id);
-            let is_ready = peer.is_able_to_lead && peer.is_in_contact(common);
+            let is_ready = peer.is_eligible_to_lead && peer.is_in_contact(common);
             (is_ready, peer.match_index, is_next)
         };
         let voters = self.progress.iter().filter(|(id, _)| is_possible(**id));
@@ -51,8 +51,8 @@ impl Leader {
     /// Transfers leadership if this replica is not eligible to lead and an eligible voter has the
     /// entire log. The log does not have to be fully committed, because the voters needed for that
     /// may be down.
-    pub(crate) fn hand_over_if_unable_to_lead(&mut self, common: &mut Common) {
-        if self.transfer.is_some() || common.is_able_to_lead() {
+    pub(crate) fn transfer_if_ineligible(&mut self, common: &mut Common) {
+        if self.transfer.is_some() || common.is_eligible_to_lead() {
             return;
         }
         let last = common.log.last().index;
@@ -65,7 +65,7 @@ impl Leader {
     }
 
     /// Returns whether a voter that is eligible to lead is in contact.
-    pub(crate) fn has_voter_able_to_lead(&self, common: &Common) -> bool {
+    pub(crate) fn has_eligible_voter(&self, common: &Common) -> bool {
         let mut peers = self.progress.iter();
         peers.any(|(id, peer)| peer.could_take_over(common, *id))
     }
@@ -105,7 +105,7 @@ impl Leader {
         let own = membership.member(common.config.id);
         let own_priority = own.map_or(0, |member| member.priority);
         let is_ready = |peer: &Progress| {
-            peer.is_able_to_lead && peer.has_caught_up(common, self.last_at_heartbeat)
+            peer.is_eligible_to_lead && peer.has_caught_up(common, self.last_at_heartbeat)
         };
         let is_better = |member: &&Member| {
             member.priority > own_priority

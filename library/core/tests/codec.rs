@@ -9,8 +9,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    Base, Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, Member,
-    Membership, Message, Position, Proposal, Refusal, ReplicaId, Role, Timing,
+    SnapshotMeta, Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, Member,
+    Membership, Message, Position, Proposal, Rejection, ReplicaId, Role, Timing,
 };
 
 /// A generator of random values of all types.
@@ -124,32 +124,32 @@ impl Any {
         }
     }
 
-    fn refusal(&mut self) -> Refusal {
+    fn refusal(&mut self) -> Rejection {
         let error = match self.below(13) {
-            0 => ChangeError::UnderWay,
+            0 => ChangeError::InProgress,
             1 => ChangeError::Unknown(self.id()),
             2 => ChangeError::Known(self.id()),
             3 => ChangeError::AddressInUse(self.address(), self.id()),
             4 => ChangeError::NoVoters,
-            5 => ChangeError::Lags(self.id(), self.maybe(Self::number)),
+            5 => ChangeError::Lagging(self.id(), self.maybe(Self::number)),
             6 => ChangeError::Timing(self.timing()),
             7 => ChangeError::NoQuorum(self.some(Self::id)),
             8 => ChangeError::Witness(self.id()),
-            9 => ChangeError::NobodyToLead,
-            10 => ChangeError::StillAnswers(self.id()),
+            9 => ChangeError::NoEligibleLeader,
+            10 => ChangeError::StillActive(self.id()),
             11 => ChangeError::NewerLog(self.id()),
             _ => ChangeError::Unreadable,
         };
         match self.below(9) {
-            0 => Refusal::NoLeader,
-            1 => Refusal::Transferring,
-            2 => Refusal::Busy,
-            3 => Refusal::DiskFull,
-            4 => Refusal::OtherVersion(self.number()),
-            5 => Refusal::Gap(self.number()),
-            6 => Refusal::Witness,
-            7 => Refusal::PrefixInUse,
-            _ => Refusal::Change(error),
+            0 => Rejection::NoLeader,
+            1 => Rejection::Transferring,
+            2 => Rejection::Busy,
+            3 => Rejection::DiskFull,
+            4 => Rejection::OtherVersion(self.number()),
+            5 => Rejection::Gap(self.number()),
+            6 => Rejection::Witness,
+            7 => Rejection::PrefixInUse,
+            _ => Rejection::Change(error),
         }
     }
 
@@ -171,9 +171,9 @@ impl Any {
         }
     }
 
-    fn base(&mut self) -> Base {
+    fn base(&mut self) -> SnapshotMeta {
         let Position { index, term } = self.position();
-        Base {
+        SnapshotMeta {
             // The highest bit of the term is a flag.
             position: Position::new(index, term >> 1),
             membership: Membership {
@@ -213,7 +213,7 @@ impl Any {
             3 => Body::AppendEntriesReply(AppendEntriesReply {
                 stamp: self.stamp(),
                 promise: self.number(),
-                is_able_to_lead: self.truth(),
+                is_eligible_to_lead: self.truth(),
                 applied: self.number(),
                 outcome: match (self.truth(), self.truth()) {
                     (true, true) => AppendOutcome::Heartbeat,
@@ -306,7 +306,7 @@ fn check_round_trip<T: Codec + PartialEq + std::fmt::Debug>(value: &T) {
 }
 
 #[test]
-fn encoded_values_are_decoded_again() {
+fn values_round_trip() {
     let mut any = Any(1);
     for _ in 0..3000 {
         check_round_trip(&any.message());
@@ -332,7 +332,7 @@ fn encoded_values_are_decoded_again() {
 }
 
 #[test]
-fn a_message_is_not_longer_than_estimated() {
+fn message_size_estimate_is_an_upper_bound() {
     let mut any = Any(2);
     for _ in 0..3000 {
         let message = any.message();
@@ -371,7 +371,7 @@ fn flipped_bits_never_panic() {
 }
 
 #[test]
-fn p48_noise_never_panics() {
+fn p48_random_bytes_never_panic() {
     let mut any = Any(5);
     for _ in 0..20_000 {
         let mut noise: Vec<u8> = (0..any.below(120)).map(|_| any.number() as u8).collect();
@@ -402,7 +402,7 @@ fn hex(bytes: &[u8]) -> String {
 /// A change to these bytes is a format change: older log files become unreadable, and different
 /// versions can no longer communicate.
 #[test]
-fn the_bytes_of_an_entry_are_these() {
+fn entry_encoding_is_stable() {
     let expected = concat!(
         "0200000000000000", // term
         "0500000000000000", // index
@@ -419,7 +419,7 @@ fn the_bytes_of_an_entry_are_these() {
 }
 
 #[test]
-fn the_bytes_of_a_message_are_these() {
+fn message_encoding_is_stable() {
     let message = Message {
         cluster: 9,
         from: ReplicaId(2),
@@ -483,7 +483,7 @@ fn p58_errors_name_the_unknown_value() {
 }
 
 #[test]
-fn extensions_of_a_later_version_are_skipped() {
+fn unknown_extensions_are_skipped() {
     let bytes = golden_entry().to_bytes();
     let mut extended = BytesMut::from(&bytes[..30]);
     extended.put_u32_le(8 + 2);
@@ -494,7 +494,7 @@ fn extensions_of_a_later_version_are_skipped() {
 }
 
 #[test]
-fn a_payload_shares_the_memory_it_was_read_from() {
+fn decoded_payload_shares_input_buffer() {
     let bytes = golden_entry().to_bytes();
     let entry = Entry::from_bytes(bytes.clone()).unwrap();
     let end = bytes.as_ptr_range().end;

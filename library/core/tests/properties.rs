@@ -13,8 +13,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    Apply, Base, Config, Entry, EntryKind, HardState, Input, Member, Membership, Message, Now,
-    Outputs, Position, Proposal, Raft, Refusal, ReplicaId, Restored, State, Timing,
+    Apply, SnapshotMeta, Config, Entry, EntryKind, HardState, Input, Member, Membership, Message, Now,
+    Outputs, Position, Proposal, Raft, Rejection, ReplicaId, Restored, State, Timing,
 };
 use peer::{identity, message};
 
@@ -55,10 +55,10 @@ fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
             term: terms.last().copied().unwrap_or(0),
             ..HardState::default()
         },
-        base: Base {
+        base: SnapshotMeta {
             position: Position::default(),
             membership: Membership::initial(members),
-            ..Base::default()
+            ..SnapshotMeta::default()
         },
         terms: runs,
         last: terms.len() as u64,
@@ -177,7 +177,7 @@ fn runs(first: u64, runs: u64, length: u64) -> Vec<u64> {
 }
 
 #[test]
-fn p18_ten_thousand_diverged_entries_converge_in_a_round_a_term() {
+fn p18_diverged_logs_converge_in_one_round_per_term() {
     for count in [1, 7, 50, 200] {
         let length = 10_000 / count;
         // Both logs have 10,000 entries, and no term in common.
@@ -191,7 +191,7 @@ fn p18_ten_thousand_diverged_entries_converge_in_a_round_a_term() {
 }
 
 #[test]
-fn p18_one_probe_finds_a_follower_with_a_shorter_or_longer_log() {
+fn p18_one_probe_finds_the_match_in_shorter_or_longer_log() {
     let long: Vec<u64> = (0..10_000).map(|place| 1 + place / 100).collect();
     // One round each for the probe, the first entries and the remaining entries.
     assert_eq!(rounds_to_converge(&long, &[]), 3);
@@ -203,7 +203,7 @@ fn p18_one_probe_finds_a_follower_with_a_shorter_or_longer_log() {
 
 /// A stale rejection never lowers the match index, and the logs still converge.
 #[test]
-fn p16_a_late_rejection_never_lowers_the_match_index() {
+fn p16_stale_rejection_never_lowers_match_index() {
     let (leader, follower) = (runs(2, 9, 3), runs(1, 9, 3));
     // Each message has one entry, so many messages are in flight when the rejections arrive.
     let config = Config {
@@ -256,7 +256,7 @@ fn follows(message: &Message, matched: u64) -> bool {
 }
 
 #[test]
-fn impossible_timeouts_are_refused() {
+fn invalid_timeouts_are_rejected() {
     let timing = |heartbeat, election| Timing {
         heartbeat: Duration::from_millis(heartbeat),
         election: Duration::from_millis(election),
@@ -372,7 +372,7 @@ fn fingerprints_differ_for_states_that_behave_differently() {
 }
 
 #[test]
-fn waking_too_early_changes_nothing() {
+fn early_wake_has_no_effect() {
     let mut raft = busy_leader(1000);
     let (before, deadline) = (fingerprint(&raft), raft.deadline());
     let now = busy_leader(1000).deadline() - 1;
@@ -388,7 +388,7 @@ fn waking_too_early_changes_nothing() {
 
 /// If the state machine is slow, the remaining entries stay in the log instead of being queued.
 #[test]
-fn only_a_few_batches_wait_to_be_applied() {
+fn pending_apply_batches_are_bounded() {
     let mut raft = replica(1, &[1], at(0));
     let now = at(raft.deadline());
     let mut waiting = elect(&mut raft, now);
@@ -436,7 +436,7 @@ fn acknowledged(message: &Message) -> Option<Message> {
         body: Body::AppendEntriesReply(AppendEntriesReply {
             stamp: append.stamp,
             promise: 0,
-            is_able_to_lead: true,
+            is_eligible_to_lead: true,
             applied: 0,
             outcome: AppendOutcome::Matched(last),
         }),
@@ -447,7 +447,7 @@ fn acknowledged(message: &Message) -> Option<Message> {
 /// Replicas with the same seed get different election timeouts, in every round and after every
 /// restart.
 #[test]
-fn p11_election_timeouts_differ_by_replica_start_and_round() {
+fn p11_election_timeouts_differ_by_replica_incarnation_and_round() {
     let mut waits = BTreeSet::new();
     for (id, boot) in (1..=3).flat_map(|id| (1..=4).map(move |boot| (id, boot))) {
         let config = Config {
@@ -473,7 +473,7 @@ fn p11_election_timeouts_differ_by_replica_start_and_round() {
 /// On an overloaded host, voting can take longer than an election timeout. Without backoff,
 /// candidates would interrupt each other forever.
 #[test]
-fn the_election_timeout_doubles_without_a_leader() {
+fn election_timeout_doubles_without_a_leader() {
     let mut raft = replica(1, &[1], at(0));
     let (mut now, timeout) = (at(0), Timing::default().election.as_nanos() as u64);
     for (term, times) in [(2, 1), (3, 2), (4, 4), (5, 4), (6, 4)] {
@@ -512,7 +512,7 @@ fn the_election_timeout_doubles_without_a_leader() {
 
 /// The wall clock is used only for entry timestamps, which never decrease.
 #[test]
-fn p57_a_wall_clock_that_jumps_changes_only_the_times_of_entries() {
+fn p57_wall_clock_jumps_affect_only_timestamps() {
     const HOUR: u64 = 3_600_000_000_000;
     let play = |walls: [u64; 3]| {
         let mut raft = replica(1, &[1], at(0));
@@ -533,20 +533,20 @@ fn p57_a_wall_clock_that_jumps_changes_only_the_times_of_entries() {
         }
         (times, decisions)
     };
-    let (steady, as_ever) = play([9 * HOUR, 9 * HOUR, 9 * HOUR]);
-    let (jumping, though_it_jumps) = play([9 * HOUR, 8 * HOUR, 10 * HOUR]);
+    let (steady, steady_decisions) = play([9 * HOUR, 9 * HOUR, 9 * HOUR]);
+    let (jumping, jumping_decisions) = play([9 * HOUR, 8 * HOUR, 10 * HOUR]);
     assert_eq!(steady, [9 * HOUR; 3]);
     assert_eq!(jumping, [9 * HOUR, 9 * HOUR, 10 * HOUR]);
-    assert_eq!(though_it_jumps, as_ever);
+    assert_eq!(jumping_decisions, steady_decisions);
 }
 
 /// A follower's messages may be lost even though the leader's messages arrive.
 #[test]
-fn reads_without_a_reply_are_refused_at_a_limit() {
+fn pending_reads_are_bounded() {
     let mut raft = replica(1, &[1], at(1));
     let refused = (0..100_000).find_map(|ticket| {
         raft.step(at(1), Input::Read(ticket));
         raft.outputs(at(1)).reads.pop()
     });
-    assert_eq!(refused, Some((1 << 16, Err(Refusal::Busy))));
+    assert_eq!(refused, Some((1 << 16, Err(Rejection::Busy))));
 }

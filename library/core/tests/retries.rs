@@ -6,7 +6,7 @@ mod peer;
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntriesReply, AppendOutcome, Body, RequestVoteReply, Stamp};
 use little_raft_core::{
-    Base, Config, EntryKind, HardState, Input, Member, Membership, Message, Now, Position,
+    SnapshotMeta, Config, EntryKind, HardState, Input, Member, Membership, Message, Now, Position,
     Proposal, Raft, Restored, State,
 };
 use peer::{identity, message};
@@ -25,10 +25,10 @@ fn leader(base: u64) -> (Raft, Now) {
             committed: LAST,
             ..HardState::default()
         },
-        base: Base {
+        base: SnapshotMeta {
             position: Position::new(base, u64::from(base > 0)),
             membership: Membership::initial(initial_members),
-            ..Base::default()
+            ..SnapshotMeta::default()
         },
         terms: vec![Position::new(base + 1, 1)],
         last: LAST,
@@ -68,7 +68,7 @@ fn answer(raft: &mut Raft, now: Now, asked: Message) {
         Body::AppendEntries(append) => Body::AppendEntriesReply(AppendEntriesReply {
             stamp: append.stamp,
             promise: 0,
-            is_able_to_lead: true,
+            is_eligible_to_lead: true,
             applied: 0,
             outcome: AppendOutcome::Rejected {
                 prev: append.prev.index,
@@ -81,7 +81,7 @@ fn answer(raft: &mut Raft, now: Now, asked: Message) {
 }
 
 #[test]
-fn entries_that_cannot_be_read_are_not_fetched_again_at_once() {
+fn failed_fetch_is_not_retried_immediately() {
     let (mut raft, now) = leader(0);
     let fetch = raft
         .outputs(now)
@@ -95,14 +95,14 @@ fn entries_that_cannot_be_read_are_not_fetched_again_at_once() {
 
 /// The pending read from disk may never complete.
 #[test]
-fn a_leader_does_not_wait_for_entries_that_its_follower_already_has() {
+fn leader_abandons_fetch_once_follower_has_the_entries() {
     let (mut raft, now) = leader(0);
     let last = raft.last().index;
     let mut has = |index| {
         let reply = Body::AppendEntriesReply(AppendEntriesReply {
             stamp: Stamp::default(),
             promise: 0,
-            is_able_to_lead: true,
+            is_eligible_to_lead: true,
             applied: 0,
             outcome: AppendOutcome::Matched(index),
         });

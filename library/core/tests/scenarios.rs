@@ -8,14 +8,14 @@
 //! `UPDATE_SCENARIOS=1 cargo test -p littleraft-core --test
 //! scenarios` rewrites the expected transcripts. `SCENARIO=text` runs only the scenarios whose name contains `text`.
 //!
-//! The scenarios in `recordings/` produce the dashboard's recordings (see `harness/story.rs`).
+//! The scenarios in `recordings/` produce the dashboard's recordings (see `harness/recording.rs`).
 
 mod harness;
 
 use std::path::{Path, PathBuf};
 
 #[test]
-fn every_script_plays_as_written() {
+fn scenarios_match_their_transcripts() {
     let wanted = std::env::var("SCENARIO").unwrap_or_default();
     let mut scripts = scripts_in("tests/scenarios");
     scripts.retain(|path| path.to_string_lossy().contains(&wanted));
@@ -30,9 +30,9 @@ fn every_script_plays_as_written() {
 /// Each recording passes all safety checks without its bug. `.ci/recordings` also runs it with the
 /// bug and writes the result.
 #[test]
-fn every_story_can_be_recorded() {
+fn recordings_can_be_generated() {
     for path in scripts_in("tests/recordings") {
-        harness::story::record(&path);
+        harness::recording::record(&path);
     }
 }
 

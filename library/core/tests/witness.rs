@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntries, Body, Stamp};
 use little_raft_core::{
-    Base, Config, Entry, EntryKind, Input, Member, Membership, Now, Position, Raft, Restored,
+    SnapshotMeta, Config, Entry, EntryKind, Input, Member, Membership, Now, Position, Raft, Restored,
 };
 use peer::{identity, message};
 
@@ -27,10 +27,10 @@ fn replica(witness: bool) -> Raft {
     let mut config = Config::new(&identity);
     config.witness = witness;
     config.bootstrap_wait = Duration::ZERO;
-    let base = Base {
+    let base = SnapshotMeta {
         position: Position::default(),
         membership: Membership::initial(initial_members),
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     let restored = Restored {
         base,
@@ -46,7 +46,7 @@ fn replica(witness: bool) -> Raft {
         acknowledged: None,
         entries: (1..=3).map(|index| entry(index, 5)).collect(),
     };
-    hear(&mut raft, Body::AppendEntries(append));
+    receive(&mut raft, Body::AppendEntries(append));
     raft
 }
 
@@ -62,34 +62,34 @@ fn entry(index: u64, term: u64) -> Entry {
 }
 
 /// Completes all writes and returns all messages sent.
-fn said(raft: &mut Raft) -> Vec<Body> {
-    let mut said = Vec::new();
+fn messages_sent(raft: &mut Raft) -> Vec<Body> {
+    let mut messages_sent = Vec::new();
     loop {
         let outputs = raft.outputs(NOW);
-        said.extend(outputs.messages.into_iter().map(|message| message.body));
-        said.extend(outputs.acknowledgement.map(|message| message.body));
+        messages_sent.extend(outputs.messages.into_iter().map(|message| message.body));
+        messages_sent.extend(outputs.acknowledgement.map(|message| message.body));
         match outputs.write.map(|write| write.number) {
             Some(write) => raft.step(NOW, Input::Flushed(write)),
-            None => return said,
+            None => return messages_sent,
         }
     }
 }
 
-fn hear(raft: &mut Raft, body: Body) -> Vec<Body> {
+fn receive(raft: &mut Raft, body: Body) -> Vec<Body> {
     raft.step(NOW, Input::Message(message(2, 5, body).into()));
-    said(raft)
+    messages_sent(raft)
 }
 
 #[test]
-fn only_a_witness_begins_its_log_without_a_snapshot() {
+fn only_witness_accepts_metadata_without_snapshot() {
     for witness in [true, false] {
         let mut raft = replica(witness);
-        let base = Base {
+        let base = SnapshotMeta {
             position: Position::new(9, 5),
             membership: raft.membership().clone(),
-            ..Base::default()
+            ..SnapshotMeta::default()
         };
-        hear(&mut raft, Body::BeginLogAfter(base.clone().into()));
+        receive(&mut raft, Body::BeginLogAfter(base.clone().into()));
         assert_eq!(raft.base() == base.position, witness);
         raft.check_invariants();
     }

@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 
 use little_raft_core::{Change, Membership, Now, Raft, ReplicaId, State};
 
-use crate::identity::meaning;
+use crate::identity::canonical_address;
 
 /// The number of election timeouts after which a new address is recorded.
-const PROOF: u32 = 10;
+const SETTLE_TIMEOUTS: u32 = 10;
 
 /// Tracks members that were reached at an unrecorded address.
 #[derive(Debug, Default)]
@@ -122,11 +122,11 @@ impl AddressChanges {
 
 fn is_recorded(members: &Membership, id: ReplicaId, address: &str) -> bool {
     let member = members.member(id);
-    member.is_some_and(|member| meaning(&member.address) == meaning(address))
+    member.is_some_and(|member| canonical_address(&member.address) == canonical_address(address))
 }
 
 fn proof(raft: &Raft) -> u64 {
-    (PROOF * raft.config().timing.election).as_nanos() as u64
+    (SETTLE_TIMEOUTS * raft.config().timing.election).as_nanos() as u64
 }
 
 #[cfg(test)]
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_records_the_leaders_address_and_no_others() {
+    fn follower_records_only_the_leaders_address() {
         let found = [(0, 2, "new:1"), (0, 3, "new:2")];
         let change = Change::SetAddress(LEADER, "new:1".into());
         assert_eq!(proposed(&found, 10), [change]);
@@ -168,7 +168,7 @@ mod tests {
     /// A copy of a data directory runs at another address while the original restarts. The first
     /// contact with the copy must not count.
     #[test]
-    fn an_original_that_comes_back_in_time_keeps_its_place() {
+    fn original_that_returns_in_time_keeps_its_address() {
         let back = [(0, 2, "copy:1"), (9, 2, "")];
         assert_eq!(proposed(&back, 30), []);
         let again = [(0, 2, "copy:1"), (9, 2, ""), (10, 2, "copy:1")];

@@ -28,35 +28,35 @@ use crate::inputs::{EngineInput, TransferRequest};
 use crate::log_writer::LogWork;
 use crate::machine::applier::{Applied, ApplyWork, Batch, part_of};
 use crate::machine::digests::DigestCommand;
-use crate::machine::group_clock::GroupClock;
-use crate::observed::collector::EventCollector;
+use crate::machine::cluster_clock::ClusterClock;
+use crate::telemetry::collector::EventCollector;
 use crate::outputs::{EngineOutputs, reason_to_stop};
 use crate::raw::RawStateMachine;
-use crate::recorded::RecordedRaft;
+use crate::flight_recorder::RecordedRaft;
 use crate::snapshots::compaction::Compaction;
 use crate::snapshots::files::FileWork;
 use crate::snapshots::snapshot_sender::SnapshotSender;
-use crate::waiting::changes::Changes;
-use crate::waiting::deadlines::Deadlines;
-use crate::waiting::numbers::Numbers;
-use crate::waiting::proposals::Proposals;
-use crate::waiting::questions::Questions;
-use crate::waiting::reads::Reads;
+use crate::requests::changes::Changes;
+use crate::requests::deadlines::Deadlines;
+use crate::requests::numbers::Numbers;
+use crate::requests::proposals::Proposals;
+use crate::requests::leader_queries::LeaderQueries;
+use crate::requests::reads::Reads;
 
 /// The sans-I/O logic of one replica: the Raft core and its pending requests. See the crate
 /// documentation for how to drive it.
 pub struct Engine<M: RawStateMachine> {
-    /// The Raft core. Its inputs go to the flight recorder, so that `little-raft play` can replay
+    /// The Raft core. Its inputs go to the flight recorder, so that `little-raft replay` can replay
     /// them.
     raft: RecordedRaft,
-    clock: GroupClock,
+    clock: ClusterClock,
     config: EngineConfig,
 
     // Pending requests and their deadlines.
     proposals: Proposals<M::Response>,
     reads: Reads<M>,
     /// Pending leader queries (`Replica::ask_leader`).
-    questions: Questions,
+    questions: LeaderQueries,
     changes: Changes,
     transfers: Vec<TransferRequest>,
     deadlines: Deadlines,
@@ -100,7 +100,7 @@ impl<M: RawStateMachine> Engine<M> {
             EngineInput::Applied(applied) => self.applied(now, applied),
             EngineInput::Versions(versions) => self.versions_changed(versions),
             EngineInput::SnapshotSaved(base) => self.snapshot_saved(now, base),
-            EngineInput::PieceStored(piece) => self.piece_stored(now, piece),
+            EngineInput::ChunkStored(piece) => self.piece_stored(now, piece),
             EngineInput::Reading(to, reading) => self.handle_reading(now, to, reading),
             EngineInput::Found(id, address) => {
                 self.address_changes.found(now, &self.raft, id, address)
@@ -111,7 +111,7 @@ impl<M: RawStateMachine> Engine<M> {
             }
             EngineInput::Raft(Input::Message(message)) => self.message(now, message),
             EngineInput::Raft(input) => {
-                self.events.look_at_input(&input);
+                self.events.inspect_input(&input);
                 self.raft.step(now, input);
             }
         }
@@ -156,7 +156,7 @@ impl<M: RawStateMachine> Engine<M> {
     /// Returns the work that results from the inputs so far.
     pub fn take_outputs(&mut self, now: Now) -> EngineOutputs<M> {
         let now = self.clock.tick(now);
-        self.notice_leader(now);
+        self.handle_leader_change(now);
         self.report_stall(now);
         self.propose_initial_version(now);
         self.proposals
@@ -305,7 +305,7 @@ impl<M: RawStateMachine> Engine<M> {
             Body::AppendEntriesReply(reply) => Some(reply.clone()),
             _ => None,
         };
-        self.events.look_at_message(now, &self.raft, &message);
+        self.events.inspect_message(now, &self.raft, &message);
         self.raft.step(now, Input::Message(message));
         // Check this after the step, because the message may have established the sender as leader.
         let is_leaders = (self.raft.leader(), self.raft.term()) == (Some(from), term);
@@ -327,7 +327,7 @@ impl<M: RawStateMachine> Engine<M> {
             _ => {}
         }
         self.outputs.stop = self.outputs.stop.take().or(reason_to_stop(&event));
-        self.events.look_at_event(event);
+        self.events.inspect_event(event);
     }
 
     fn refused(&mut self, refused: Refused) {
@@ -337,7 +337,7 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     /// Handles a change of leader or term, if there was one.
-    fn notice_leader(&mut self, now: Now) {
+    fn handle_leader_change(&mut self, now: Now) {
         let (term, leader) = (self.raft.term(), self.raft.leader());
         if mem::replace(&mut self.leadership, (term, leader)) != (term, leader) {
             self.refused.take_if(|_| leader.is_some());

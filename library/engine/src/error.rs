@@ -121,7 +121,7 @@ impl Abandoned for ReadError {
 #[non_exhaustive]
 pub enum TransferError {
     /// This replica is not the leader. Send the request to the leader instead.
-    #[error("this replica is not the leader; {}", whom_to_ask(*.leader))]
+    #[error("this replica is not the leader; {}", leader_hint(*.leader))]
     NotLeader {
         /// The current leader, if known.
         leader: Option<ReplicaId>,
@@ -154,7 +154,7 @@ impl Abandoned for TransferError {
     }
 }
 
-fn whom_to_ask(leader: Option<ReplicaId>) -> String {
+fn leader_hint(leader: Option<ReplicaId>) -> String {
     match leader {
         Some(id) => format!("send the request to replica {id}"),
         None => "no leader is known, retry after an election".into(),
@@ -197,7 +197,7 @@ pub enum MembersError {
         "another membership change is still in progress; nothing was changed, retry when it has \
          finished"
     )]
-    UnderWay,
+    InProgress,
     /// The membership version differs from the expected one.
     #[error(
         "the membership is at version {found}, expected {expected}; nothing was changed, read the \
@@ -254,7 +254,7 @@ impl Abandoned for MembersError {
 
 fn describe(error: &ChangeError) -> String {
     match error {
-        ChangeError::UnderWay => "another membership change is in progress".into(),
+        ChangeError::InProgress => "another membership change is in progress".into(),
         ChangeError::Unknown(id) => format!("replica {id} is not a member"),
         ChangeError::Known(id) => {
             format!("replica {id} is already a member; a new member needs an id that has never \
@@ -268,7 +268,7 @@ fn describe(error: &ChangeError) -> String {
             format!("there would be no quorum without {absent} (currently unreachable); bring it \
                  back, or remove it first")
         }
-        ChangeError::NobodyToLead => {
+        ChangeError::NoEligibleLeader => {
             "too few full replicas would have all entries, because witnesses discard them; wait \
              until another full replica has caught up"
                 .into()
@@ -278,10 +278,10 @@ fn describe(error: &ChangeError) -> String {
              or add one first"
                 .into()
         }
-        ChangeError::Lags(id, Some(entries)) => {
+        ChangeError::Lagging(id, Some(entries)) => {
             format!("replica {id} is {entries} entries behind, and can vote once it has caught up")
         }
-        ChangeError::Lags(id, None) => {
+        ChangeError::Lagging(id, None) => {
             format!("replica {id} is unreachable; check that it is running and that its address \
                  is correct")
         }
@@ -289,7 +289,7 @@ fn describe(error: &ChangeError) -> String {
             format!("replica {id} is a witness and cannot become leader; only full replicas can \
                  have a priority")
         }
-        ChangeError::StillAnswers(id) => {
+        ChangeError::StillActive(id) => {
             format!("replica {id} has responded within the last ten election timeouts; another \
                  process may be running with the same id")
         }

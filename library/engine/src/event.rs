@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-pub use little_raft_core::{Campaign, IgnoreReason, RaftEvent, StepDown, VoteRefusal};
+pub use little_raft_core::{Campaign, IgnoreReason, RaftEvent, StepDown, VoteRejection};
 use little_raft_core::{Membership, Position, ReplicaId};
 
 use crate::error::StopReason;
@@ -157,7 +157,7 @@ impl Observer {
             ) => {}
             // A partitioned replica campaigns repeatedly, and the others reject it every time.
             Event::Raft(
-                RaftEvent::VoteRefused(..)
+                RaftEvent::VoteRejected(..)
                 | RaftEvent::Campaigns(Campaign::Silence(None, _))
                 | RaftEvent::Matches(_),
             ) => {

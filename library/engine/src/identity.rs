@@ -8,7 +8,7 @@ use little_raft_core::{Codec, Identity, Member};
 /// Returns the cluster id, a hash of the token and the initial members. Addresses are normalized
 /// first, so that every replica computes the same id.
 pub fn cluster_id(token: &str, initial_members: &[Member]) -> u64 {
-    hash(token, &as_meant(initial_members))
+    hash(token, &normalized(initial_members))
 }
 
 /// Returns whether `recorded` was bootstrapped with this token and these members, however their
@@ -16,21 +16,21 @@ pub fn cluster_id(token: &str, initial_members: &[Member]) -> u64 {
 pub fn is_bootstrapped_by(recorded: &Identity, token: &str, initial_members: &[Member]) -> bool {
     let known = &recorded.initial_members;
     let is_of_token = cluster_id(token, known) == recorded.cluster;
-    is_of_token && as_meant(known) == as_meant(initial_members)
+    is_of_token && normalized(known) == normalized(initial_members)
 }
 
 /// Returns the members sorted by id, with normalized addresses.
-fn as_meant(members: &[Member]) -> Vec<Member> {
+fn normalized(members: &[Member]) -> Vec<Member> {
     let mut members = members.to_vec();
     members.sort_by_key(|member| member.id);
     for member in &mut members {
-        member.address = meaning(&member.address);
+        member.address = canonical_address(&member.address);
     }
     members
 }
 
 /// Returns the canonical form of a `host:port` address. Other addresses are returned unchanged.
-pub fn meaning(address: &str) -> String {
+pub fn canonical_address(address: &str) -> String {
     if let Ok(literal) = address.parse::<SocketAddr>() {
         return literal.to_string();
     }
@@ -73,21 +73,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_counts_by_what_it_means() {
+    fn equivalent_addresses_are_normalized() {
         for (one, other) in [
             ("Paris.example.com:7001", "paris.example.com.:07001"),
             ("localhost:7001", "127.0.0.1:7001"),
             ("[0:0:0:0:0:0:0:1]:7001", "[::1]:7001"),
         ] {
-            assert_eq!(meaning(one), meaning(other));
+            assert_eq!(canonical_address(one), canonical_address(other));
         }
         for (one, other) in [("a:1", "a:2"), ("a:1", "b:1"), ("not a Host", "not a host")] {
-            assert_ne!(meaning(one), meaning(other));
+            assert_ne!(canonical_address(one), canonical_address(other));
         }
     }
 
     #[test]
-    fn what_was_bootstrapped_with_other_spellings_is_known_again() {
+    fn bootstrap_check_ignores_address_spelling() {
         let members = |address: &str| [Member::voter(1, "One:1"), Member::voter(2, address)];
         let before = members("localhost:2");
         let recorded = Identity {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft_core::{Base, Input, Message, ReplicaId};
+use little_raft_core::{SnapshotMeta, Input, Message, ReplicaId};
 
 use crate::error::{ReadError, Refused, TransferError};
 use crate::machine::applier::Applied;
@@ -11,11 +11,11 @@ use crate::machine::skips::SkipCommand;
 use crate::machine::versions::Versions;
 use crate::pending::Answer;
 use crate::raw::RawStateMachine;
-use crate::snapshots::files::StoredPiece;
+use crate::snapshots::files::StoredChunk;
 use crate::snapshots::snapshot_sender::Reading;
-use crate::waiting::changes::ChangeRequest;
-use crate::waiting::reads::ReadTask;
-use crate::waiting::submission::Submission;
+use crate::requests::changes::ChangeRequest;
+use crate::requests::reads::ReadTask;
+use crate::requests::submission::Submission;
 
 /// An input to the engine.
 pub enum EngineInput<M: RawStateMachine> {
@@ -36,9 +36,9 @@ pub enum EngineInput<M: RawStateMachine> {
     /// The applier has changed the cluster version or the progress of an upgrade.
     Versions(Versions),
     /// The result of saving a snapshot.
-    SnapshotSaved(Result<Base, Arc<str>>),
+    SnapshotSaved(Result<SnapshotMeta, Arc<str>>),
     /// The result of storing a received snapshot chunk.
-    PieceStored(StoredPiece),
+    ChunkStored(StoredChunk),
     /// The result of reading from a snapshot that is being sent to the given follower.
     Reading(ReplicaId, Reading),
     /// The address at which a replica was reached. For the local replica, the address at which

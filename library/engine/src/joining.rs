@@ -5,7 +5,7 @@ use std::time::Duration;
 use little_raft_core::{ChangeError, Member};
 
 use crate::error::MembersError;
-use crate::identity::meaning;
+use crate::identity::canonical_address;
 
 /// The timeout for adding a joining replica. The replica itself waits slightly longer for the
 /// response.
@@ -26,7 +26,7 @@ pub fn may_be_expected(refused: &MembersError) -> bool {
 pub fn check_expected(members: &[Member], newcomer: &Member) -> Option<Result<(), String>> {
     let id = newcomer.id;
     let member = members.iter().find(|member| member.id == id)?;
-    let is_elsewhere = meaning(&member.address) != meaning(&newcomer.address);
+    let is_elsewhere = canonical_address(&member.address) != canonical_address(&newcomer.address);
     Some(if member.directory_id.is_some() && is_elsewhere {
         Err(format!(
             "id {id} belongs to a member with another data directory; use an id that has never \

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn due_deadlines_come_after_the_inputs_that_waited() {
+    fn queued_inputs_are_processed_before_timers() {
         let (mut engine, mut lateness) = (engine(ELECTION), Lateness::default());
         let due = Now {
             monotonic: engine.deadline(),
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_that_comes_late_waits_one_heartbeat_longer_once() {
+    fn delayed_follower_postpones_its_election_once() {
         let (mut engine, mut lateness) = (engine(ELECTION), Lateness::default());
         let heartbeat = engine.raft().config().timing.heartbeat;
         let deadline = Now {

@@ -37,15 +37,15 @@ mod joining;
 mod lateness;
 mod log_writer;
 mod machine;
-mod observed;
+mod telemetry;
 mod outputs;
-mod recorded;
+mod flight_recorder;
 mod snapshots;
-mod starting;
+mod startup;
 mod state_machine;
 #[cfg(test)]
 pub(crate) mod tests;
-mod waiting;
+mod requests;
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ pub use joining::{JOIN_TIMEOUT, check_expected, may_be_expected};
 pub use lateness::{Lateness, step_all};
 pub use log_writer::{LogOutcome, LogWork, LogWriter};
 pub use machine::applier::{
-    Applied, Applier, ApplierConfig, ApplyWork, Batch, Done, Export, Job, SourceWanted,
+    Applied, Applier, ApplierConfig, ApplyWork, Batch, Done, Export, Job, SourceRequest,
 };
 pub use machine::digests::{DigestCommand, DigestReport};
 pub use machine::replicated::Replicated;
@@ -69,21 +69,21 @@ pub use machine::skips::Agreement;
 pub use machine::skips::SkipCommand;
 pub use machine::versions::Versions;
 pub use outputs::EngineOutputs;
-pub use recorded::{Frame, RecordedRaft, Recording, sum};
-pub use snapshots::files::{FileWork, Files, StoredPiece};
-pub use snapshots::pieces::read_with;
-pub use snapshots::pieces::{FullSnapshot, PieceWriter};
+pub use flight_recorder::{Frame, RecordedRaft, Recording, sum};
+pub use snapshots::files::{FileWork, Files, StoredChunk};
+pub use snapshots::stream::read_with;
+pub use snapshots::stream::{FullSnapshot, ChunkWriter};
 pub use snapshots::snapshot_sender::Reading;
-pub use snapshots::source::{Label, PieceReader, Source};
-pub use starting::missing_state::{MissingState, SnapshotRefused};
-pub use starting::recovery::newest_membership;
-pub use starting::start::{Begun, Opening};
+pub use snapshots::source::{SnapshotLabel, ChunkReader, Source};
+pub use startup::missing_state::{MissingState, SnapshotRefused};
+pub use startup::reconcile::newest_membership;
+pub use startup::start::{ReplicaParts, Opening};
 pub use state_machine::StateMachine;
-pub use waiting::changes::ChangeRequest;
-pub use waiting::ended::EndedWaits;
-pub use waiting::outcome::{Ended, Outcome, Waiter};
-pub use waiting::reads::ReadTask;
-pub use waiting::submission::Submission;
+pub use requests::changes::ChangeRequest;
+pub use requests::completions::Completions;
+pub use requests::outcome::{Ended, Outcome, Waiter};
+pub use requests::reads::ReadTask;
+pub use requests::submission::Submission;
 
 pub use crate::pending::{Abandoned, Answer, Wait};
 

@@ -122,12 +122,12 @@ mod tests {
 
     /// A storage that can simulate a full disk.
     #[derive(Clone, Default)]
-    struct Narrow {
+    struct FillableStorage {
         full: Arc<AtomicBool>,
         written: Arc<Mutex<Vec<u64>>>,
     }
 
-    impl Storage for Narrow {
+    impl Storage for FillableStorage {
         fn open(&mut self, _: &Identity) -> Result<Opened, StorageError> {
             Err(StorageError::fatal("never opened"))
         }
@@ -162,8 +162,8 @@ mod tests {
 
     /// Unlike a failed write, a write that did not fit left nothing on disk and is safe to retry.
     #[test]
-    fn what_finds_no_room_is_written_later_and_in_order() {
-        let disk = Narrow::default();
+    fn writes_to_a_full_disk_are_retried_in_order() {
+        let disk = FillableStorage::default();
         let mut log = LogWriter::new(Box::new(disk.clone()));
         disk.full.store(true, Ordering::SeqCst);
         for number in [1, 2] {

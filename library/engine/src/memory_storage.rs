@@ -3,7 +3,7 @@
 use std::io::{self, Cursor, Write as IoWrite};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use little_raft_core::{Base, Chunks, Entry, Identity, Position, Restored, Write};
+use little_raft_core::{SnapshotMeta, Chunks, Entry, Identity, Position, Restored, Write};
 
 use crate::error::StorageError;
 use crate::storage::{
@@ -23,10 +23,10 @@ pub struct MemoryStorage {
 struct Disk {
     identity: Option<Identity>,
     hard_state: little_raft_core::HardState,
-    base: Base,
+    base: SnapshotMeta,
     /// The log. Entries at or before the base are ignored.
     entries: Chunks,
-    snapshots: Vec<(Base, Arc<[u8]>)>,
+    snapshots: Vec<(SnapshotMeta, Arc<[u8]>)>,
     full: bool,
     broken: bool,
 }
@@ -111,7 +111,7 @@ impl Disk {
         }
     }
 
-    fn begin_after(&mut self, base: &Base) {
+    fn begin_after(&mut self, base: &SnapshotMeta) {
         let index = base.position.index;
         let is_there = self.from(index).next().map(|entry| entry.position) == Some(base.position);
         if is_there {
@@ -159,7 +159,7 @@ impl LogReader for MemoryStorage {
 }
 
 impl SnapshotFiles for MemoryStorage {
-    fn create(&self, base: &Base) -> Result<Box<dyn SnapshotSink>, StorageError> {
+    fn create(&self, base: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StorageError> {
         Ok(Box::new(MemorySink {
             storage: self.clone(),
             base: base.clone(),
@@ -182,7 +182,7 @@ impl SnapshotFiles for MemoryStorage {
     }
 
     fn remove_to(&self, index: u64) -> Result<(), StorageError> {
-        let is_kept = |(base, _): &(Base, _)| base.position.index > index;
+        let is_kept = |(base, _): &(SnapshotMeta, _)| base.position.index > index;
         self.disk().snapshots.retain(is_kept);
         Ok(())
     }
@@ -190,7 +190,7 @@ impl SnapshotFiles for MemoryStorage {
 
 struct MemorySink {
     storage: MemoryStorage,
-    base: Base,
+    base: SnapshotMeta,
     data: Vec<u8>,
 }
 

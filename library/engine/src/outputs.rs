@@ -7,9 +7,9 @@ use crate::event::Event;
 use crate::log_writer::LogWork;
 use crate::machine::applier::ApplyWork;
 use crate::raw::RawStateMachine;
-use crate::recorded::Recording;
+use crate::flight_recorder::Recording;
 use crate::snapshots::files::FileWork;
-use crate::waiting::ended::EndedWaits;
+use crate::requests::completions::Completions;
 
 /// The work that results from the engine's inputs.
 ///
@@ -29,7 +29,7 @@ pub struct EngineOutputs<M: RawStateMachine> {
     /// Events for the log and the observer.
     pub events: Vec<Event>,
     /// Completed requests whose callers must be woken.
-    pub ended: EndedWaits,
+    pub ended: Completions,
     /// Set if the replica must stop, for example because it was removed or was started with the
     /// wrong role.
     pub stop: Option<StopReason>,
@@ -44,7 +44,7 @@ impl<M: RawStateMachine> Default for EngineOutputs<M> {
             files: Vec::new(),
             record: None,
             events: Vec::new(),
-            ended: EndedWaits::default(),
+            ended: Completions::default(),
             stop: None,
         }
     }

@@ -38,7 +38,7 @@ impl<T, E> Pending<T, E> {
              would deadlock"
         );
         loop {
-            if let Some(outcome) = self.slot.take_or(|| Listener::Thread(thread::current())) {
+            if let Some(outcome) = self.slot.take_or(|| Wakeup::Thread(thread::current())) {
                 return outcome;
             }
             thread::park();
@@ -52,7 +52,7 @@ impl<T, E> Pending<T, E> {
     pub fn wait_timeout(self, timeout: Duration) -> Result<Result<T, E>, Self> {
         let begun = Instant::now();
         loop {
-            if let Some(outcome) = self.slot.take_or(|| Listener::Thread(thread::current())) {
+            if let Some(outcome) = self.slot.take_or(|| Wakeup::Thread(thread::current())) {
                 return Ok(outcome);
             }
             let left = timeout.saturating_sub(begun.elapsed());
@@ -65,7 +65,7 @@ impl<T, E> Pending<T, E> {
 
     /// Returns whether the operation has completed, so that waiting would not block.
     pub fn is_ready(&self) -> bool {
-        matches!(*self.slot.lock(), Stage::Done(_) | Stage::Expired(_))
+        matches!(*self.slot.lock(), SlotState::Done(_) | SlotState::Expired(_))
     }
 }
 
@@ -118,7 +118,7 @@ impl<T, E> Future for Pending<T, E> {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         match self
             .slot
-            .take_or(|| Listener::Task(context.waker().clone()))
+            .take_or(|| Wakeup::Task(context.waker().clone()))
         {
             Some(outcome) => Poll::Ready(outcome),
             None => Poll::Pending,
@@ -190,7 +190,7 @@ impl<T: Send + 'static, E: Abandoned + Send + 'static> Wait<E> for Answer<T, E> 
     }
 
     fn set_timeout_error(&self, error: E) {
-        if let Stage::Open(_, timeout_error) = &mut *self.slot().lock() {
+        if let SlotState::Open(_, timeout_error) = &mut *self.slot().lock() {
             *timeout_error = Some(Err(error));
         }
     }
@@ -203,24 +203,24 @@ impl<T: Send + 'static, E: Abandoned + Send + 'static> Wait<E> for Answer<T, E> 
 /// An operation that can time out. An answer that arrives later is dropped.
 pub trait Expirable: Send + Sync {
     /// Times out the operation, unless it has completed. Returns the listener to wake.
-    fn expire(&self) -> Option<Listener>;
+    fn expire(&self) -> Option<Wakeup>;
     /// Returns whether the operation has completed or timed out.
     fn is_over(&self) -> bool;
 }
 
 impl<T: Send, E: Abandoned + Send> Expirable for Slot<Result<T, E>> {
-    fn expire(&self) -> Option<Listener> {
+    fn expire(&self) -> Option<Wakeup> {
         let mut stage = self.lock();
-        let Stage::Open(listener, timeout_error) = &mut *stage else {
+        let SlotState::Open(listener, timeout_error) = &mut *stage else {
             return None;
         };
-        let listener = std::mem::replace(listener, Listener::Nobody);
-        *stage = Stage::Expired(timeout_error.take().or_else(|| Some(Err(E::abandoned()))));
+        let listener = std::mem::replace(listener, Wakeup::Nobody);
+        *stage = SlotState::Expired(timeout_error.take().or_else(|| Some(Err(E::abandoned()))));
         Some(listener)
     }
 
     fn is_over(&self) -> bool {
-        !matches!(*self.lock(), Stage::Open(..))
+        !matches!(*self.lock(), SlotState::Open(..))
     }
 }
 
@@ -239,12 +239,12 @@ impl<T, E: Abandoned> fmt::Debug for Answer<T, E> {
 }
 
 struct Slot<V> {
-    stage: Mutex<Stage<V>>,
+    stage: Mutex<SlotState<V>>,
 }
 
-enum Stage<V> {
+enum SlotState<V> {
     /// Pending, with the outcome to use on timeout.
-    Open(Listener, Option<V>),
+    Open(Wakeup, Option<V>),
     Done(V),
     Taken,
     /// Timed out. The answer is still to come, and will be dropped.
@@ -252,7 +252,7 @@ enum Stage<V> {
 }
 
 /// The task or thread that is waiting for a result.
-pub enum Listener {
+pub enum Wakeup {
     /// No caller is waiting yet.
     Nobody,
     /// An async task.
@@ -264,48 +264,48 @@ pub enum Listener {
 impl<V> Slot<V> {
     fn new() -> Self {
         Self {
-            stage: Mutex::new(Stage::Open(Listener::Nobody, None)),
+            stage: Mutex::new(SlotState::Open(Wakeup::Nobody, None)),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Stage<V>> {
+    fn lock(&self) -> MutexGuard<'_, SlotState<V>> {
         self.stage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn end(&self, value: V) {
         let mut stage = self.lock();
-        if matches!(*stage, Stage::Expired(_)) {
+        if matches!(*stage, SlotState::Expired(_)) {
             return;
         }
-        let before = std::mem::replace(&mut *stage, Stage::Done(value));
+        let before = std::mem::replace(&mut *stage, SlotState::Done(value));
         drop(stage);
-        let Stage::Open(listener, _) = before else {
+        let SlotState::Open(listener, _) = before else {
             panic!("an operation completed twice");
         };
         listener.wake();
     }
 
     /// Takes the outcome if it is ready, and registers the listener otherwise.
-    fn take_or(&self, listener: impl FnOnce() -> Listener) -> Option<V> {
+    fn take_or(&self, listener: impl FnOnce() -> Wakeup) -> Option<V> {
         let mut stage = self.lock();
         match &mut *stage {
-            Stage::Open(known, _) => {
+            SlotState::Open(known, _) => {
                 *known = listener();
                 None
             }
-            Stage::Done(_) => match std::mem::replace(&mut *stage, Stage::Taken) {
-                Stage::Done(value) => Some(value),
+            SlotState::Done(_) => match std::mem::replace(&mut *stage, SlotState::Taken) {
+                SlotState::Done(value) => Some(value),
                 _ => unreachable!("matched above, under the lock"),
             },
-            Stage::Expired(value) if value.is_some() => value.take(),
-            Stage::Taken | Stage::Expired(_) => {
+            SlotState::Expired(value) if value.is_some() => value.take(),
+            SlotState::Taken | SlotState::Expired(_) => {
                 panic!("`Pending` polled after completion")
             }
         }
     }
 }
 
-impl Listener {
+impl Wakeup {
     /// Wakes the listener. No lock may be held during this call.
     pub(crate) fn wake(self) {
         match self {
@@ -333,31 +333,31 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_answer_ends_its_pending() {
+    fn dropped_answer_resolves_its_pending() {
         let (answer, pending) = Answer::<u8, Gone>::new();
         drop(answer);
         assert_eq!(pending.wait(), Err(Gone));
     }
 
     #[test]
-    fn a_wait_that_was_ended_early_stays_ended() {
+    fn first_of_timeout_and_answer_wins() {
         let (answer, pending) = Answer::<u8, Gone>::new();
         let limit = answer.expirable();
         let waiting = thread::spawn(move || pending.wait());
-        limit.expire().into_iter().for_each(Listener::wake);
-        limit.expire().into_iter().for_each(Listener::wake);
+        limit.expire().into_iter().for_each(Wakeup::wake);
+        limit.expire().into_iter().for_each(Wakeup::wake);
         assert_eq!(waiting.join().expect("thread should not panic"), Err(Gone));
         assert!(limit.is_over());
         answer.send(Ok(7));
         let (answer, pending) = Answer::<u8, Gone>::new();
         let limit = answer.expirable();
         answer.send(Ok(7));
-        limit.expire().into_iter().for_each(Listener::wake);
+        limit.expire().into_iter().for_each(Wakeup::wake);
         assert_eq!(pending.wait(), Ok(7));
     }
 
     #[test]
-    fn a_timeout_gives_the_pending_back() {
+    fn wait_timeout_returns_the_pending() {
         let (answer, pending) = Answer::<u8, Gone>::new();
         let pending = pending
             .wait_timeout(Duration::from_millis(1))
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_waker_that_panics_harms_nobody_else() {
+    fn panicking_waker_is_contained() {
         struct Panics;
         impl std::task::Wake for Panics {
             fn wake(self: Arc<Self>) {
@@ -420,7 +420,7 @@ mod tests {
         }
     }
     #[test]
-    fn a_task_is_woken_once_the_answer_is_there() {
+    fn task_is_woken_by_the_answer() {
         let count = Arc::new(Count::default());
         let waker = Waker::from(count.clone());
         let mut context = Context::from_waker(&waker);

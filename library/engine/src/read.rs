@@ -7,14 +7,14 @@ use crate::error::ReadError;
 use crate::pending::{Answer, Wait};
 
 /// A read that runs a closure on the state machine.
-pub struct Look<F, T> {
+pub struct ClosureRead<F, T> {
     /// Receives the state machine and its applied index.
     pub look: F,
     /// Receives the result.
     pub answer: Answer<T, ReadError>,
 }
 
-impl<M, T: Send + 'static, F: FnOnce(&M, u64) -> T + Send> ReadTask<M> for Look<F, T> {
+impl<M, T: Send + 'static, F: FnOnce(&M, u64) -> T + Send> ReadTask<M> for ClosureRead<F, T> {
     fn run(self: Box<Self>, machine: &M, applied: u64) {
         let Self { look, answer } = *self;
         // A panic in the caller's closure only fails this read.

@@ -7,7 +7,7 @@ use little_raft_core::Position;
 
 use crate::error::StorageError;
 
-pub use little_raft_core::{Base, Entry, EntryKind, HardState, Identity, Restored, Write};
+pub use little_raft_core::{SnapshotMeta, Entry, EntryKind, HardState, Identity, Restored, Write};
 
 /// The storage backend of a replica.
 ///
@@ -80,7 +80,7 @@ pub struct Opened {
     /// The log.
     pub restored: Restored,
     /// The complete, intact snapshots, oldest first.
-    pub snapshots: Vec<Base>,
+    pub snapshots: Vec<SnapshotMeta>,
 }
 
 /// The state of the disk space after an append.
@@ -117,7 +117,7 @@ pub trait SnapshotFiles: Send + Sync + 'static {
     /// # Errors
     ///
     /// Fails if the disk is full or the snapshot cannot be created.
-    fn create(&self, base: &Base) -> Result<Box<dyn SnapshotSink>, StorageError>;
+    fn create(&self, base: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StorageError>;
 
     /// Starts or resumes receiving a snapshot. `content` consists of letters, digits and dashes,
     /// and distinguishes snapshots with the same base.
@@ -129,7 +129,7 @@ pub trait SnapshotFiles: Send + Sync + 'static {
     /// # Errors
     ///
     /// See [`create`](Self::create).
-    fn receive(&self, base: &Base, content: &str) -> Result<Arriving, StorageError> {
+    fn receive(&self, base: &SnapshotMeta, content: &str) -> Result<Arriving, StorageError> {
         let _ = content;
         self.create(base).map(Arriving::begin)
     }
@@ -201,7 +201,7 @@ pub trait SnapshotSink: io::Write + Send {
 /// Saves a view as a snapshot.
 pub fn save(
     files: &dyn SnapshotFiles,
-    base: &Base,
+    base: &SnapshotMeta,
     view: &mut dyn crate::raw::Snapshot,
 ) -> Result<(), StorageError> {
     let mut sink = files.create(base)?;

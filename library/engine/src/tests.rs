@@ -14,7 +14,7 @@ use little_raft_core::message::{
     RequestVoteReply, SnapshotOutcome, Stamp,
 };
 use little_raft_core::{
-    Apply, Base, Codec, Config, Entry, EntryKind, Identity, Input, Member, Membership, Message,
+    Apply, SnapshotMeta, Codec, Config, Entry, EntryKind, Identity, Input, Member, Membership, Message,
     Now, Position, ReplicaId, Restored, State, Timing, Write,
 };
 
@@ -60,9 +60,9 @@ pub(crate) const START: Now = Now {
 };
 
 fn replicated(membership: Membership) -> Replicated<Nothing> {
-    let at = Base {
+    let at = SnapshotMeta {
         membership,
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     Replicated::new(Nothing, at, Sessions::default(), 1)
 }
@@ -134,7 +134,7 @@ fn applier(membership: Membership, storage: &MemoryStorage) -> Applier<Nothing> 
 
 /// A leader without a majority cannot learn the outcome of its entries.
 #[test]
-fn what_is_in_the_log_without_a_majority_ends_in_time_and_as_unknown() {
+fn uncommitted_proposal_times_out_as_unknown() {
     let mut engine = engine(Duration::from_secs(60));
     let now = Now {
         monotonic: engine.deadline(),
@@ -173,7 +173,7 @@ fn what_is_in_the_log_without_a_majority_ends_in_time_and_as_unknown() {
 
 /// The new leader's wall clock is an hour ahead of the old leader's.
 #[test]
-fn a_new_leader_goes_on_from_the_time_of_the_one_before() {
+fn new_leader_continues_the_cluster_time() {
     const HOUR: u64 = 3_600_000_000_000;
     let at = |monotonic: u64| Now {
         monotonic,
@@ -208,12 +208,12 @@ fn a_new_leader_goes_on_from_the_time_of_the_one_before() {
 fn read() -> (Box<dyn ReadTask<Nothing>>, Pending<u64, ReadError>) {
     let (answer, pending) = Answer::new();
     let look = |_: &Nothing, applied| applied;
-    (Box::new(crate::read::Look { look, answer }), pending)
+    (Box::new(crate::read::ClosureRead { look, answer }), pending)
 }
 
 /// On a slow link, confirming a read can take arbitrarily long.
 #[test]
-fn a_read_is_served_however_late_its_index_comes() {
+fn read_is_served_after_a_slow_read_index() {
     let mut engine = engine(Duration::from_secs(60));
     engine.step(START, EngineInput::message(heartbeat().into()));
     let (task, pending) = read();
@@ -242,7 +242,7 @@ fn a_read_is_served_however_late_its_index_comes() {
 }
 
 #[test]
-fn reads_beyond_the_bound_are_refused() {
+fn reads_beyond_the_limit_are_rejected() {
     let mut engine = engine(Duration::from_secs(60));
     let [first, second] = [read(), read()].map(|(task, pending)| {
         engine.step(START, EngineInput::Read(task));
@@ -258,7 +258,7 @@ fn reads_beyond_the_bound_are_refused() {
 /// Leader queries are limited by size as well as by count, because a few large ones could exhaust
 /// memory.
 #[test]
-fn questions_beyond_the_bound_of_bytes_are_refused_until_earlier_ones_have_ended() {
+fn leader_queries_beyond_the_byte_limit_are_rejected() {
     let ask = |engine: &mut Engine<Nothing>, now: Now| {
         let (answer, pending) = Answer::new();
         engine.step(now, EngineInput::Ask(vec![0; 3_000].into(), answer));
@@ -282,7 +282,7 @@ fn questions_beyond_the_bound_of_bytes_are_refused_until_earlier_ones_have_ended
 
 /// If the newer snapshot is corrupt, the replica falls back to the older one and the log.
 #[test]
-fn the_log_is_kept_from_the_older_of_two_snapshots_on() {
+fn log_is_retained_from_the_older_snapshot() {
     let mut engine = engine_of(Duration::from_secs(60), 20);
     let now = START;
     let mut saved = |index| log_begins_after(&mut engine, now, index);
@@ -293,10 +293,10 @@ fn the_log_is_kept_from_the_older_of_two_snapshots_on() {
 
 /// Saves a snapshot at `index`, and returns the log's new base index if it changes.
 fn log_begins_after(engine: &mut Engine<Nothing>, now: Now, index: u64) -> Option<u64> {
-    let base = Base {
+    let base = SnapshotMeta {
         position: Position::new(index, 1),
         membership: engine.raft().membership().clone(),
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     engine.step(now, EngineInput::SnapshotSaved(Ok(base)));
     let base = engine.take_outputs(now).write?.write.base?;
@@ -305,7 +305,7 @@ fn log_begins_after(engine: &mut Engine<Nothing>, now: Now, index: u64) -> Optio
 
 /// The member's state may have changed while it was away, even without new commands.
 #[test]
-fn a_member_that_comes_back_is_compared_whatever_is_applied_meanwhile() {
+fn returning_member_triggers_a_digest_comparison() {
     let mut engine = engine(Duration::from_secs(60));
     engine.compare_digests();
     let now = Now {
@@ -333,7 +333,7 @@ fn a_member_that_comes_back_is_compared_whatever_is_applied_meanwhile() {
 
 /// Compaction would force a follower that is catching up from the log to take a snapshot.
 #[test]
-fn the_log_is_kept_for_a_follower_that_catches_up() {
+fn log_is_retained_for_a_catching_up_follower() {
     let mut engine = engine_of(Duration::from_secs(60), 20);
     let now = Now {
         monotonic: engine.deadline(),
@@ -358,7 +358,7 @@ fn the_log_is_kept_for_a_follower_that_catches_up() {
 
 /// After the snapshot, the follower needs the entries that were appended during the transfer.
 #[test]
-fn the_log_is_kept_while_a_snapshot_makes_progress_and_a_minute_longer() {
+fn log_is_retained_until_a_snapshot_stalls_for_a_minute() {
     let mut engine = engine_of(Duration::from_secs(60), 30);
     let now = Now {
         monotonic: engine.deadline(),
@@ -402,7 +402,7 @@ fn reply_from_2(engine: &mut Engine<Nothing>, now: Now, outcome: AppendOutcome) 
             ..Stamp::default()
         },
         promise: 0,
-        is_able_to_lead: true,
+        is_eligible_to_lead: true,
         applied: 0,
         outcome,
     });
@@ -411,16 +411,16 @@ fn reply_from_2(engine: &mut Engine<Nothing>, now: Now, outcome: AppendOutcome) 
 
 /// Sends the next snapshot message to replica 2, whose stored size grows from `before` to `bytes`.
 fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) {
-    let base = Base {
+    let base = SnapshotMeta {
         position: Position::new(12, 1),
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     let (sessions, view) = (bytes::Bytes::new(), Vec::new());
     let source = Source::made(base, 1, FullSnapshot { sessions, view });
     let label = source.label().clone();
     engine.take_outputs(now);
     let reading = match before {
-        0 => Reading::Found(PieceReader {
+        0 => Reading::Found(ChunkReader {
             label,
             offsets: channel().0,
         }),
@@ -474,7 +474,7 @@ fn from_2(engine: &Engine<Nothing>, body: Body) -> Message {
 
 /// A command that no longer matches its checksum must never be applied.
 #[test]
-fn a_command_that_rotted_in_the_log_is_not_applied() {
+fn corrupt_command_is_not_applied() {
     let mut applier = applier(Membership::default(), &MemoryStorage::new());
     let rotten = Entry {
         payload: bytes::Bytes::from_static(b"what was propose!"),
@@ -492,10 +492,10 @@ fn a_command_that_rotted_in_the_log_is_not_applied() {
 
 /// The read may depend on the snapshot, which is never installed during shutdown.
 #[test]
-fn a_read_behind_a_snapshot_is_not_served_at_the_end() {
+fn read_after_a_pending_snapshot_fails_at_shutdown() {
     let mut applier = applier(Membership::default(), &MemoryStorage::new());
     let [(before, served), (behind, dropped)] = [read(), read()];
-    let install = ApplyWork::Install(Base::default());
+    let install = ApplyWork::Install(SnapshotMeta::default());
     let works = [ApplyWork::Read(before), install, ApplyWork::Read(behind)];
     applier.finish(works, || false).expect("shutdown should succeed");
     assert_eq!(served.wait(), Ok(0));
@@ -505,12 +505,12 @@ fn a_read_behind_a_snapshot_is_not_served_at_the_end() {
 /// A lagging replica that is applying from its stored log receives a snapshot, which resets the
 /// log.
 #[test]
-fn a_snapshot_may_overtake_the_applier() {
+fn snapshot_may_overtake_the_applier() {
     let (mut storage, at) = (MemoryStorage::new(), Position::new(9, 1));
     let mut applier = applier(Membership::default(), &storage);
-    let base = Base {
+    let base = SnapshotMeta {
         position: at,
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     let written = storage.append(&[Write {
         number: 1,
@@ -559,9 +559,9 @@ fn entries_below_an_installed_snapshot_are_not_exported() {
         entries: [entry(Position::new(1, 1))].into(),
     }]);
     written.expect("writing to memory should succeed");
-    let base = Base {
+    let base = SnapshotMeta {
         position: Position::new(1, 2),
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     let (sessions, view) = (Sessions::default().to_bytes(), Vec::new());
     let saved = crate::storage::save(&storage, &base, &mut FullSnapshot { sessions, view });
@@ -591,7 +591,7 @@ impl Wake for WakeProbe {
 }
 
 #[test]
-fn whoever_is_answered_finds_its_command_applied_in_the_status() {
+fn applied_index_is_published_before_the_response() {
     let mut applier = applier(Membership::default(), &MemoryStorage::new());
     let look = Arc::new(WakeProbe {
         shown: applier.shown(),

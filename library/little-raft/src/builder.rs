@@ -33,8 +33,8 @@ use crate::random::random;
 #[cfg(feature = "recorder")]
 use crate::recorder::RecordFiles;
 use crate::replica::Replica;
-use crate::runtime::{Keepers, RecordKeeper, Runtime};
-use crate::skip_notes::Notes;
+use crate::runtime::{AuxWriters, RecordWriter, Runtime};
+use crate::skip_notes::SkipNotes;
 use crate::transport::Cluster;
 use crate::witness::Witness;
 use little_raft_engine::error::{StartError, StorageError};
@@ -97,8 +97,8 @@ pub struct Builder<M> {
 }
 
 /// The default size of a snapshot chunk.
-const PIECE_BYTES: usize = 512 << 10;
-const PIECE_BYTES_MIN: usize = 1 << 10;
+const CHUNK_BYTES: usize = 512 << 10;
+const CHUNK_BYTES_MIN: usize = 1 << 10;
 
 impl<M: RawStateMachine> Builder<M> {
     fn new(id: ReplicaId) -> Self {
@@ -367,10 +367,10 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Opens the storage and starts the threads. Called at startup and after each repair.
     fn start_runtime(&mut self, mut machine: M) -> Result<Started<M>, StartError> {
-        let record = self.record_keeper();
+        let record = self.record_writer();
         let notes = self
             .has_data_dir()
-            .then(|| Notes::new(&self.chosen_data_dir()));
+            .then(|| SkipNotes::new(&self.chosen_data_dir()));
         let (opening, bootstrap, mark) = self.open_or_fetch(&mut machine)?;
         let identity = opening.identity().clone();
         let is_recovered = bootstrap.cluster != identity.cluster;
@@ -393,18 +393,18 @@ impl<M: RawStateMachine> Builder<M> {
         let begun = opening.begin(machine, config, self.engine, self.applier, clock::now())?;
         let command_bytes_max = cluster.max_message_bytes()
             - (2 * Message::OVERHEAD_BYTES).min(cluster.max_message_bytes() / 2);
-        let piece_bytes = self.piece_bytes(cluster.max_message_bytes());
+        let chunk_bytes = self.chunk_bytes(cluster.max_message_bytes());
         let observer = Observer::new(self.id, self.listener.clone());
         let mark = self
             .healing
             .clone()
             .map(|healing| MarkKeeper::new(healing, identity.clone(), mark));
-        let keepers = Keepers {
+        let aux_writers = AuxWriters {
             record,
             notes,
             mark,
         };
-        let runtime = Runtime::start(begun, cluster, observer, piece_bytes, keepers)?;
+        let runtime = Runtime::start(begun, cluster, observer, chunk_bytes, aux_writers)?;
         Ok(Started {
             runtime,
             command_bytes_max,
@@ -413,25 +413,25 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Returns the snapshot chunk size, which is small enough that a rate-limited transfer is not
     /// mistaken for a stalled one.
-    fn piece_bytes(&self, message_bytes_max: usize) -> usize {
+    fn chunk_bytes(&self, message_bytes_max: usize) -> usize {
         let in_a_tenth_of_a_second = |rate: u64| (rate / 10) as usize;
         let rate = self.engine.snapshot_rate;
         let slowly = rate.map_or(usize::MAX, in_a_tenth_of_a_second);
-        let piece_bytes = PIECE_BYTES.min(slowly.max(PIECE_BYTES_MIN));
-        piece_bytes.min(message_bytes_max / 2)
+        let chunk_bytes = CHUNK_BYTES.min(slowly.max(CHUNK_BYTES_MIN));
+        chunk_bytes.min(message_bytes_max / 2)
     }
 
     /// Returns the cluster id and the initial members according to the settings.
-    fn described_cluster(&self, storage: &dyn Storage) -> Result<(u64, Vec<Member>), StartError> {
+    fn configured_cluster(&self, storage: &dyn Storage) -> Result<(u64, Vec<Member>), StartError> {
         Ok(match self.joins {
             true => (self.cluster_to_join(storage)?, Vec::new()),
-            false => self.cluster_to_found(storage),
+            false => self.cluster_to_bootstrap(storage),
         })
     }
 
     /// Returns the id and initial members of the cluster to bootstrap. If the stored identity is
     /// equivalent to the settings, its spelling of the addresses is kept.
-    fn cluster_to_found(&self, storage: &dyn Storage) -> (u64, Vec<Member>) {
+    fn cluster_to_bootstrap(&self, storage: &dyn Storage) -> (u64, Vec<Member>) {
         // A read error is reported later, when the storage is opened.
         let recorded = storage.identity().ok().flatten();
         match recorded.filter(|stored| is_bootstrapped_by(stored, &self.bootstrap.token, &self.members)) {
@@ -456,7 +456,7 @@ impl<M: RawStateMachine> Builder<M> {
         config.seed = random();
         config.asks_for_renewal = self.healing_options.enabled;
         if self.bootstrap.wait_for_all {
-            config.bootstrap_wait = healing::FOR_EVER;
+            config.bootstrap_wait = healing::WAIT_FOREVER;
         }
         config.witness = M::Kind::IS_WITNESS;
         config.message_bytes_max = config.message_bytes_max.min(message_bytes_max / 2);
@@ -467,7 +467,7 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Returns the flight recorder's writer, if recording is enabled.
-    fn record_keeper(&self) -> Option<RecordKeeper> {
+    fn record_writer(&self) -> Option<RecordWriter> {
         #[cfg(feature = "recorder")]
         if self.options.recorder_bytes > 0 && self.has_data_dir() {
             let disk = Arc::new(little_raft_wal::RealDisk);

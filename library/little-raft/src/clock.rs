@@ -6,7 +6,7 @@ use little_raft_core::Now;
 
 /// The initial value of the monotonic clock. It is one hour rather than zero, because the algorithm
 /// subtracts timeouts from the current time.
-const BEGINNING: u64 = 3_600_000_000_000;
+const MONOTONIC_START: u64 = 3_600_000_000_000;
 
 /// Reads both clocks.
 pub fn now() -> Now {
@@ -22,7 +22,7 @@ pub fn now() -> Now {
 #[cfg(target_os = "linux")]
 pub(crate) fn monotonic() -> u64 {
     let since_boot = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    BEGINNING + since_boot.tv_sec as u64 * 1_000_000_000 + since_boot.tv_nsec as u64
+    MONOTONIC_START + since_boot.tv_sec as u64 * 1_000_000_000 + since_boot.tv_nsec as u64
 }
 
 /// Returns monotonic time in nanoseconds.
@@ -30,5 +30,5 @@ pub(crate) fn monotonic() -> u64 {
 pub(crate) fn monotonic() -> u64 {
     static ORIGIN: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
     let elapsed = ORIGIN.get_or_init(std::time::Instant::now).elapsed();
-    BEGINNING + elapsed.as_nanos() as u64
+    MONOTONIC_START + elapsed.as_nanos() as u64
 }

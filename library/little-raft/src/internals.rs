@@ -2,7 +2,7 @@
 //!
 //! They are not part of the public API, and may change in any release.
 
-pub use little_raft_core::{Campaign, IgnoreReason, StepDown, VoteRefusal};
+pub use little_raft_core::{Campaign, IgnoreReason, StepDown, VoteRejection};
 pub use little_raft_engine::context::{from_unix_nanos, to_unix_nanos};
 pub use little_raft_engine::identity::cluster_id;
 pub use little_raft_engine::stopwatch::Stopwatch;
@@ -10,7 +10,7 @@ pub use little_raft_engine::stopwatch::Stopwatch;
 #[cfg(feature = "wal")]
 pub use crate::builtin::WalStorage;
 #[cfg(feature = "net")]
-pub use crate::builtin::{TcpCluster, who_listens};
+pub use crate::builtin::{TcpCluster, identify_peer};
 pub use crate::clock::now;
 pub use crate::export::ExportedSnapshot;
 #[cfg(feature = "wal")]
@@ -21,4 +21,4 @@ pub use crate::random::random;
 #[cfg(feature = "recorder")]
 pub use crate::recorder::read as read_record;
 pub use crate::runtime::staging::staged;
-pub use crate::skip_notes::{Note, Notes};
+pub use crate::skip_notes::{SkipNote, SkipNotes};

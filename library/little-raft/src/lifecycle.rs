@@ -63,7 +63,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
             waiters.push(answer);
         } else {
             drop(waiters);
-            answer.send(self.runtime().how_it_ended());
+            answer.send(self.runtime().stop_result());
         }
         pending
     }
@@ -72,7 +72,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
     pub(crate) fn finish(&self) {
         let waiters = lock(&self.waiters).take();
         for answer in waiters.into_iter().flatten() {
-            answer.send(self.runtime().how_it_ended());
+            answer.send(self.runtime().stop_result());
         }
     }
 }

@@ -14,7 +14,7 @@ use miniz_oxide::inflate::decompress_to_vec_with_limit;
 use little_raft_engine::Recording;
 
 /// The recorder's subdirectory in the data directory.
-const FOLDER: &str = "record";
+const DIR_NAME: &str = "record";
 /// The header of an uncompressed file. It includes the version, because only the version that wrote
 /// a recording can replay it.
 const HEAD: &str = concat!("a record of little-raft ", env!("CARGO_PKG_VERSION"), "\n");
@@ -31,7 +31,7 @@ const PACKING: &str = "packing";
 const LEVEL: u8 = 1;
 /// The size limit of a decompressed file, which holds a replica's state and a few megabytes of
 /// inputs.
-const PIECE_MAX: usize = 1 << 30;
+const FILE_BYTES_MAX: usize = 1 << 30;
 
 /// The size of the length and checksum that precede each chunk.
 const PART_HEAD: usize = 8;
@@ -51,7 +51,7 @@ impl RecordFiles {
     pub fn new(disk: Arc<dyn Disk>, data_dir: &Path, bytes_max: u64) -> Self {
         Self {
             disk,
-            dir: data_dir.join(FOLDER),
+            dir: data_dir.join(DIR_NAME),
             bytes_max,
             file: None,
         }
@@ -64,7 +64,7 @@ impl RecordFiles {
     pub fn keep(&mut self, part: &Recording) -> io::Result<()> {
         if part.begins_piece {
             self.file = None;
-            self.file = Some((self.begin_piece()?, HEAD.len() as u64));
+            self.file = Some((self.begin_file()?, HEAD.len() as u64));
         }
         if let Some((file, length)) = &mut self.file {
             let mut bytes = BytesMut::with_capacity(PART_HEAD + part.bytes.len());
@@ -81,7 +81,7 @@ impl RecordFiles {
         Ok(())
     }
 
-    fn begin_piece(&self) -> io::Result<Arc<dyn DiskFile>> {
+    fn begin_file(&self) -> io::Result<Arc<dyn DiskFile>> {
         self.disk.create_dir(&self.dir)?;
         let mut names = self.disk.list(&self.dir)?;
         names.retain(|name| name != PACKING);
@@ -132,7 +132,7 @@ fn content(file: &dyn DiskFile) -> io::Result<Option<Bytes>> {
     bytes.truncate(length);
     if let Some(packed) = bytes.strip_prefix(PACKED.as_bytes()) {
         // If the file is corrupt, keep the prefix that could be decompressed.
-        let whole = decompress_to_vec_with_limit(packed, PIECE_MAX);
+        let whole = decompress_to_vec_with_limit(packed, FILE_BYTES_MAX);
         return Ok(Some(whole.unwrap_or_else(|error| error.output).into()));
     }
     let mut bytes = Bytes::from(bytes);
@@ -150,7 +150,7 @@ fn content(file: &dyn DiskFile) -> io::Result<Option<Bytes>> {
     expect(dead_code, reason = "only the tools read recordings")
 )]
 pub fn read(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<Vec<Bytes>>> {
-    let dir = data_dir.join(FOLDER);
+    let dir = data_dir.join(DIR_NAME);
     let mut pieces = Vec::new();
     let names = disk.list(&dir)?.into_iter();
     for name in names.filter(|name| name != PACKING) {
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_pieces_go_and_only_whole_parts_are_read() {
+    fn oldest_files_are_deleted_and_corrupt_chunks_are_skipped() {
         let data_dir = std::env::temp_dir().join(format!("record-{}", std::process::id()));
         // Compression makes such small files slightly larger.
         let bytes_max = 2 * (PACKED.len() + 2 * (PART_HEAD + 1) + 8) as u64;
@@ -205,7 +205,7 @@ mod tests {
             [["b", "+"], ["c", "+"], ["d", "+"]],
             "two completed files and the current one"
         );
-        let path = |name| data_dir.join(FOLDER).join(name);
+        let path = |name| data_dir.join(DIR_NAME).join(name);
         std::fs::write(path("0000000002"), "another").expect("write should succeed");
         let mut damaged = std::fs::read(path("0000000004")).expect("recording should be readable");
         *damaged.last_mut().expect("file should not be empty") ^= 1;

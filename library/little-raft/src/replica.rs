@@ -17,7 +17,7 @@ use little_raft_engine::error::{MembersError, ProposeError, ReadError, StopReaso
 use little_raft_engine::pending::{Answer, Pending};
 use little_raft_engine::proposal::{Committed, ProposeOptions};
 use little_raft_engine::raw::{InMemory, RawStateMachine};
-use little_raft_engine::read::Look;
+use little_raft_engine::read::ClosureRead;
 use little_raft_engine::session::Session;
 use little_raft_engine::stopwatch::Stopwatch;
 use little_raft_engine::{
@@ -228,7 +228,7 @@ impl<M: RawStateMachine> Replica<M> {
     ) -> Pending<T, ReadError> {
         let (answer, pending) = Answer::new();
         let look = |machine: &M, _| f(machine);
-        let task = Box::new(Look { look, answer });
+        let task = Box::new(ClosureRead { look, answer });
         self.runtime().input(EngineInput::Read(task));
         pending
     }
@@ -258,7 +258,7 @@ impl<M: RawStateMachine> Replica<M> {
     ) -> Pending<T, ReadError> {
         let (answer, pending) = Answer::new();
         let look = |machine: &M, _| f(machine);
-        let task = Box::new(Look { look, answer });
+        let task = Box::new(ClosureRead { look, answer });
         self.runtime().input(EngineInput::ReadAtLeast(index, task));
         pending
     }
@@ -290,7 +290,7 @@ impl<M: RawStateMachine> Replica<M> {
             applied,
             out_of_contact,
         };
-        let task = Box::new(Look { look, answer });
+        let task = Box::new(ClosureRead { look, answer });
         self.runtime().serve_read(task);
         pending
     }
@@ -556,14 +556,14 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Starts serving client requests, for as long as a handle to this replica exists.
-    pub(crate) fn answer_callers(
+    pub(crate) fn serve_clients(
         &self,
         answer: fn(&dyn Fn() -> Option<Self>, Bytes) -> Option<Bytes>,
     ) {
         let weak = self.downgrade();
         let replica = move || weak.upgrade();
         let answer = Box::new(move |request| answer(&replica, request));
-        self.runtime().answer_callers(answer);
+        self.runtime().serve_clients(answer);
     }
 
     /// Returns the size limit of an encoded command, in bytes.

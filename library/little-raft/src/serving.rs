@@ -160,7 +160,7 @@ fn piece<M: RawStateMachine>(
         let begun = runtime.begin_download(id, status.applied, time);
         begun.ok_or("no snapshot is available")?;
     }
-    let piece = runtime.next_piece(id, time);
+    let piece = runtime.next_chunk(id, time);
     Ok(piece.ok_or("the replica cannot read its snapshot")?.to_bytes())
 }
 
@@ -203,7 +203,7 @@ fn members<M: RawStateMachine>(
         Some(now) => Ok(Membership {
             version: now.members_version,
             members: now.members.to_vec(),
-            timing: now.group_timing,
+            timing: now.cluster_timing,
         }),
         None => Err(Failure::NotNow("a membership change is in progress".into())),
     })

@@ -1,6 +1,6 @@
 //! The status of a replica, and notifications about its changes.
 
-mod pace;
+mod latency;
 mod repair;
 
 use std::io;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 use little_raft_core::State;
 use little_raft_core::{Member, Raft, ReplicaId, Role, Timing};
 
-use self::pace::Pace;
+use self::latency::LatencyTracker;
 use crate::clock;
 use little_raft_engine::Versions;
 use little_raft_engine::context::from_unix_nanos;
@@ -66,7 +66,7 @@ pub struct Status {
     /// The timeouts in effect on this replica.
     pub timing: Timing,
     /// The cluster-wide timeouts, if they have been [set](crate::Replica::set_timing).
-    pub group_timing: Option<Timing>,
+    pub cluster_timing: Option<Timing>,
     /// The progress of each responsive follower, if this replica is the leader. Unreachable members
     /// are omitted.
     pub followers: Vec<Follower>,
@@ -77,7 +77,7 @@ pub struct Status {
     pub flush: Duration,
     /// The recommended timeouts for the measured round-trip times and fsync latency. The replica
     /// logs a warning if the [current timeouts](Self::timing) are too short for a follower.
-    pub fitting_timing: Timing,
+    pub recommended_timing: Timing,
     /// The latest rejection of this replica by a peer. It is set only while this replica has no
     /// leader.
     pub refused: Option<Refused>,
@@ -196,7 +196,7 @@ struct Inner {
     /// The number of updates for which conditions were evaluated.
     updates: u64,
     conditions: Vec<Condition>,
-    pace: Pace,
+    latency: LatencyTracker,
     /// The repair that follows this runtime's end. It hides the stop reason.
     repairing: Option<Repair>,
     /// The status of the runtime that has replaced this one.
@@ -225,11 +225,11 @@ impl SharedStatus {
             cluster_version: 0,
             upgrade_blockers: Vec::new(),
             timing: raft.config().timing,
-            group_timing: membership.timing,
+            cluster_timing: membership.timing,
             followers: Vec::new(),
             out_of_contact: Duration::MAX,
             flush: Duration::ZERO,
-            fitting_timing: Timing::default(),
+            recommended_timing: Timing::default(),
             refused: None,
             repair: None,
             apply_error: None,
@@ -245,7 +245,7 @@ impl SharedStatus {
                 log_base: raft.base().index,
                 updates: 0,
                 conditions: Vec::new(),
-                pace: Pace::default(),
+                latency: LatencyTracker::default(),
                 repairing: None,
                 successor: None,
             }),
@@ -267,7 +267,7 @@ impl SharedStatus {
             inner.status.repair = repair;
             inner.status.revision += 1;
             drop(inner);
-            self.look_at_conditions();
+            self.evaluate_conditions();
         }
     }
 
@@ -281,7 +281,7 @@ impl SharedStatus {
             (status.cluster_version, status.upgrade_blockers) = (version, blockers);
             status.revision += 1;
             drop(inner);
-            self.look_at_conditions();
+            self.evaluate_conditions();
         }
     }
 
@@ -291,7 +291,7 @@ impl SharedStatus {
             inner.status.apply_error = error;
             inner.status.revision += 1;
             drop(inner);
-            self.look_at_conditions();
+            self.evaluate_conditions();
         }
     }
 
@@ -316,7 +316,7 @@ impl SharedStatus {
         pending
     }
 
-    fn look_at_conditions(&self) {
+    fn evaluate_conditions(&self) {
         let mut inner = self.lock();
         inner.updates += 1;
         let conditions = std::mem::take(&mut inner.conditions);
@@ -350,7 +350,7 @@ impl SharedStatus {
     /// waiters' conditions.
     pub(crate) fn update(&self, raft: &Raft, refused: Option<&Refused>, time_ahead: u64) {
         self.publish(raft, refused, time_ahead);
-        self.look_at_conditions();
+        self.evaluate_conditions();
     }
 
     fn publish(&self, raft: &Raft, refused: Option<&Refused>, time_ahead: u64) {
@@ -359,7 +359,7 @@ impl SharedStatus {
         inner.time_ahead = time_ahead;
         inner.log_base = raft.base().index;
         if raft.state() != State::Leader {
-            inner.pace.round_trips.clear();
+            inner.latency.round_trips.clear();
         }
         let known = &mut *inner;
         let (status, membership) = (&mut known.status, raft.membership());
@@ -371,7 +371,7 @@ impl SharedStatus {
         status.committed = raft.committed();
         status.applied_term = raft.term_at(raft.applied()).unwrap_or(0);
         status.followers.clear();
-        let round_trips = &known.pace.round_trips;
+        let round_trips = &known.latency.round_trips;
         status.followers.extend(raft.followers().map(|follower| Follower {
             id: follower.id,
             durable: follower.match_index,
@@ -394,22 +394,22 @@ impl SharedStatus {
         if has_new_members {
             status.members_version = membership.version;
             status.members = membership.members.clone().into();
-            status.group_timing = membership.timing;
+            status.cluster_timing = membership.timing;
         }
         status.revision += 1;
     }
 
     /// Records a follower's round-trip time, and returns a warning if one is due.
-    pub(crate) fn has_answered(&self, follower: ReplicaId, time: Duration) -> Option<String> {
+    pub(crate) fn record_round_trip(&self, follower: ReplicaId, time: Duration) -> Option<String> {
         let mut inner = self.lock();
         let timing = inner.status.timing;
-        inner.pace.round_trips.insert(follower, time);
-        inner.pace.warning(Instant::now(), timing)
+        inner.latency.round_trips.insert(follower, time);
+        inner.latency.warning(Instant::now(), timing)
     }
 
     /// Records the latency of an fsync of the log.
     pub(crate) fn flushed(&self, time: Duration) {
-        self.lock().pace.flushed(Instant::now(), time);
+        self.lock().latency.flushed(Instant::now(), time);
     }
 
     /// Returns the time since the last contact with the cluster.
@@ -437,7 +437,7 @@ impl SharedStatus {
             inner.status.followers.clear();
             inner.status.revision += 1;
             drop(inner);
-            self.look_at_conditions();
+            self.evaluate_conditions();
         }
         is_first
     }
@@ -462,8 +462,8 @@ impl SharedStatus {
             time: from_unix_nanos(clock::monotonic().wrapping_add(inner.time_ahead)),
             last_matching_digest: self.applier.last_matching_digest.load(Ordering::Acquire),
             out_of_contact: self.since(inner.contact),
-            flush: inner.pace.flush(),
-            fitting_timing: inner.pace.fitting(),
+            flush: inner.latency.flush(),
+            recommended_timing: inner.latency.recommended(),
             ..inner.status.clone()
         };
         if inner.repairing.is_some() {
@@ -498,19 +498,19 @@ mod tests {
     }
 
     #[test]
-    fn what_is_applied_is_shown_as_committed() {
+    fn applied_entries_are_reported_as_committed() {
         let status = shared(5).get();
         assert_eq!([status.last, status.durable, status.committed], [5; 3]);
     }
 
     #[test]
-    fn those_who_stopped_waiting_are_forgotten() {
+    fn canceled_waiters_are_removed() {
         let shared = shared(0);
         let waiting = shared.when(|status| status.stopped.clone());
         for _ in 0..100 {
             drop(shared.when(|_| None::<()>));
         }
-        shared.look_at_conditions();
+        shared.evaluate_conditions();
         assert_eq!(shared.lock().conditions.len(), 1);
         shared.stopped(StopReason::Requested, None);
         assert!(waiting.wait().is_ok());

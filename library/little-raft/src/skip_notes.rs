@@ -15,7 +15,7 @@ use little_raft_engine::error::EntryId;
 
 /// The state of an entry at which the state machine has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Note {
+pub enum SkipNote {
     /// The last attempt has failed. The replica removes this note before it tries again.
     Failed,
     /// An operator has agreed to skip the entry. This replica never applies it.
@@ -24,7 +24,7 @@ pub enum Note {
     Skipped,
 }
 
-impl Note {
+impl SkipNote {
     const ALL: [Self; 3] = [Self::Failed, Self::Agreed, Self::Skipped];
 
     fn extension(self) -> &'static str {
@@ -37,12 +37,12 @@ impl Note {
 }
 
 /// The notes in one data directory. Each change is durable by the time its method returns.
-pub struct Notes {
+pub struct SkipNotes {
     data_dir: PathBuf,
     folder: PathBuf,
 }
 
-impl Notes {
+impl SkipNotes {
     /// Opens the notes of a data directory.
     pub fn new(data_dir: &Path) -> Self {
         Self {
@@ -52,7 +52,7 @@ impl Notes {
     }
 
     /// Returns all notes, in log order.
-    pub fn all(&self) -> io::Result<BTreeMap<EntryId, Note>> {
+    pub fn all(&self) -> io::Result<BTreeMap<EntryId, SkipNote>> {
         let files = match fs::read_dir(&self.folder) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
             files => files?,
@@ -65,26 +65,26 @@ impl Notes {
     }
 
     /// Returns the note about `entry`, if any.
-    pub fn of(&self, entry: EntryId) -> io::Result<Option<Note>> {
+    pub fn of(&self, entry: EntryId) -> io::Result<Option<SkipNote>> {
         Ok(self.all()?.remove(&entry))
     }
 
     /// Records that the state machine has failed at an entry.
     pub fn add_failed(&self, entry: EntryId) -> io::Result<()> {
         fs::create_dir_all(&self.folder)?;
-        let path = self.path(entry, Note::Failed);
+        let path = self.path(entry, SkipNote::Failed);
         let mut file = File::options();
         file.append(true).create(true).mode(0o600).open(path)?;
         flush(&self.folder).and_then(|()| flush(&self.data_dir))
     }
 
     /// Changes a note from `old` to `new`. Returns whether the note existed.
-    pub fn change(&self, entry: EntryId, old: Note, new: Note) -> io::Result<bool> {
+    pub fn change(&self, entry: EntryId, old: SkipNote, new: SkipNote) -> io::Result<bool> {
         self.finish(fs::rename(self.path(entry, old), self.path(entry, new)))
     }
 
     /// Removes a note. Returns whether the note existed.
-    pub fn remove(&self, entry: EntryId, note: Note) -> io::Result<bool> {
+    pub fn remove(&self, entry: EntryId, note: SkipNote) -> io::Result<bool> {
         self.finish(fs::remove_file(self.path(entry, note)))
     }
 
@@ -97,15 +97,15 @@ impl Notes {
 
     /// Returns the path of a note. Colons are replaced, because some file systems do not allow
     /// them.
-    fn path(&self, entry: EntryId, note: Note) -> PathBuf {
+    fn path(&self, entry: EntryId, note: SkipNote) -> PathBuf {
         let name = format!("{entry}.{}", note.extension());
         self.folder.join(name.replace(':', "-"))
     }
 }
 
-fn parse(name: &str) -> Option<(EntryId, Note)> {
+fn parse(name: &str) -> Option<(EntryId, SkipNote)> {
     let (entry, extension) = name.split_once('.')?;
-    let note = Note::ALL.iter().find(|note| note.extension() == extension)?;
+    let note = SkipNote::ALL.iter().find(|note| note.extension() == extension)?;
     Some((entry.replace('-', ":").parse().ok()?, *note))
 }
 

@@ -2,6 +2,6 @@
 
 pub use little_raft_engine::memory_storage::MemoryStorage;
 pub use little_raft_engine::storage::{
-    Arriving, Base, Entry, EntryKind, HardState, Identity, LogReader, Opened, Restored,
+    Arriving, SnapshotMeta, Entry, EntryKind, HardState, Identity, LogReader, Opened, Restored,
     SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage, Write,
 };

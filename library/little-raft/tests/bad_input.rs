@@ -10,7 +10,7 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use common::{BOUND, Bound, Dir, Journal, members, outcome, stop, timing, until};
+use common::{TIMEOUT, Watchdog, Dir, Journal, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, Witness};
 use little_raft::config::Tls;
 use little_raft::request::{Once, ProposeOptions};
@@ -22,8 +22,8 @@ use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
 type Row<'a> = (&'a str, &'a dyn Fn() -> String, &'a str);
 
 #[test]
-fn mistakes_are_explained_and_change_nothing() {
-    let _bound = Bound::new();
+fn mistakes_return_helpful_errors_and_change_nothing() {
+    let _watchdog = Watchdog::new();
     let (dir, other) = (Dir::new("mistakes"), Dir::new("more-mistakes"));
     let mut initial_members = members(4);
     let (_, fourth) = initial_members
@@ -183,7 +183,7 @@ fn greet_as_version(version: u16, address: &str) -> String {
     greeting.extend(4_u16.to_le_bytes());
     greeting.extend([0; 4]);
     stream.write_all(&greeting).expect("write should succeed");
-    stream.set_read_timeout(Some(BOUND)).expect("timeout should be valid");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("timeout should be valid");
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).expect("replica should respond");
     String::from_utf8_lossy(&answer).into_owned()

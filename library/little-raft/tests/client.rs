@@ -8,28 +8,28 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use common::{BOUND, Bound, Dir, Journal, members, outcome, stop, timing, until};
+use common::{TIMEOUT, Watchdog, Dir, Journal, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, ReplicaId};
 use little_raft::error::ClientError;
 use little_raft::{Builder, Client, Replica};
 
 type Members = Vec<(u64, String)>;
 
-struct Group {
+struct TestCluster {
     dir: Dir,
     members: Members,
     replicas: Vec<Option<Replica<Journal>>>,
-    _bound: Bound,
+    _watchdog: Watchdog,
 }
 
-impl Group {
+impl TestCluster {
     fn new(name: &str, count: u64) -> Self {
         let (dir, members) = (Dir::new(name), members(count));
         let mut group = Self {
             dir,
             members,
             replicas: Vec::new(),
-            _bound: Bound::new(),
+            _watchdog: Watchdog::new(),
         };
         for id in 1..=count {
             let replica = group.builder(id).members(group.members.clone());
@@ -72,8 +72,8 @@ impl Group {
 
 /// The client starts with only one address, and that replica can fail too.
 #[test]
-fn commands_from_outside_count_once_while_leaders_die() {
-    let mut group = Group::new("outside", 3);
+fn client_commands_apply_once_across_failovers() {
+    let mut group = TestCluster::new("outside", 3);
     let client = Client::<Journal>::new([group.address(1)]);
     outcome(client.propose("first".into())).expect("proposal should succeed");
     thread::scope(|scope| {
@@ -105,8 +105,8 @@ fn commands_from_outside_count_once_while_leaders_die() {
 /// The first replica cannot report the outcome because its state machine hangs, but the others have
 /// applied the command.
 #[test]
-fn a_command_whose_outcome_was_lost_is_not_applied_again() {
-    let mut group = Group::new("outside-lost", 3);
+fn command_with_lost_outcome_is_not_applied_again() {
+    let mut group = TestCluster::new("outside-lost", 3);
     group.stop(1);
     let stuck = Arc::new(AtomicBool::new(true));
     let machine = Journal {
@@ -128,8 +128,8 @@ fn a_command_whose_outcome_was_lost_is_not_applied_again() {
 }
 
 #[test]
-fn the_leader_answers_questions_from_outside() {
-    let mut group = Group::new("questions", 3);
+fn leader_answers_client_queries() {
+    let mut group = TestCluster::new("questions", 3);
     let (leader, term) = (
         group.leader(),
         group.running().next().map(|replica| replica.status().term),
@@ -148,8 +148,8 @@ fn the_leader_answers_questions_from_outside() {
 }
 
 #[test]
-fn members_change_from_outside_while_leaders_die() {
-    let mut group = Group::new("outside-members", 3);
+fn client_changes_members_across_failover() {
+    let mut group = TestCluster::new("outside-members", 3);
     let new = members(4).pop().expect("member list should not be empty").1;
     let lost = 1 + group.leader() % 3;
     group.stop(lost);
@@ -160,7 +160,7 @@ fn members_change_from_outside_while_leaders_die() {
         .members((group.members.iter().cloned()).chain([(4, new.clone())]))
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let joined = joins.start(Journal::default).expect("replica should start");
-    let change = MemberChange::new().replace(lost, 4, &new).within(BOUND);
+    let change = MemberChange::new().replace(lost, 4, &new).within(TIMEOUT);
     let changed = client.change_members(change);
     let leader = group.leader();
     group.stop(leader);
@@ -188,14 +188,14 @@ fn members_change_from_outside_while_leaders_die() {
 }
 
 #[test]
-fn who_reaches_no_majority_hears_why_in_time() {
+fn client_without_quorum_fails_as_unavailable() {
     let soon = Duration::from_millis(300);
     let nobody = Client::<Journal>::new(["127.0.0.1:1"]).timeout(soon);
     let nobody = outcome(nobody.propose("x".into()));
     let text = nobody.expect_err("connection should be refused").to_string();
     assert!(text.contains("127.0.0.1:1: "), "{text}");
 
-    let mut group = Group::new("no-majority", 3);
+    let mut group = TestCluster::new("no-majority", 3);
     let client = Client::<Journal>::new([group.address(1)]);
     outcome(client.propose("x".into())).expect("proposal should succeed");
     group.stop(2);
@@ -218,8 +218,8 @@ fn who_reaches_no_majority_hears_why_in_time() {
 
 /// A witness has no state machine, but it returns the addresses of the other members.
 #[test]
-fn a_witness_sends_clients_on() {
-    let _bound = Bound::new();
+fn witness_redirects_clients() {
+    let _watchdog = Watchdog::new();
     let (dir, members) = (Dir::new("outside-witness"), members(3));
     let builder = |id: u64| {
         let replica = Replica::builder(id).data_dir(dir.0.join(id.to_string()));
@@ -246,7 +246,7 @@ fn a_witness_sends_clients_on() {
 /// The client's idle connection is closed, so a request on it would have an unknown outcome.
 #[test]
 fn request_to_a_stopped_replica_is_definitely_not_executed() {
-    let mut group = Group::new("stopped-replica", 1);
+    let mut group = TestCluster::new("stopped-replica", 1);
     let client = Client::<Journal>::new([group.address(1)]);
     assert_eq!(outcome(client.propose("x".into())), Ok(1));
     group.stop(1);

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
-use little_raft::testing::{self, Broken};
+use little_raft::testing::{self, Violation};
 use little_raft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 
@@ -18,10 +18,10 @@ macro_rules! state_machine {
     };
 }
 
-fn assert_broken(checked: Result<(), Broken>, promise: &str, found: &str) {
+fn assert_broken(checked: Result<(), Violation>, requirement: &str, found: &str) {
     let error = checked.expect_err("the check should fail");
     assert!(
-        error.promise.contains(promise) && error.found.contains(found),
+        error.requirement.contains(requirement) && error.found.contains(found),
         "{error}"
     );
 }
@@ -42,7 +42,7 @@ fn hash_maps_cause_no_false_alarm() {
 }
 
 #[test]
-fn field_that_snapshots_omit_is_found() {
+fn field_missing_from_snapshot_is_detected() {
     state_machine! {
         Forgetful { #[serde(skip)] values: BTreeMap<u8, u8> }
         type Command = u8;
@@ -58,7 +58,7 @@ fn field_that_snapshots_omit_is_found() {
 }
 
 #[test]
-fn clock_in_the_state_is_found() {
+fn clock_in_state_is_detected() {
     state_machine! {
         Stamps { times: Vec<String> }
         type Command = ();
@@ -73,7 +73,7 @@ fn clock_in_the_state_is_found() {
 }
 
 #[test]
-fn response_that_cannot_be_encoded_is_found() {
+fn unencodable_response_is_detected() {
     state_machine! {
         Set { values: BTreeMap<u8, ()> }
         type Command = u8;
@@ -163,19 +163,19 @@ fn upgrade_with_declared_versions_passes() {
 }
 
 #[test]
-fn new_field_without_a_version_is_found() {
+fn new_field_without_version_is_detected() {
     let checked = testing::upgrade(Old::default, New::<false>::default, [PUT, PUT_IF_ABSENT]);
     assert_broken(checked, "new field", "states differ at command 1");
 }
 
 #[test]
-fn new_variant_without_a_version_is_found() {
+fn new_variant_without_version_is_detected() {
     let checked = testing::upgrade(Old::default, New::<false>::default, [Command::Clear]);
     assert_broken(checked, "the old version cannot apply", "Clear");
 }
 
 #[test]
-fn new_field_without_a_default_is_found() {
+fn new_field_without_default_is_detected() {
     #[derive(Serialize, Deserialize)]
     enum Command {
         Put { value: u8, ttl: u32 },
@@ -194,7 +194,7 @@ fn new_field_without_a_default_is_found() {
 }
 
 #[test]
-fn new_state_that_changes_before_the_upgrade_is_found() {
+fn state_change_before_upgrade_is_detected() {
     state_machine! {
         Counting { value: u8, #[serde(default)] puts: u32 }
         type Command = OldCommand;
@@ -212,7 +212,7 @@ fn new_state_that_changes_before_the_upgrade_is_found() {
 }
 
 #[test]
-fn changed_response_is_found() {
+fn changed_response_is_detected() {
     #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
     struct Constant<const N: u8>;
 
@@ -234,7 +234,7 @@ fn upgrade_without_comparable_commands_fails() {
 }
 
 #[test]
-fn min_version_above_the_declared_version_is_found() {
+fn min_version_above_declared_version_is_detected() {
     state_machine! {
         Unversioned { value: u8 }
         type Command = u8;
@@ -249,7 +249,7 @@ fn min_version_above_the_declared_version_is_found() {
 }
 
 #[test]
-fn changed_timer_after_the_last_command_is_found() {
+fn changed_timer_after_last_command_is_detected() {
     use std::time::{Duration, SystemTime};
 
     #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

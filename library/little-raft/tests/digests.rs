@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use common::{Bound, outcome, timing, until};
+use common::{Watchdog, outcome, timing, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::{StopReason, StorageError};
 use little_raft::internals::Campaign;
@@ -51,18 +51,18 @@ impl RawStateMachine for Sum {
     }
 }
 
-struct Group {
+struct TestCluster {
     replicas: Vec<Replica<Sum>>,
     states: Vec<Arc<AtomicU64>>,
     /// The number of leadership transfers.
     transfers: Arc<AtomicU64>,
-    _bound: Bound,
+    _watchdog: Watchdog,
 }
 
 /// The interval between two comparisons.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-impl Group {
+impl TestCluster {
     fn new(count: u64) -> Self {
         Self::with(count, INTERVAL, |storage| storage)
     }
@@ -97,7 +97,7 @@ impl Group {
             replicas: replicas.collect(),
             states,
             transfers,
-            _bound: Bound::new(),
+            _watchdog: Watchdog::new(),
         }
     }
 
@@ -130,8 +130,8 @@ impl Group {
     }
 }
 
-fn a_flipped_bit_ends_its_replica(is_the_leaders: bool) {
-    let group = Group::new(3);
+fn assert_flipped_bit_stops_replica(is_the_leaders: bool) {
+    let group = TestCluster::new(3);
     let leader = group.leader();
     let term = group.replicas[leader].status().term;
     let answer = group.replicas[leader].propose(Bytes::from_static(b"three"));
@@ -167,19 +167,19 @@ fn a_flipped_bit_ends_its_replica(is_the_leaders: bool) {
 }
 
 #[test]
-fn p58_a_flipped_bit_ends_the_follower_that_has_it() {
-    a_flipped_bit_ends_its_replica(false);
+fn p58_flipped_bit_stops_follower() {
+    assert_flipped_bit_stops_replica(false);
 }
 
 #[test]
-fn p58_a_flipped_bit_ends_the_leader_that_has_it() {
-    a_flipped_bit_ends_its_replica(true);
+fn p58_flipped_bit_stops_leader() {
+    assert_flipped_bit_stops_replica(true);
 }
 
 /// Members may have been restored from different backups while there was no leader.
 #[test]
-fn p58_a_new_leader_compares_at_once() {
-    let group = Group::with(3, Duration::from_secs(3600), |storage| storage);
+fn p58_new_leader_compares_digests_immediately() {
+    let group = TestCluster::with(3, Duration::from_secs(3600), |storage| storage);
     let leader = group.leader();
     outcome(group.replicas[leader].propose("three".into())).expect("a majority should be up");
     let (damaged, next) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -193,8 +193,8 @@ fn p58_a_new_leader_compares_at_once() {
 /// With two replicas, there is no majority to decide which one is correct. Both continue, but
 /// neither reports a matching digest.
 #[test]
-fn p58_two_that_differ_have_no_matching_digest() {
-    let group = Group::new(2);
+fn p58_two_diverged_replicas_report_no_match() {
+    let group = TestCluster::new(2);
     let leader = group.leader();
     (0..2).for_each(|at| _ = group.compare(at));
     group.flip_a_bit(leader);
@@ -241,9 +241,9 @@ impl Storage for Counted {
 }
 
 #[test]
-fn an_idle_group_writes_nothing() {
+fn idle_cluster_writes_nothing() {
     let writes = Arc::new(AtomicU64::new(0));
-    let group = Group::with(3, INTERVAL, |storage| Counted {
+    let group = TestCluster::with(3, INTERVAL, |storage| Counted {
         storage,
         writes: writes.clone(),
     });

@@ -6,7 +6,7 @@ mod common;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Watchdog, Dir, Journal, members, outcome, stop, timing, until};
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, StartError, UnknownCause};
 use little_raft::status::State;
@@ -31,8 +31,8 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 }
 
 #[test]
-fn three_durable_replicas_agree_and_remember() {
-    let _bound = Bound::new();
+fn three_replicas_agree_and_survive_restart() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("agree");
     let members = members(3);
     let expected: Vec<String> = (0..50).map(|i| format!("command {i}")).collect();
@@ -54,8 +54,8 @@ fn three_durable_replicas_agree_and_remember() {
 }
 
 #[test]
-fn a_snapshot_and_the_log_after_it_bring_everything_back() {
-    let _bound = Bound::new();
+fn restart_restores_snapshot_and_replays_log() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("snapshot");
     let members = members(1);
     let start = || {
@@ -98,8 +98,8 @@ fn flip_a_byte(path: &Path) {
 }
 
 #[test]
-fn a_damaged_snapshot_is_passed_over_and_without_any_the_replica_refuses_to_start() {
-    let _bound = Bound::new();
+fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("damaged-snapshot");
     let members = members(1);
     let start = || {
@@ -169,8 +169,8 @@ fn a_damaged_snapshot_is_passed_over_and_without_any_the_replica_refuses_to_star
 /// A replica discards a log that contradicts its snapshot, so a snapshot from another cluster would
 /// replace all its data.
 #[test]
-fn a_snapshot_of_another_group_is_refused_and_nothing_is_lost() {
-    let _bound = Bound::new();
+fn foreign_snapshot_is_rejected_without_data_loss() {
+    let _watchdog = Watchdog::new();
     let dirs = [Dir::new("group-a"), Dir::new("group-b")];
     let start = |group: &Dir, members: &[(u64, String)]| {
         let builder = builder(1, members, &group.0).options(|options| options.snapshot_entries = 20);
@@ -206,8 +206,8 @@ fn a_snapshot_of_another_group_is_refused_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_machine_that_panics_stops_its_replica_and_what_was_acknowledged_stays() {
-    let _bound = Bound::new();
+fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("panic");
     let members = members(1);
     let replica = start(1, &members, &dir.0);
@@ -241,7 +241,7 @@ fn a_machine_that_panics_stops_its_replica_and_what_was_acknowledged_stays() {
 }
 
 #[test]
-fn settings_that_cannot_be_are_refused_by_name_and_leave_no_directory() {
+fn invalid_settings_are_rejected_before_creating_directory() {
     let dir = Dir::new("settings");
     let place = dir.0.join("1");
     let of = |members: &[(u64, &str)]| {
@@ -293,8 +293,8 @@ fn settings_that_cannot_be_are_refused_by_name_and_leave_no_directory() {
 }
 
 #[test]
-fn a_directory_in_use_and_a_port_in_use_are_refused_with_a_reason() {
-    let _bound = Bound::new();
+fn directory_or_port_in_use_is_reported() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("refused");
     let members = members(1);
     let first = start(1, &members, &dir.0);
@@ -314,8 +314,8 @@ fn a_directory_in_use_and_a_port_in_use_are_refused_with_a_reason() {
 }
 
 #[test]
-fn the_leader_dies_and_the_others_go_on() {
-    let _bound = Bound::new();
+fn cluster_survives_leader_failure() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("failover");
     let members = members(3);
     let mut group: Vec<_> = (1..=3)

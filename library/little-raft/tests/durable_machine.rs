@@ -10,20 +10,20 @@ use std::process::Command;
 use std::sync::Arc;
 
 use common::durable::{Counter, Disk};
-use common::{Bound, Dir, outcome, stop, timing, until};
+use common::{Watchdog, Dir, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{Codec, MemoryCluster, ReplicaId};
 use little_raft::error::{StartError, StorageError};
 use little_raft::internals::WalStorage;
 use little_raft::raw::{Position, Stager};
 use little_raft::status::State;
-use little_raft::storage::{Base, Identity, MemoryStorage, Storage};
+use little_raft::storage::{SnapshotMeta, Identity, MemoryStorage, Storage};
 use little_raft_core::{Config, Member, Membership, Now};
 use little_raft_engine::{ApplyWork, FullSnapshot, Opening, Sessions};
 
 #[test]
-fn p50_a_durable_machine_applies_nothing_twice_and_feeds_stragglers() {
-    let _bound = Bound::new();
+fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
+    let _watchdog = Watchdog::new();
     let hub = MemoryCluster::new();
     let logs = [(); 3].map(|()| MemoryStorage::new());
     let disks = [(); 3].map(|()| Disk::default());
@@ -96,8 +96,8 @@ fn snapshots_in(storage: &MemoryStorage, cluster: u64) -> usize {
 
 /// A durable state machine restarts without snapshots.
 #[test]
-fn a_durable_machine_starts_again_after_its_log_was_cut() {
-    let _bound = Bound::new();
+fn durable_state_machine_restarts_after_compaction() {
+    let _watchdog = Watchdog::new();
     let (dir, disk) = (Dir::new("durable-cut"), Disk::default());
     let start = || {
         Replica::<Counter>::builder(1)
@@ -137,8 +137,8 @@ fn a_durable_machine_starts_again_after_its_log_was_cut() {
 /// By default, the log retains 10,000 entries, which may take more space than everything else on
 /// the disk.
 #[test]
-fn a_durable_machine_keeps_no_more_bytes_of_the_log_than_asked_for() {
-    let _bound = Bound::new();
+fn durable_state_machine_respects_retained_bytes() {
+    let _watchdog = Watchdog::new();
     let storage = MemoryStorage::new();
     let replica = Replica::<Counter>::builder(1)
         .members([(1, "")])
@@ -163,7 +163,7 @@ fn a_durable_machine_keeps_no_more_bytes_of_the_log_than_asked_for() {
 
 #[test]
 fn state_ahead_of_its_own_log_is_corruption() {
-    let (_bound, dir, disk) = (Bound::new(), Dir::new("durable-ahead"), Disk::default());
+    let (_watchdog, dir, disk) = (Watchdog::new(), Dir::new("durable-ahead"), Disk::default());
     let (log, old_log) = (dir.0.join("log"), dir.0.join("old"));
     let start = |log: &Path| {
         Replica::<Counter>::builder(1)
@@ -224,13 +224,13 @@ fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption()
         opening.begin(machine, config, Default::default(), Default::default(), now)
     };
     let mut parts = start().expect("starts");
-    let base = Base {
+    let base = SnapshotMeta {
         position: Position::new(5, 1),
         membership: Membership {
             members: vec![member],
             ..Membership::default()
         },
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     let mut snapshot = FullSnapshot {
         sessions: Sessions::default().to_bytes(),

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use common::{Bound, Dir, Group, Journal, members, outcome, stop, timing, until};
+use common::{Watchdog, Dir, TestCluster, Journal, members, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::error::{StopReason, StorageError};
-use little_raft::internals::{Campaign, StepDown, VoteRefusal};
+use little_raft::internals::{Campaign, StepDown, VoteRejection};
 use little_raft::status::{Event, RaftEvent, Stage, State};
 use little_raft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
@@ -20,12 +20,12 @@ use little_raft_tools::record;
 
 /// All observed events, each with the id of its replica.
 #[derive(Clone, Default)]
-struct Told(Arc<Mutex<Vec<(u64, Event)>>>);
+struct EventLog(Arc<Mutex<Vec<(u64, Event)>>>);
 
-impl Told {
+impl EventLog {
     fn listener(&self, id: u64) -> impl Fn(&Event) + Send + Sync + 'static {
-        let told = self.0.clone();
-        move |event| told.lock().expect("lock should not be poisoned").push((id, event.clone()))
+        let events = self.0.clone();
+        move |event| events.lock().expect("lock should not be poisoned").push((id, event.clone()))
     }
 
     /// Waits until the replica has reported a matching event.
@@ -39,18 +39,18 @@ impl Told {
     }
 
     fn has(&self, is_it: impl Fn(u64, &Event) -> bool) -> bool {
-        let told = self.0.lock().expect("lock should not be poisoned");
-        told.iter().any(|(by, event)| is_it(*by, event))
+        let events = self.0.lock().expect("lock should not be poisoned");
+        events.iter().any(|(by, event)| is_it(*by, event))
     }
 }
 
-fn three(told: &Told) -> Group {
-    let mut group = Group::new(3);
+fn three(events: &EventLog) -> TestCluster {
+    let mut group = TestCluster::new(3);
     for id in 1..=3 {
         group.kill(id);
     }
     for id in 1..=3 {
-        let listener = told.listener(id);
+        let listener = events.listener(id);
         let machine = Journal::default();
         let replica = group
             .builder(id)
@@ -62,32 +62,32 @@ fn three(told: &Told) -> Group {
 }
 
 #[test]
-fn elections_say_why_they_began_and_how_the_last_leader_ended() {
-    let told = Told::default();
-    let group = three(&told);
+fn election_events_report_their_causes() {
+    let events = EventLog::default();
+    let group = three(&events);
     let (first, next) = until("a transfer", || {
         let leader = group.leader();
         let next = outcome(group.at(leader).transfer_leadership(None)).ok()?.0;
         // On a busy host, the leader may have timed out before its successor was elected.
-        let is_told = told.has(|by, event| {
+        let is_told = events.has(|by, event| {
             by == leader && matches!(event, Event::Raft(RaftEvent::SteppedDown(StepDown::Transferred(to))) if to.0 == next)
         });
         is_told.then_some((leader, next))
     });
-    told.await_from(next, "the transfer", |event| {
+    events.await_from(next, "the transfer", |event| {
         matches!(event, Event::Raft(RaftEvent::Campaigns(Campaign::Transfer(from))) if from.0 == first)
     });
 
     // On a busy host, another replica may be the leader by now.
     let next = group.leader();
     group.hub.isolate(next);
-    told.await_from(next, "the loss of quorum", |event| {
+    events.await_from(next, "the loss of quorum", |event| {
         matches!(
             event,
             Event::Raft(RaftEvent::SteppedDown(StepDown::NoContact))
         )
     });
-    told.await_any("an election after a timeout", |by, event| {
+    events.await_any("an election after a timeout", |by, event| {
         let Event::Raft(RaftEvent::Campaigns(Campaign::Silence(Some(leader), time))) = event else {
             return false;
         };
@@ -100,8 +100,8 @@ fn elections_say_why_they_began_and_how_the_last_leader_ended() {
     for other in (1..=3).filter(|id| *id != next) {
         group.hub.cut(other, next);
     }
-    told.await_any("a rejected vote", |by, event| {
-        let Event::Raft(RaftEvent::VoteRefused(to, VoteRefusal::HasLeader(Some(leader)))) = event
+    events.await_any("a rejected vote", |by, event| {
+        let Event::Raft(RaftEvent::VoteRejected(to, VoteRejection::HasLeader(Some(leader)))) = event
         else {
             return false;
         };
@@ -110,55 +110,55 @@ fn elections_say_why_they_began_and_how_the_last_leader_ended() {
 }
 
 #[test]
-fn writes_tell_the_time_of_each_stage() {
-    let (_bound, dir, told) = (Bound::new(), Dir::new("events"), Told::default());
+fn writes_report_latency_of_each_stage() {
+    let (_watchdog, dir, events) = (Watchdog::new(), Dir::new("events"), EventLog::default());
     let group = members(3);
     let replicas = group.iter().map(|(id, _)| {
         let builder = Replica::<Journal>::builder(*id)
             .members(group.clone())
             .timing(timing())
             .data_dir(dir.0.join(id.to_string()));
-        let builder = builder.observer(told.listener(*id));
+        let builder = builder.observer(events.listener(*id));
         builder.start(Journal::default).expect("replica should start")
     });
     let replicas: Vec<_> = replicas.collect();
     outcome(replicas[0].propose("a".into())).expect("proposal should succeed");
-    told.await_from(
+    events.await_from(
         1,
         "the wait for the leader",
         |event| matches!(event, Event::Stage(Stage::Queued, time) if *time > Duration::ZERO),
     );
     for stage in [Stage::Flushed, Stage::Committed, Stage::Applied] {
-        told.await_any(
+        events.await_any(
             "a stage",
             |_, event| matches!(event, Event::Stage(passed, _) if *passed == stage),
         );
     }
-    told.await_any(
+    events.await_any(
         "an fsync",
         |_, event| matches!(event, Event::Flushed(time) if *time > Duration::ZERO),
     );
-    told.await_any("a round trip to a follower", |by, event| {
-        matches!(event, Event::RoundTrip(to, time) if to.0 != by && *time < common::BOUND)
+    events.await_any("a round trip to a follower", |by, event| {
+        matches!(event, Event::RoundTrip(to, time) if to.0 != by && *time < common::TIMEOUT)
     });
-    told.await_any(
+    events.await_any(
         "sent bytes",
         |by, event| matches!(event, Event::Sent(to, bytes) if to.0 != by && *bytes > 0),
     );
-    told.await_any(
+    events.await_any(
         "received bytes",
         |by, event| matches!(event, Event::Received(from, bytes) if from.0 != by && *bytes > 0),
     );
     stop(replicas);
-    told.await_from(1, "the stop event", |event| {
+    events.await_from(1, "the stop event", |event| {
         matches!(event, Event::Stopped(StopReason::Requested))
     });
 }
 
 /// The transport's threads also report events.
 #[test]
-fn an_observer_that_panics_stops_its_replica() {
-    let (_bound, dir) = (Bound::new(), Dir::new("panics"));
+fn panicking_observer_stops_replica() {
+    let (_watchdog, dir) = (Watchdog::new(), Dir::new("panics"));
     let group = members(3);
     let replicas = group.iter().map(|(id, _)| {
         let is_first = *id == 1;
@@ -179,14 +179,14 @@ fn an_observer_that_panics_stops_its_replica() {
 }
 
 #[test]
-fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
-    let (_bound, told, hub) = (Bound::new(), Told::default(), MemoryCluster::new());
+fn join_reports_membership_and_snapshot_events() {
+    let (_watchdog, events, hub) = (Watchdog::new(), EventLog::default(), MemoryCluster::new());
     let builder = |id: u64| {
         Replica::<Journal>::builder(id)
             .timing(timing())
             .storage(MemoryStorage::new())
             .cluster(hub.link(id))
-            .observer(told.listener(id))
+            .observer(events.listener(id))
     };
     let first = builder(1)
         .members([(1, "one")])
@@ -196,7 +196,7 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
     for _ in 0..20 {
         outcome(first.propose("a".into())).expect("proposal should succeed");
     }
-    told.await_from(
+    events.await_from(
         1,
         "a snapshot",
         |event| matches!(event, Event::SnapshotTaken(at) if at.index >= 5),
@@ -204,9 +204,9 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
     until("the log is compacted", || {
         // The log is compacted up to the older of two snapshots.
         outcome(first.propose("a".into())).expect("proposal should succeed");
-        let told = told.0.lock().expect("lock should not be poisoned");
+        let events = events.0.lock().expect("lock should not be poisoned");
         let taken = |(_, event): &&(u64, Event)| matches!(event, Event::SnapshotTaken(_));
-        (told.iter().filter(taken).count() > 1).then_some(())
+        (events.iter().filter(taken).count() > 1).then_some(())
     });
     let second = builder(2)
         .members([(2, "two")])
@@ -216,17 +216,17 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
         .expect("replica should start");
     let change = MemberChange::new().add(2, "two");
     outcome(first.change_members(change)).expect("replica should be added");
-    told.await_from(
+    events.await_from(
         1,
         "the membership change",
         |event| matches!(event, Event::Members(group) if group.members.len() == 2),
     );
-    told.await_from(
+    events.await_from(
         2,
         "the snapshot to be received",
         |event| matches!(event, Event::SnapshotReceived(from, at) if from.0 == 1 && at.index >= 5),
     );
-    told.await_from(
+    events.await_from(
         1,
         "the snapshot to be sent",
         |event| matches!(event, Event::SnapshotSent(to) if to.0 == 2),
@@ -235,9 +235,9 @@ fn who_joins_is_told_and_so_is_the_snapshot_that_it_gets() {
 }
 
 /// A storage that reports a full disk while its flag is set.
-struct Narrow(MemoryStorage, Arc<AtomicBool>);
+struct FillableStorage(MemoryStorage, Arc<AtomicBool>);
 
-impl Storage for Narrow {
+impl Storage for FillableStorage {
     fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         Storage::open(&mut self.0, bootstrap)
     }
@@ -256,32 +256,32 @@ impl Storage for Narrow {
 }
 
 #[test]
-fn a_full_disk_is_told_and_so_is_its_end() {
-    let (_bound, told, full) = (
-        Bound::new(),
-        Told::default(),
+fn disk_full_and_disk_free_are_reported() {
+    let (_watchdog, events, full) = (
+        Watchdog::new(),
+        EventLog::default(),
         Arc::new(AtomicBool::new(false)),
     );
     let replica = Replica::<Journal>::builder(1)
         .members([(1, "one")])
-        .storage(Narrow(MemoryStorage::new(), full.clone()))
+        .storage(FillableStorage(MemoryStorage::new(), full.clone()))
         .cluster(MemoryCluster::new().link(1))
-        .observer(told.listener(1))
+        .observer(events.listener(1))
         .start(Journal::default)
         .expect("replica should start");
     outcome(replica.propose("a".into())).expect("proposal should succeed");
     full.store(true, Ordering::SeqCst);
     let waits = replica.propose("b".into());
-    told.await_from(1, "the full disk", |event| matches!(event, Event::DiskFull));
+    events.await_from(1, "the full disk", |event| matches!(event, Event::DiskFull));
     full.store(false, Ordering::SeqCst);
-    told.await_from(1, "room", |event| matches!(event, Event::DiskFree));
+    events.await_from(1, "room", |event| matches!(event, Event::DiskFree));
     outcome(waits).expect("proposal should succeed once there is space");
 }
 
 /// The recordings are read while the replicas are running, and after one has restarted.
 #[test]
-fn the_records_of_all_replicas_make_one_story() {
-    let _bound = Bound::new();
+fn flight_recordings_merge_into_one_timeline() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("recorded");
     let members = members(3);
     let data_dir = |id: u64| dir.0.join(id.to_string());

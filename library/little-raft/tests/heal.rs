@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
-use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Watchdog, Dir, Journal, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, ReplicaId, Role};
 use little_raft::config::HealingOptions;
 use little_raft::error::{StartError, StopReason, StorageError};
@@ -25,17 +25,17 @@ use little_raft_tools::recover::inspect_group;
 const FIRST: &str = "the first command";
 const FIRST_SEGMENT: &str = "0000000000000001.log";
 
-struct Group {
+struct TestCluster {
     replicas: Vec<Option<Replica<Journal>>>,
     members: Vec<(u64, String)>,
     /// The warnings and repair events of all replicas, as text.
     told: Arc<Mutex<Vec<String>>>,
     adjust: fn(&mut HealingOptions),
     dir: Dir,
-    _bound: Bound,
+    _watchdog: Watchdog,
 }
 
-impl Group {
+impl TestCluster {
     fn new(name: &str) -> Self {
         Self::with(name, 3, |_| {})
     }
@@ -48,12 +48,12 @@ impl Group {
             told: Arc::default(),
             adjust,
             dir: Dir::new(name),
-            _bound: Bound::new(),
+            _watchdog: Watchdog::new(),
         };
         (1..=count).for_each(|id| group.start(id));
         group.propose(1, FIRST);
         group.propose(1, "the second");
-        (1..=count).for_each(|id| group.await_whole(id));
+        (1..=count).for_each(|id| group.await_healthy(id));
         group
     }
 
@@ -134,7 +134,7 @@ impl Group {
 
     /// Waits until the replica has all commands and a member file, and all members are voters with
     /// bound directories.
-    fn await_whole(&self, id: u64) {
+    fn await_healthy(&self, id: u64) {
         let replica = self.at(id);
         until("the replica is healthy", || {
             let first = outcome(replica.read(|journal| journal.commands.first().cloned())).ok()?;
@@ -150,7 +150,7 @@ impl Group {
         });
     }
 
-    fn has_told(&self, text: &str) -> bool {
+    fn has_reported(&self, text: &str) -> bool {
         let told = self.told.lock().expect("lock should not be poisoned");
         told.iter().any(|message| message.contains(text))
     }
@@ -174,24 +174,24 @@ fn is_damage(started: Result<Replica<Journal>, StartError>) -> bool {
 }
 
 #[test]
-fn a_member_with_a_damaged_log_heals_at_its_start() {
-    let mut group = Group::new("heal-log");
+fn corrupt_log_is_repaired_at_startup() {
+    let mut group = TestCluster::new("heal-log");
     group.stop(3);
     group.damage(3);
     group.start(3);
-    group.await_whole(3);
+    group.await_healthy(3);
     let repair = group.at(3).status().repair.expect("status should show the repair");
     assert!(repair.cause.contains("is corrupt at byte"), "{repair:?}");
     assert!(!repair.old_data.expect("old data should have been moved aside").exists());
-    assert!(group.has_told("repair started") && group.has_told("repair finished after"));
+    assert!(group.has_reported("repair started") && group.has_reported("repair finished after"));
     // The repaired member's vote counts again.
     group.stop(1);
     group.propose(3, "without the first member");
 }
 
 #[test]
-fn damaged_data_stays_while_the_group_needs_it() {
-    let mut group = Group::new("heal-needed");
+fn corrupt_data_is_kept_while_cluster_needs_it() {
+    let mut group = TestCluster::new("heal-needed");
     group.propose(3, "the third");
     group.stop(2);
     group.stop(3);
@@ -201,19 +201,19 @@ fn damaged_data_stays_while_the_group_needs_it() {
     assert!(group.data(3).join("manifest").exists());
     group.start(2);
     group.start(3);
-    group.await_whole(3);
+    group.await_healthy(3);
 }
 
 #[test]
 fn repairs_have_a_daily_limit() {
-    let mut group = Group::with("heal-limit", 3, |options| options.repairs_per_day = 1);
+    let mut group = TestCluster::with("heal-limit", 3, |options| options.repairs_per_day = 1);
     for is_repaired in [true, false] {
         group.propose(3, "one more");
         group.stop(3);
         group.damage(3);
         if is_repaired {
             group.start(3);
-            group.await_whole(3);
+            group.await_healthy(3);
         }
     }
     assert!(is_damage(group.try_to_start(3)));
@@ -225,8 +225,8 @@ fn repairs_have_a_daily_limit() {
 }
 
 #[test]
-fn a_copy_of_a_member_that_answers_is_not_renewed() {
-    let group = Group::new("heal-copy");
+fn copy_of_running_member_is_not_readmitted() {
+    let group = TestCluster::new("heal-copy");
     let copy = group.dir.0.join("copy");
     fs::copy(
         group.dir.0.join("3.member"),
@@ -250,26 +250,26 @@ fn a_copy_of_a_member_that_answers_is_not_renewed() {
 }
 
 #[test]
-fn rot_is_found_while_the_member_runs() {
+fn scrub_detects_corrupt_log() {
     let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
-    let mut group = Group::with("heal-rot", 3, often);
+    let mut group = TestCluster::with("heal-rot", 3, often);
     group.propose(3, "the third");
     // The cluster now needs this member, so it keeps running.
     group.stop(2);
     group.damage(3);
     until("a warning", || {
-        group.has_told("is corrupt at byte").then_some(())
+        group.has_reported("is corrupt at byte").then_some(())
     });
     group.propose(3, "it still votes");
 
     group.start(2);
     until("a repair", || group.at(3).status().repair);
-    group.await_whole(3);
+    group.await_healthy(3);
 }
 
 #[test]
-fn a_state_that_differs_gives_way_only_to_the_same_version() {
-    let mut group = Group::new("heal-differs");
+fn diverged_state_is_discarded_only_for_same_version() {
+    let mut group = TestCluster::new("heal-differs");
     group.stop(3);
     let differs = Damage::Differs("a test".into());
     let refused = group.healing(3).version("2").repair(&differs);
@@ -283,7 +283,7 @@ fn a_state_that_differs_gives_way_only_to_the_same_version() {
         .repair(&differs)
         .expect("repair should succeed");
     group.start(3);
-    group.await_whole(3);
+    group.await_healthy(3);
     let repair = group.at(3).status().repair.expect("status should show the repair");
     assert!(
         repair
@@ -296,15 +296,15 @@ fn a_state_that_differs_gives_way_only_to_the_same_version() {
 
 /// Based on its settings alone, the member would immediately bootstrap a new cluster.
 #[test]
-fn the_only_initial_member_does_not_begin_its_group_again() {
-    let mut group = Group::new("heal-founder");
+fn wiped_sole_initial_member_does_not_bootstrap_again() {
+    let mut group = TestCluster::new("heal-founder");
     let all = group.members.clone();
     (1..=3).for_each(|id| group.stop(id));
     fs::remove_dir_all(&group.dir.0).expect("delete should succeed");
     group.members.truncate(1);
     group.start(1);
     group.propose(1, FIRST);
-    let join = |group: &Group, id: u64| {
+    let join = |group: &TestCluster, id: u64| {
         let builder = group
             .builder(id)
             .join([&all[0].1])
@@ -313,7 +313,7 @@ fn the_only_initial_member_does_not_begin_its_group_again() {
     };
     group.replicas[1] = join(&group, 2);
     group.replicas[2] = join(&group, 3);
-    (1..=3).for_each(|id| group.await_whole(id));
+    (1..=3).for_each(|id| group.await_healthy(id));
     (1..=3).for_each(|id| group.stop(id));
 
     fs::remove_dir_all(group.data(1)).expect("delete should succeed");
@@ -325,7 +325,7 @@ fn the_only_initial_member_does_not_begin_its_group_again() {
     group.replicas[1] = join(&group, 2);
     group.replicas[2] = join(&group, 3);
     group.start(1);
-    group.await_whole(1);
+    group.await_healthy(1);
     group.stop(1);
     group.start(1);
 
@@ -333,12 +333,12 @@ fn the_only_initial_member_does_not_begin_its_group_again() {
     group.stop(3);
     fs::remove_dir_all(group.data(3)).expect("delete should succeed");
     group.replicas[2] = join(&group, 3);
-    group.await_whole(3);
+    group.await_healthy(3);
 }
 
 #[test]
-fn a_removed_member_loses_its_mark() {
-    let group = Group::new("heal-removed");
+fn removed_member_deletes_its_member_file() {
+    let group = TestCluster::new("heal-removed");
     outcome(group.at(1).change_members(MemberChange::new().remove(3))).expect("removal should succeed");
     let mark = group.dir.0.join("3.member");
     until("the member file is deleted", || (!mark.exists()).then_some(()));
@@ -347,8 +347,8 @@ fn a_removed_member_loses_its_mark() {
 /// The other members have lost their disks and member files, and have bootstrapped a second cluster
 /// at the same addresses.
 #[test]
-fn the_last_copy_is_not_given_up_for_a_second_group() {
-    let mut group = Group::new("heal-second");
+fn last_copy_is_not_discarded_for_second_cluster() {
+    let mut group = TestCluster::new("heal-second");
     (1..=3).for_each(|id| group.stop(id));
     for id in [1, 2] {
         fs::remove_dir_all(group.data(id)).expect("delete should succeed");
@@ -373,8 +373,8 @@ fn the_last_copy_is_not_given_up_for_a_second_group() {
 /// The other logs still start at index 1, so no snapshot overwrites the state machine's earlier
 /// state.
 #[test]
-fn a_repair_leaves_no_state_of_an_older_snapshot_behind() {
-    let mut group = Group::new("heal-snapshot");
+fn repair_leaves_no_state_from_older_snapshot() {
+    let mut group = TestCluster::new("heal-snapshot");
     group.propose(3, "one more");
     outcome(group.at(3).take_snapshot()).expect("snapshot should succeed");
     let oldest = group.snapshots(3).remove(0);
@@ -385,7 +385,7 @@ fn a_repair_leaves_no_state_of_an_older_snapshot_behind() {
     fs::create_dir(group.data(3).join("snapshots")).expect("temp dir should be writable");
     fs::write(oldest, bytes).expect("write should succeed");
     group.start(3);
-    group.await_whole(3);
+    group.await_healthy(3);
     assert!(group.at(3).status().repair.is_some());
     assert_eq!(group.commands(3), group.commands(1));
 }
@@ -393,8 +393,8 @@ fn a_repair_leaves_no_state_of_an_older_snapshot_behind() {
 /// Only the corrupt member has the newest entry, so the cluster has no leader until that member
 /// returns with its log and its vote.
 #[test]
-fn a_member_with_damaged_snapshots_keeps_its_vote_and_needs_no_majority() {
-    let mut group = Group::new("heal-state");
+fn snapshot_repair_keeps_vote_and_needs_no_majority() {
+    let mut group = TestCluster::new("heal-state");
     group.compact(3);
     group.commands(1);
     group.stop(1);
@@ -406,15 +406,15 @@ fn a_member_with_damaged_snapshots_keeps_its_vote_and_needs_no_majority() {
     group.start(1);
     group.start(3);
     assert_eq!(group.commands(3), commands);
-    group.await_whole(3);
+    group.await_healthy(3);
     let status = group.at(3).status();
     assert!(status.repair.is_some());
     assert_eq!(status.members_version, members);
 }
 
 #[test]
-fn a_state_that_ends_before_the_log_is_refused_and_damaged_data_stays() {
-    let mut group = Group::new("heal-old-state");
+fn outdated_state_is_rejected_and_corrupt_data_is_kept() {
+    let mut group = TestCluster::new("heal-old-state");
     let state = group.dir.0.join("state");
     fs::write(&state, "the file of a durable machine").expect("write should succeed");
     group.stop(1);
@@ -438,13 +438,13 @@ fn a_state_that_ends_before_the_log_is_refused_and_damaged_data_stays() {
 
     group.start(2);
     group.start(3);
-    group.await_whole(3);
+    group.await_healthy(3);
 }
 
 #[test]
-fn a_rotten_snapshot_is_found_while_the_member_runs() {
+fn scrub_detects_corrupt_snapshot() {
     let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
-    let group = Group::with("heal-rotten-snapshot", 3, often);
+    let group = TestCluster::with("heal-rotten-snapshot", 3, often);
     group.compact(3);
     let members = group.at(3).status().members_version;
     let [older, newest] = &group.snapshots(3)[..] else {
@@ -456,15 +456,15 @@ fn a_rotten_snapshot_is_found_while_the_member_runs() {
 
     flip_a_bit(newest);
     until("a repair", || group.at(3).status().repair);
-    group.await_whole(3);
+    group.await_healthy(3);
     assert_eq!(group.commands(3), group.commands(1));
     assert_eq!(group.at(3).status().members_version, members);
 }
 
 /// The other members were restored from old copies, and have since committed different entries.
 #[test]
-fn a_log_with_entries_that_the_group_has_lost_stays_though_its_state_is_gone() {
-    let mut group = Group::new("heal-other-history");
+fn log_with_entries_lost_by_cluster_is_kept_without_state() {
+    let mut group = TestCluster::new("heal-other-history");
     let copy = |from: PathBuf, to: PathBuf| {
         let copied = Command::new("cp").arg("-a").args([from, to]).status();
         assert!(copied.is_ok_and(|status| status.success()));
@@ -502,7 +502,7 @@ fn a_log_with_entries_that_the_group_has_lost_stays_though_its_state_is_gone() {
 
 #[test]
 fn zeroed_log_tail_is_detected_after_a_clean_stop() {
-    let mut group = Group::with("heal-zeroed", 1, |_| {});
+    let mut group = TestCluster::with("heal-zeroed", 1, |_| {});
     group.stop(1);
     zero_from_first_command(&group.data(1).join(FIRST_SEGMENT));
     assert!(is_damage(group.try_to_start(1)));
@@ -511,7 +511,7 @@ fn zeroed_log_tail_is_detected_after_a_clean_stop() {
 /// The copy simulates a crash while the log is under load.
 #[test]
 fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
-    let group = Group::with("heal-zeroed-busy", 1, |_| {});
+    let group = TestCluster::with("heal-zeroed-busy", 1, |_| {});
     until("a checkpoint covers the first command", || {
         group.propose(1, "one more");
         let copy = Dir::new("heal-zeroed-copy");
@@ -548,7 +548,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
             fs::rename(link.with_extension("new"), link)
         },
     ];
-    let (_bound, dir) = (Bound::new(), Dir::new("heal-lost-directory"));
+    let (_watchdog, dir) = (Watchdog::new(), Dir::new("heal-lost-directory"));
     fs::create_dir(&dir.0).expect("creates");
     fs::create_dir(dir.0.join("target")).expect("creates");
     symlink("target", dir.0.join("2")).expect("links");

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind, Read};
 use std::sync::{Arc, Mutex};
 
 use common::durable::{Counter, Disk};
-use common::{BOUND, Bound, Dir, outcome, stop, timing, until};
+use common::{TIMEOUT, Watchdog, Dir, outcome, stop, timing, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::{ProposeError, StopReason};
 use little_raft::raw::{
@@ -95,7 +95,7 @@ impl Host {
         let machine = Faulty(Counter::open(&self.disk), self.fault.clone());
         let builder = builder.timing(timing()).storage(self.log.clone());
         builder
-            .options(|options| options.timeout = BOUND)
+            .options(|options| options.timeout = TIMEOUT)
             .start_any(common::prepared(machine))
             .unwrap()
     }
@@ -129,7 +129,7 @@ fn count(replica: &Replica<Faulty>) -> u64 {
 
 #[test]
 fn failed_command_is_retried_without_repeating_others() {
-    let _bound = Bound::new();
+    let _watchdog = Watchdog::new();
     let (host, dir) = (Host::default(), Dir::new("retry-apply"));
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::Other);
@@ -149,7 +149,7 @@ fn failed_command_is_retried_without_repeating_others() {
 
 #[test]
 fn commit_is_retried_on_a_full_disk() {
-    let _bound = Bound::new();
+    let _watchdog = Watchdog::new();
     let (host, dir) = (Host::default(), Dir::new("retry-commit"));
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Commit, ErrorKind::StorageFull);
@@ -163,7 +163,7 @@ fn commit_is_retried_on_a_full_disk() {
 
 #[test]
 fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
-    let _bound = Bound::new();
+    let _watchdog = Watchdog::new();
     let (host, dir) = (Host::default(), Dir::new("retry-stop"));
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::StorageFull);
@@ -181,7 +181,7 @@ fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
 
 #[test]
 fn corruption_and_failed_sync_stop_the_replica_without_a_skip() {
-    let _bound = Bound::new();
+    let _watchdog = Watchdog::new();
     for (operation, kind) in [
         (Operation::Apply, ErrorKind::InvalidData),
         (Operation::Commit, ErrorKind::Other),
@@ -202,7 +202,7 @@ fn corruption_and_failed_sync_stop_the_replica_without_a_skip() {
 
 #[test]
 fn paused_leader_transfers_leadership() {
-    let _bound = Bound::new();
+    let _watchdog = Watchdog::new();
     let (network, hosts) = (MemoryCluster::new(), <[Host; 3]>::default());
     let replicas = [1, 2, 3].map(|id| hosts[id as usize - 1].start_member(id, &network));
     let leader = until("a leader", || replicas[0].status().leader);
@@ -223,7 +223,7 @@ fn paused_leader_transfers_leadership() {
 
 #[test]
 fn snapshot_is_restored_once_there_is_space() {
-    let _bound = Bound::new();
+    let _watchdog = Watchdog::new();
     let (network, hosts) = (MemoryCluster::new(), <[Host; 3]>::default());
     let start = |id: u64| hosts[id as usize - 1].start_member(id, &network);
     let [first, second, third] = [1, 2, 3].map(start);

@@ -3,7 +3,7 @@
 
 mod common;
 
-use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Watchdog, Dir, Journal, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, ReplicaId};
 use little_raft::error::StartError;
 use little_raft::{Builder, Replica};
@@ -40,8 +40,8 @@ fn until_recorded(by: &Replica<Journal>, moved: &[(u64, &str)]) {
 }
 
 #[test]
-fn a_replica_joins_by_the_address_of_any_member() {
-    let _bound = Bound::new();
+fn replica_joins_through_any_member() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("joins");
     let mut initial_members = members(4);
     let (_, fourth) = initial_members
@@ -69,8 +69,8 @@ fn a_replica_joins_by_the_address_of_any_member() {
 }
 
 #[test]
-fn a_member_that_was_added_first_takes_its_place() {
-    let _bound = Bound::new();
+fn previously_added_member_can_join() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("added-first");
     let mut initial_members = members(2);
     let (_, second) = initial_members
@@ -97,8 +97,8 @@ fn a_member_that_was_added_first_takes_its_place() {
 /// The moved replicas still use the original list of initial members, because it identifies the
 /// cluster.
 #[test]
-fn a_majority_comes_back_at_other_addresses() {
-    let _bound = Bound::new();
+fn majority_restarts_at_new_addresses() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("majority-moved");
     let mut initial_members = members(5);
     let new = initial_members.split_off(3);
@@ -121,8 +121,8 @@ fn a_majority_comes_back_at_other_addresses() {
 
 /// The leader joined while the member was down, so neither has the other's current address.
 #[test]
-fn a_member_that_moved_while_it_was_away_finds_the_new_leader() {
-    let _bound = Bound::new();
+fn moved_member_finds_leader_that_joined_later() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("moved-away");
     let mut initial_members = members(5);
     let new = initial_members.split_off(3);
@@ -146,8 +146,8 @@ fn a_member_that_moved_while_it_was_away_finds_the_new_leader() {
 /// No third replica can supply the addresses. Recording them one at a time would fail, because each
 /// replica has the other's old address.
 #[test]
-fn two_swap_their_addresses() {
-    let _bound = Bound::new();
+fn two_replicas_swap_addresses() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("swapped");
     let initial_members = members(2);
     let group = [1, 2].map(|id| bootstrap(id, &initial_members, &dir));

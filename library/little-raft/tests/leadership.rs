@@ -4,13 +4,13 @@ mod common;
 
 use std::sync::atomic::Ordering;
 
-use common::{Group, Journal, outcome, until};
+use common::{TestCluster, Journal, outcome, until};
 use little_raft::error::{ProposeError, StopReason};
 use little_raft::status::State;
 
 #[test]
 fn leadership_waits_until_earlier_terms_are_applied() {
-    let mut group = Group::new(3);
+    let mut group = TestCluster::new(3);
     let (old, new) = (group.leader(), group.follower());
     let slow = Journal::default();
     let (stuck, is_stuck) = (slow.stuck.clone(), slow.is_stuck.clone());
@@ -46,7 +46,7 @@ fn leadership_waits_until_earlier_terms_are_applied() {
 
 #[test]
 fn deposed_leader_is_notified_and_fenced() {
-    let group = Group::new(3);
+    let group = TestCluster::new(3);
     let (old, leadership) = until("a leader applies a command", || {
         let id = group.leader();
         let leadership = group.at(id).leadership();
@@ -82,7 +82,7 @@ fn deposed_leader_is_notified_and_fenced() {
 
 #[test]
 fn stop_ends_leadership_with_its_reason() {
-    let group = Group::new(1);
+    let group = TestCluster::new(1);
     let leadership = outcome(group.at(1).leadership()).expect("replica should be elected");
     let lost = leadership.lost();
     assert!(!lost.is_ready());

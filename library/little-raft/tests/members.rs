@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use common::{Dir, Group, Journal, members, outcome, stop, timing, until};
+use common::{Dir, TestCluster, Journal, members, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{MemberChange, ReplicaId, Role};
 use little_raft::error::{ProposeError, StopReason};
@@ -49,7 +49,7 @@ fn leader(group: &[&Replica<Journal>]) -> ReplicaId {
 /// Five initial members are replaced by five new replicas, one at a time, under load. No initial
 /// member remains at the end.
 #[test]
-fn a_group_is_rolled_to_new_replicas_under_load() {
+fn all_members_are_replaced_under_load() {
     const COUNT: usize = 5;
     let dir = Dir::new("rolled");
     let everybody = members(2 * COUNT as u64);
@@ -127,8 +127,8 @@ fn propose_until(stop: &AtomicBool, replica: &Replica<Journal>) -> Vec<String> {
 }
 
 #[test]
-fn a_leader_that_removes_itself_hands_over_and_stops() {
-    let group = Group::new(3);
+fn leader_that_removes_itself_transfers_leadership_and_stops() {
+    let group = TestCluster::new(3);
     let leader = group.leader();
     let removed = group
         .at(leader)
@@ -152,8 +152,8 @@ fn a_leader_that_removes_itself_hands_over_and_stops() {
 }
 
 #[test]
-fn what_cant_be_changed_is_refused_with_the_reason() {
-    let group = Group::new(3);
+fn invalid_changes_are_rejected_with_reason() {
+    let group = TestCluster::new(3);
     let (leader, follower) = (group.leader(), group.follower());
     outcome(group.at(leader).propose("x".into())).expect("proposal should succeed");
     let version = until("the data directories are bound", || {
@@ -194,8 +194,8 @@ fn what_cant_be_changed_is_refused_with_the_reason() {
 }
 
 #[test]
-fn leadership_returns_to_the_preferred_and_timing_is_one_for_all() {
-    let mut group = Group::new(3);
+fn leadership_returns_to_preferred_member_and_timing_is_shared() {
+    let mut group = TestCluster::new(3);
     let (leader, preferred) = (group.leader(), group.follower());
     let prefer = MemberChange::new().set_priority(preferred, 5);
     outcome(group.at(leader).change_members(prefer)).expect("change should succeed");
@@ -223,7 +223,7 @@ fn leadership_returns_to_the_preferred_and_timing_is_one_for_all() {
 /// The moved replica still uses the original list of initial members, because it identifies the
 /// cluster.
 #[test]
-fn an_initial_member_moves_to_another_address() {
+fn initial_member_moves_to_new_address() {
     let dir = Dir::new("moved");
     let mut initial_members = members(4);
     let (_, there) = initial_members
@@ -245,12 +245,12 @@ fn an_initial_member_moves_to_another_address() {
 }
 
 #[test]
-fn a_leader_that_stops_hands_over_first() {
+fn stopping_leader_transfers_leadership() {
     let slow = little_raft::config::Timing {
         heartbeat: Duration::from_millis(100),
         election: Duration::from_secs(8),
     };
-    let mut group = Group::new(3);
+    let mut group = TestCluster::new(3);
     let leader = group.leader();
     outcome(group.at(leader).set_timing(slow)).expect("change should succeed");
     let begun = Instant::now();
@@ -264,8 +264,8 @@ fn a_leader_that_stops_hands_over_first() {
 
 /// A caller that adds a member before starting it cannot wait for the promotion.
 #[test]
-fn an_addition_can_end_once_it_is_committed() {
-    let group = Group::new(3);
+fn addition_can_complete_once_committed() {
+    let group = TestCluster::new(3);
     let change = MemberChange::new().add(4, "nobody").once_committed();
     let joined = outcome(group.at(group.follower()).change_members(change)).expect("replica should be added");
     let member = joined.member(ReplicaId(4)).expect("replica should be a member");

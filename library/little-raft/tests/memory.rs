@@ -5,7 +5,7 @@ mod common;
 
 use std::time::{Duration, Instant};
 
-use common::{Group, Journal, outcome, response, until};
+use common::{TestCluster, Journal, outcome, response, until};
 use little_raft::Builder;
 use little_raft::cluster::ReplicaId;
 use little_raft::error::{ProposeError, ReadError, TransferError};
@@ -13,8 +13,8 @@ use little_raft::request::ProposeOptions;
 use little_raft::storage::Storage;
 
 #[test]
-fn what_is_proposed_on_any_replica_is_read_on_every_replica() {
-    let group = Group::new(3);
+fn writes_on_any_replica_are_visible_on_all() {
+    let group = TestCluster::new(3);
     for id in 1..=3 {
         let length =
             outcome(group.at(id).propose(format!("from {id}").into())).expect("proposal should succeed");
@@ -30,15 +30,15 @@ fn what_is_proposed_on_any_replica_is_read_on_every_replica() {
 }
 
 #[test]
-fn a_single_replica_is_a_majority() {
-    let group = Group::new(1);
+fn single_replica_is_a_majority() {
+    let group = TestCluster::new(1);
     assert_eq!(outcome(group.at(1).propose("a".into())), Ok(1));
     assert_eq!(outcome(group.at(1).read(|_| ())), Ok(()));
 }
 
 #[test]
-fn the_group_goes_on_without_its_leader_and_takes_it_back() {
-    let mut group = Group::new(3);
+fn cluster_survives_failover_and_old_leader_rejoins() {
+    let mut group = TestCluster::new(3);
     let leader = group.leader();
     assert_eq!(outcome(group.at(leader).propose("before".into())), Ok(1));
     group.kill(leader);
@@ -50,8 +50,8 @@ fn the_group_goes_on_without_its_leader_and_takes_it_back() {
 }
 
 #[test]
-fn a_proposal_waits_for_a_leader_or_its_deadline() {
-    let mut group = Group::with(3, |builder| {
+fn proposal_waits_for_leader_until_timeout() {
+    let mut group = TestCluster::with(3, |builder| {
         builder.options(|options| options.timeout = std::time::Duration::from_millis(300))
     });
     let leader = group.leader();
@@ -75,10 +75,10 @@ fn a_proposal_waits_for_a_leader_or_its_deadline() {
 }
 
 #[test]
-fn a_straggler_catches_up_by_a_snapshot() {
+fn lagging_replica_catches_up_from_snapshot() {
     let quick =
         |builder: little_raft::Builder<Journal>| builder.options(|options| options.snapshot_entries = 50);
-    let mut group = Group::with(3, quick);
+    let mut group = TestCluster::with(3, quick);
     let straggler = group.follower();
     group.kill(straggler);
     let leader = group.leader();
@@ -105,8 +105,8 @@ fn a_straggler_catches_up_by_a_snapshot() {
 }
 
 #[test]
-fn all_start_again_on_what_they_remember() {
-    let mut group = Group::with(3, |builder| builder.options(|options| options.snapshot_entries = 30));
+fn full_restart_preserves_state() {
+    let mut group = TestCluster::with(3, |builder| builder.options(|options| options.snapshot_entries = 30));
     let leader = group.leader();
     for i in 0..100 {
         assert_eq!(
@@ -127,8 +127,8 @@ fn all_start_again_on_what_they_remember() {
 }
 
 #[test]
-fn leadership_is_handed_over_and_watched() {
-    let group = Group::new(3);
+fn leadership_transfer_is_visible_in_status() {
+    let group = TestCluster::new(3);
     let leader = group.leader();
     let mut seen = 0;
     let mut next = || {
@@ -163,16 +163,16 @@ fn leadership_is_handed_over_and_watched() {
 }
 
 #[test]
-fn leadership_goes_to_the_best_if_nobody_is_named() {
-    let group = Group::new(3);
+fn transfer_without_target_picks_another_voter() {
+    let group = TestCluster::new(3);
     let leader = group.leader();
     let next = outcome(group.at(leader).transfer_leadership(None));
     assert!(next.is_ok_and(|next| next.0 != leader), "{next:?}");
 }
 
 #[test]
-fn a_leader_that_nobody_takes_over_from_says_so_and_leads_on() {
-    let group = Group::new(3);
+fn failed_transfer_keeps_leader() {
+    let group = TestCluster::new(3);
     let (leader, follower) = (group.leader(), group.follower());
     let us = ReplicaId(leader);
     let to_itself = group.at(leader).transfer_leadership(Some(us));
@@ -184,8 +184,8 @@ fn a_leader_that_nobody_takes_over_from_says_so_and_leads_on() {
 }
 
 #[test]
-fn who_does_not_lead_hands_nothing_over_and_says_who_does() {
-    let group = Group::new(3);
+fn transfer_on_follower_names_leader() {
+    let group = TestCluster::new(3);
     let (id, follower) = (ReplicaId(group.leader()), group.follower());
     for to in [None, Some(ReplicaId(follower)), Some(id)] {
         let error = outcome(group.at(follower).transfer_leadership(to));
@@ -196,16 +196,16 @@ fn who_does_not_lead_hands_nothing_over_and_says_who_does() {
 }
 
 #[test]
-fn a_leader_without_a_successor_says_that_it_has_none() {
-    let group = Group::new(1);
+fn transfer_without_other_voters_fails() {
+    let group = TestCluster::new(1);
     group.leader();
     let error = outcome(group.at(1).transfer_leadership(None));
     assert_eq!(error, Err(TransferError::NobodyElse));
 }
 
 #[test]
-fn timing_changes_while_it_runs() {
-    let group = Group::new(3);
+fn timing_can_change_at_run_time() {
+    let group = TestCluster::new(3);
     let leader = group.leader();
     let slow = little_raft::config::Timing {
         heartbeat: std::time::Duration::from_secs(1),
@@ -225,13 +225,13 @@ fn timing_changes_while_it_runs() {
 }
 
 #[test]
-fn a_snapshot_takes_the_time_it_is_given() {
+fn snapshot_transfer_respects_rate_limit() {
     let slowly = |builder: Builder<Journal>| {
         builder
             .options(|options| options.snapshot_entries = 20)
             .options(|options| options.snapshot_rate = Some(500_000))
     };
-    let mut group = Group::with(3, slowly);
+    let mut group = TestCluster::with(3, slowly);
     let straggler = group.follower();
     group.kill(straggler);
     let leader = group.leader();
@@ -255,8 +255,8 @@ fn a_snapshot_takes_the_time_it_is_given() {
 }
 
 #[test]
-fn a_proposal_whose_condition_fails_is_not_applied() {
-    let group = Group::new(3);
+fn proposal_for_other_term_is_not_applied() {
+    let group = TestCluster::new(3);
     let (leader, follower) = (group.leader(), group.follower());
     let current = group.at(leader).status().term;
     for (count, id) in (1..).zip([leader, follower]) {

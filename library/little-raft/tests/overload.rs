@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use common::{BOUND, Group, outcome, stop, timing, until};
+use common::{TIMEOUT, TestCluster, outcome, stop, timing, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, ReadError, StartError, StopReason, UnknownCause};
@@ -130,7 +130,7 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
         ..Slow::default()
     };
     let replica = single(&machine);
-    let patient = ProposeOptions::new().within(10 * BOUND);
+    let patient = ProposeOptions::new().within(10 * TIMEOUT);
     let propose = |_| replica.propose_with(Bytes::new(), patient);
     let mut backlog: Vec<_> = (0..10_000).map(propose).collect();
     until("a proposal is rejected", || {
@@ -271,8 +271,8 @@ fn concurrent_waiters_receive_the_final_status() {
 }
 
 #[test]
-fn timeouts_that_no_cluster_can_meet_are_rejected() {
-    let group = Group::new(1);
+fn unrealistically_short_timeouts_are_rejected() {
+    let group = TestCluster::new(1);
     for (heartbeat, election) in [(50, 400), (999, 100_000), (1_000, 9_999)] {
         let timing = Timing {
             heartbeat: Duration::from_micros(heartbeat),

@@ -3,7 +3,7 @@
 use little_raft::cluster::{ReplicaId, Witness};
 use little_raft::internals::WalStorage;
 use little_raft::raw::{Bytes, Position, Snapshot};
-use little_raft::storage::{Base, Identity, Storage};
+use little_raft::storage::{SnapshotMeta, Identity, Storage};
 use little_raft_core::message::{Content, InstallSnapshot, SnapshotOutcome};
 use little_raft_engine::{EngineInput, FileWork, Files, FullSnapshot};
 
@@ -13,7 +13,7 @@ const NEXT_LEADER: ReplicaId = ReplicaId(3);
 
 fn take(store: &mut Files, from: ReplicaId, piece: InstallSnapshot) -> SnapshotOutcome {
     match store.run::<Witness>(FileWork::Piece(from, piece.into())) {
-        EngineInput::PieceStored(stored) => stored.reply.outcome,
+        EngineInput::ChunkStored(stored) => stored.reply.outcome,
         _ => panic!("expected the chunk to be stored"),
     }
 }
@@ -38,9 +38,9 @@ fn kept(stream: &[u8]) -> Content {
 fn piece(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> InstallSnapshot {
     InstallSnapshot {
         number: 1,
-        base: Base {
+        base: SnapshotMeta {
             position: AT,
-            ..Base::default()
+            ..SnapshotMeta::default()
         },
         content,
         offset: range.start as u64,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use common::{Group, Journal, outcome, until};
+use common::{TestCluster, Journal, outcome, until};
 use little_raft::cluster::{Inbox, Message, ReplicaId};
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, ReadError, UnknownCause};
@@ -19,8 +19,8 @@ use little_raft_core::message::Body;
 /// A replica must not serve a read as soon as it has the read index. Its state machine must first
 /// apply that index.
 #[test]
-fn p39_a_read_waits_until_its_own_replica_has_applied() {
-    let mut group = Group::new(3);
+fn p39_read_waits_until_local_replica_has_applied() {
+    let mut group = TestCluster::new(3);
     let (leader, slow) = (group.leader(), group.follower());
     group.kill(slow);
     let machine = Journal {
@@ -46,10 +46,10 @@ fn p39_a_read_waits_until_its_own_replica_has_applied() {
 }
 
 #[test]
-fn a_token_reads_what_was_written_on_any_replica() {
+fn read_at_least_sees_write_on_any_replica() {
     let soon =
         |builder: Builder<Journal>| builder.options(|options| options.timeout = Duration::from_secs(1));
-    let group = Group::with(3, soon);
+    let group = TestCluster::with(3, soon);
     let (leader, follower) = (group.leader(), group.follower());
     for number in 1..=50 {
         outcome(group.at(leader).propose(format!("{number}").into())).expect("proposal should succeed");
@@ -65,8 +65,8 @@ fn a_token_reads_what_was_written_on_any_replica() {
 }
 
 #[test]
-fn any_replica_asks_the_leaders_state_machine() {
-    let mut group = Group::new(3);
+fn any_replica_can_query_the_leader() {
+    let mut group = TestCluster::new(3);
     let (leader, follower) = (group.leader(), group.follower());
     let term = group.at(leader).status().term;
     for asks in [leader, follower] {
@@ -88,12 +88,12 @@ fn any_replica_asks_the_leaders_state_machine() {
 
 /// A follower normally learns the commit index from the next heartbeat, but this read requests it.
 #[test]
-fn a_read_by_token_waits_for_no_heartbeat() {
-    let group = Group::new(3);
+fn read_at_least_does_not_wait_for_heartbeat() {
+    let group = TestCluster::new(3);
     let (leader, follower) = (group.leader(), group.follower());
     let quiet = Timing {
-        heartbeat: 10 * common::BOUND,
-        election: 100 * common::BOUND,
+        heartbeat: 10 * common::TIMEOUT,
+        election: 100 * common::TIMEOUT,
     };
     for replica in group.running() {
         outcome(replica.set_timing(quiet)).expect("timing should be valid");
@@ -109,8 +109,8 @@ fn a_read_by_token_waits_for_no_heartbeat() {
 }
 
 #[test]
-fn a_stale_read_says_how_stale_it_may_be() {
-    let mut group = Group::new(3);
+fn stale_read_reports_time_since_last_contact() {
+    let mut group = TestCluster::new(3);
     let (leader, follower) = (group.leader(), group.follower());
     outcome(group.at(leader).propose("x".into())).expect("proposal should succeed");
     let token = group.at(leader).status().applied;
@@ -136,7 +136,7 @@ fn a_stale_read_says_how_stale_it_may_be() {
 /// With a lease, the leader skips the round of heartbeats, so unresponsive followers do not delay a
 /// read.
 #[test]
-fn a_leader_reads_on_the_word_of_the_others() {
+fn lease_read_needs_no_round_trip() {
     let (longest, drift) = (Duration::from_secs(2), Duration::from_millis(1));
     let slow = Timing {
         heartbeat: Duration::from_millis(20),
@@ -148,7 +148,7 @@ fn a_leader_reads_on_the_word_of_the_others() {
             .options(|options| (options.lease_duration, options.clock_drift) = (Some(longest), drift));
         builder.options(|options| options.timeout = Duration::from_secs(20))
     };
-    let mut group = Group::with(3, leases);
+    let mut group = TestCluster::with(3, leases);
     let leader = until("a leader", || {
         let mut running = group.running();
         let leader = running.find(|replica| replica.status().state == little_raft::status::State::Leader);
@@ -169,11 +169,11 @@ fn a_leader_reads_on_the_word_of_the_others() {
 }
 
 #[test]
-fn a_read_behind_a_command_that_hangs_ends_in_time() {
+fn read_after_blocked_command_times_out() {
     let machine = Journal::default();
     let (hangs, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
     hangs.store(true, Ordering::SeqCst);
-    let mut group = Group::new(1);
+    let mut group = TestCluster::new(1);
     group.kill(1);
     let soon =
         |builder: Builder<Journal>| builder.options(|options| options.timeout = Duration::from_millis(500));
@@ -216,10 +216,10 @@ impl Cluster for Starving {
 
 /// The replica receives heartbeats and the read index, but never the entries up to that index.
 #[test]
-fn p40_a_read_behind_entries_that_never_come_ends_in_time() {
+fn p40_read_times_out_if_entries_never_arrive() {
     let soon = Duration::from_millis(500);
     let starved = Arc::new(AtomicU64::new(0));
-    let mut group = Group::new(0);
+    let mut group = TestCluster::new(0);
     group.storages = (0..3).map(|_| MemoryStorage::new()).collect();
     group.replicas = vec![None, None, None];
     for id in 1..=3 {

@@ -9,13 +9,13 @@ use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use common::durable::{Counter, Disk};
-use common::{Bound, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Watchdog, Dir, Journal, members, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{Codec, MemberChange, Message, ReplicaId, Role};
 use little_raft::internals::WalStorage;
 use little_raft::raw::{Bytes, Position, RawStateMachine};
 use little_raft::status::State;
-use little_raft::storage::{Base, Identity, Opened, Storage};
+use little_raft::storage::{SnapshotMeta, Identity, Opened, Storage};
 use little_raft_net::{Handler, Hello, Options, Refusal, Tcp};
 use little_raft_tools::RecoverError;
 use little_raft_tools::recover::{Recovery, inspect_group, recover_group};
@@ -78,7 +78,7 @@ impl Handler for Refusals {
 
 /// Returns the response of `survivor` to a handshake from replica 2, which has returned with its
 /// old data.
-fn told_to_old_member(cluster: u64, survivor: &str) -> String {
+fn handshake_as_old_member(cluster: u64, survivor: &str) -> String {
     let hello = Hello {
         cluster,
         replica: ReplicaId(2),
@@ -100,8 +100,8 @@ fn told_to_old_member(cluster: u64, survivor: &str) -> String {
 /// Two of three replicas are lost, and the third continues alone. The lost replicas return without
 /// affecting it, and a new replica joins.
 #[test]
-fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
-    let _bound = Bound::new();
+fn p59_survivor_continues_alone_and_rejects_old_members() {
+    let _watchdog = Watchdog::new();
     let at = Dir::new("recover");
     let everybody = members(4);
     let old = &everybody[..3];
@@ -153,7 +153,7 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
     let term = first.status().term;
     let back = [journal(2, old, &at), journal(3, old, &at)];
     outcome(back[0].propose("of the old group".into())).expect("the old members should form a majority");
-    let said = told_to_old_member(old_cluster, &old[0].1);
+    let said = handshake_as_old_member(old_cluster, &old[0].1);
     let expected = format!(
         "it refused us, saying: \"it belongs to cluster {old_cluster:016x}, this replica to {:016x}",
         recovered.cluster
@@ -204,8 +204,8 @@ fn p59_the_survivor_goes_on_alone_and_old_members_are_unknown_peers() {
 /// The lost replicas may have had the entry, so recovery treats it as committed. The inspection
 /// reports it in advance.
 #[test]
-fn what_was_not_committed_yet_counts() {
-    let _bound = Bound::new();
+fn recovery_commits_uncommitted_entries() {
+    let _watchdog = Watchdog::new();
     let at = Dir::new("recover-uncommitted");
     let everybody = members(3);
     let mut group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
@@ -261,8 +261,8 @@ fn receive(at: &Dir, from: u64, to: u64) -> Position {
 
 /// A crash can happen after a received snapshot is durable, but before the log is reset to it.
 #[test]
-fn a_received_snapshot_that_the_log_does_not_reach_is_where_it_goes_on() {
-    let _bound = Bound::new();
+fn recovery_uses_received_snapshot_ahead_of_log() {
+    let _watchdog = Watchdog::new();
     let at = Dir::new("recover-ahead");
     let everybody = members(3);
     let mut group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
@@ -308,8 +308,8 @@ fn a_received_snapshot_that_the_log_does_not_reach_is_where_it_goes_on() {
 }
 
 #[test]
-fn a_durable_machine_goes_on_where_it_was_and_hears_of_its_new_group() {
-    let _bound = Bound::new();
+fn durable_state_machine_resumes_with_new_membership() {
+    let _watchdog = Watchdog::new();
     let at = Dir::new("recover-durable");
     let everybody = members(3);
     let disks = [(); 3].map(|()| Disk::default());
@@ -345,7 +345,7 @@ fn a_durable_machine_goes_on_where_it_was_and_hears_of_its_new_group() {
     stop([third]);
     let (count, _, library) = disks[2].at();
     assert_eq!(count, 72);
-    let base = Base::decode(&mut Bytes::clone(&library.0)).expect("library state should start with snapshot metadata");
+    let base = SnapshotMeta::decode(&mut Bytes::clone(&library.0)).expect("library state should start with snapshot metadata");
     let ids: Vec<ReplicaId> = base.membership.voters().collect();
     assert_eq!(ids, [ReplicaId(3)]);
 }
@@ -366,8 +366,8 @@ fn refusal(at: &Path) -> String {
 }
 
 #[test]
-fn what_cant_be_recovered_is_named_with_the_reason() {
-    let _bound = Bound::new();
+fn unrecoverable_directory_is_rejected_with_reason() {
+    let _watchdog = Watchdog::new();
     let at = Dir::new("recover-refused");
     let everybody = members(3);
     let nothing = refusal(&dir(&at, 9));
@@ -402,7 +402,7 @@ fn what_cant_be_recovered_is_named_with_the_reason() {
 
 #[test]
 fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
-    let (_bound, at, everybody) = (Bound::new(), Dir::new("recover-state-ahead"), members(3));
+    let (_watchdog, at, everybody) = (Watchdog::new(), Dir::new("recover-state-ahead"), members(3));
     let group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
     assert_eq!(outcome(group[2].propose("first".into())), Ok(1));
     outcome(group[2].take_snapshot()).expect("snapshot should succeed");

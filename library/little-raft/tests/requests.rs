@@ -8,7 +8,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 use std::{fs, thread};
 
-use common::{BOUND, Bound, Dir, Journal, outcome, stop, timing, until};
+use common::{TIMEOUT, Watchdog, Dir, Journal, outcome, stop, timing, until};
 use little_raft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaId, Role, Witness};
 use little_raft::error::{ClientError, StartError};
 use little_raft::raw::{Bytes, RawStateMachine};
@@ -110,7 +110,7 @@ fn await_vote<M: RawStateMachine>(replica: &Replica<M>) {
 
 #[test]
 fn replica_and_witness_join_over_a_custom_transport() {
-    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let _first = first(&hub);
     let witness = builder(2, &hub)
         .join(["one"])
@@ -133,13 +133,13 @@ fn replica_and_witness_join_over_a_custom_transport() {
 
 #[test]
 fn join_skips_a_dead_address_and_waits_for_a_late_one() {
-    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let (sender, failures) = channel();
     let second = builder(2, &hub).cluster(reporting(hub.link(2), sender));
     let second = second.join(["dead", "one"]).address("two");
     let joining = thread::spawn(|| second.start(Counter::default));
     for address in ["dead", "one", "dead", "one"] {
-        assert_eq!(failures.recv_timeout(BOUND).as_deref(), Ok(address));
+        assert_eq!(failures.recv_timeout(TIMEOUT).as_deref(), Ok(address));
     }
     let builder = builder(1, &hub).members([(1, "one")]);
     let _first = builder.start(Counter::default).expect("replica should start");
@@ -148,7 +148,7 @@ fn join_skips_a_dead_address_and_waits_for_a_late_one() {
 
 #[test]
 fn join_fails_after_its_timeout() {
-    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let second = builder(2, &hub).join(["dead", "gone"]).address("two");
     let second = second.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::from_millis(50));
     let error = second.start(Counter::default).expect_err("join should fail without members");
@@ -161,7 +161,7 @@ fn join_fails_after_its_timeout() {
 
 #[test]
 fn definite_rejection_ends_a_join() {
-    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let _first = first(&hub);
     let second = |address| {
         let builder = builder(2, &hub).join(["one"]).address(address);
@@ -192,7 +192,7 @@ fn outdated_replica_is_rejected_before_it_is_added() {
         fn apply(&mut self, (): (), _: &Context) {}
     }
 
-    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let first = builder(1, &hub)
         .members([(1, "one")])
         .start(Upgraded::default);
@@ -217,7 +217,7 @@ fn outdated_replica_is_rejected_before_it_is_added() {
 
 #[test]
 fn waiting_replica_does_not_request_to_be_added() {
-    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let first = first(&hub);
     let second = builder(2, &hub).join(["one"]).address("two");
     let second = second.bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
@@ -232,8 +232,8 @@ fn waiting_replica_does_not_request_to_be_added() {
 /// The single-threaded executor starts the replica only after the client's calls have returned.
 #[tokio::test]
 async fn client_does_not_block_an_executor() {
-    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
-    let client = Client::<Counter>::with_cluster(["one"], hub.link(0)).timeout(BOUND);
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
+    let client = Client::<Counter>::with_cluster(["one"], hub.link(0)).timeout(TIMEOUT);
     let proposals: Vec<_> = (0..100)
         .map(|_| client.clone().propose(Command::Add(1)))
         .collect();
@@ -261,7 +261,7 @@ fn client_rejects_an_undecodable_command() {
 
 #[test]
 fn error_kind_decides_whether_the_outcome_is_unknown() {
-    let (_bound, hub) = (Bound::new(), MemoryCluster::new());
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let _first = first(&hub);
     let fail_with = |kind: ErrorKind| {
         let link = intercept(
@@ -293,8 +293,8 @@ fn error_kind_decides_whether_the_outcome_is_unknown() {
 
 #[test]
 fn lost_state_is_fetched_over_a_custom_transport() {
-    let (_bound, hub, dir) = (
-        Bound::new(),
+    let (_watchdog, hub, dir) = (
+        Watchdog::new(),
         MemoryCluster::new(),
         Dir::new("custom-repair"),
     );
@@ -338,24 +338,24 @@ fn conformance_check_covers_requests() {
                 request(link, to, bytes, time)
             })
         };
-        testing::cluster(["one", "two"], link).map_err(|broken| broken.promise)
+        testing::cluster(["one", "two"], link).map_err(|broken| broken.requirement)
     };
     assert_eq!(
         check(|_, _, _, _| Err(ErrorKind::Unsupported.into())),
         Ok(())
     );
     let echoes = check(|_, _, request, _| Ok(request));
-    assert!(echoes.is_err_and(|promise| promise.contains("returns the bytes")));
+    assert!(echoes.is_err_and(|requirement| requirement.contains("returns the bytes")));
     let duplicates = check(|link, to, request, time| {
         link.request(to, request.clone(), time)?;
         link.request(to, request, time)
     });
-    assert!(duplicates.is_err_and(|promise| promise.contains("at most once")));
+    assert!(duplicates.is_err_and(|requirement| requirement.contains("at most once")));
     let denies_delivery = check(|link, to, request, time| {
         link.request(to, request, time)?;
         Err(ErrorKind::ConnectionRefused.into())
     });
-    assert!(denies_delivery.is_err_and(|promise| promise.contains("not delivered")));
+    assert!(denies_delivery.is_err_and(|requirement| requirement.contains("not delivered")));
 }
 
 /// The old replica would decode the command without the new field.

@@ -6,7 +6,7 @@ mod common;
 use std::path::PathBuf;
 
 use common::durable::{Counter, Disk};
-use common::{Bound, Dir, members, outcome, stop, timing};
+use common::{Watchdog, Dir, members, outcome, stop, timing};
 use little_raft::Replica;
 use little_raft::cluster::MemberChange;
 use little_raft::error::ProposeError;
@@ -57,8 +57,8 @@ fn count(replica: &Replica<Counter>) -> u64 {
 }
 
 #[test]
-fn p59_a_restored_group_begins_with_the_state_and_so_does_who_joins() {
-    let _bound = Bound::new();
+fn p59_restored_state_reaches_initial_and_new_members() {
+    let _watchdog = Watchdog::new();
     let at = Dir::new("restore");
     let everybody = members(4);
     let three = &everybody[..3];
@@ -105,8 +105,8 @@ fn p59_a_restored_group_begins_with_the_state_and_so_does_who_joins() {
 }
 
 #[test]
-fn p59_members_that_were_not_restored_from_the_same_are_refused() {
-    let _bound = Bound::new();
+fn p59_members_restored_from_different_states_reject_each_other() {
+    let _watchdog = Watchdog::new();
     let at = Dir::new("restore-others");
     let everybody = members(3);
     let builder = Replica::builder(1).members(everybody.clone());
@@ -134,8 +134,8 @@ fn p59_members_that_were_not_restored_from_the_same_are_refused() {
 }
 
 #[test]
-fn what_is_there_already_is_not_restored_over() {
-    let _bound = Bound::new();
+fn restore_rejects_existing_directory_and_non_member() {
+    let _watchdog = Watchdog::new();
     let at = Dir::new("restore-over");
     let everybody = members(3);
     restore(1, &everybody, "backup", &at);

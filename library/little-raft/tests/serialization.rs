@@ -6,7 +6,7 @@ mod common;
 use std::net::SocketAddr;
 use std::sync::mpsc::{self, Receiver};
 
-use common::{BOUND, outcome, stop, timing};
+use common::{TIMEOUT, outcome, stop, timing};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::request::ProposeOptions;
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 fn builder<M: StateMachine>(storage: &MemoryStorage) -> Builder<M> {
     let builder = Replica::builder(1).members([(1, "")]).timing(timing());
-    let builder = builder.options(|options| options.timeout = BOUND);
+    let builder = builder.options(|options| options.timeout = TIMEOUT);
     builder
         .storage(storage.clone())
         .cluster(MemoryCluster::new().link(1))
@@ -174,7 +174,7 @@ fn failed_automatic_snapshot_is_reported() {
         let storage = MemoryStorage::new();
         let (replica, warnings) = snapshotting(&storage);
         assert_eq!(outcome(replica.propose(Some(defect))), Ok(1));
-        while !warnings.recv_timeout(BOUND).unwrap().contains(expected) {}
+        while !warnings.recv_timeout(TIMEOUT).unwrap().contains(expected) {}
         assert_eq!(outcome(replica.propose(Some(defect))), Ok(2));
         assert_eq!(outcome(replica.stop()), Ok(()));
         assert_eq!(outcome(snapshotting(&storage).0.propose(None)), Ok(3));

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use common::durable::{Counter, Disk};
-use common::{BOUND, Bound, Group, Journal, outcome, response, stop, until};
+use common::{TIMEOUT, Watchdog, TestCluster, Journal, outcome, response, stop, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, UnknownCause};
@@ -31,8 +31,8 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 }
 
 #[test]
-fn p56_a_retry_anywhere_is_answered_as_the_first_attempt_was() {
-    let mut group = Group::new(3);
+fn p56_retry_on_any_replica_returns_original_response() {
+    let mut group = TestCluster::new(3);
     let (leader, follower) = (group.leader(), group.follower());
     let mut session = session(group.at(follower));
     let (first, second) = (session.once(), session.once());
@@ -59,10 +59,10 @@ fn p56_a_retry_anywhere_is_answered_as_the_first_attempt_was() {
 }
 
 #[test]
-fn p56_sessions_are_in_the_snapshot_that_a_straggler_gets() {
+fn p56_snapshot_transfers_sessions() {
     let quick =
         |builder: little_raft::Builder<Journal>| builder.options(|options| options.snapshot_entries = 20);
-    let mut group = Group::with(3, quick);
+    let mut group = TestCluster::with(3, quick);
     let (leader, follower) = (group.leader(), group.follower());
     group.kill(follower);
     let mut session = session(group.at(leader));
@@ -88,10 +88,10 @@ fn p56_sessions_are_in_the_snapshot_that_a_straggler_gets() {
 }
 
 #[test]
-fn p56_a_restart_from_snapshot_and_log_forgets_no_session() {
+fn p56_sessions_survive_restart() {
     let quick =
         |builder: little_raft::Builder<Journal>| builder.options(|options| options.snapshot_entries = 10);
-    let mut group = Group::with(1, quick);
+    let mut group = TestCluster::with(1, quick);
     group.leader();
     let mut session = session(group.at(1));
     let (early, late) = (session.once(), session.once());
@@ -119,8 +119,8 @@ fn p56_a_restart_from_snapshot_and_log_forgets_no_session() {
 
 /// Clients retry while successive leaders fail, and each command is applied exactly once.
 #[test]
-fn p56_commands_are_applied_once_while_leaders_come_and_go() {
-    let group = Group::new(3);
+fn p56_commands_apply_once_across_failovers() {
+    let group = TestCluster::new(3);
     group.leader();
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -167,7 +167,7 @@ fn client(replica: &Replica<Journal>, id: u64, is_over: &AtomicBool) -> Vec<Stri
         while let Err(error) = outcome(replica.propose_with(command.clone().into(), options)) {
             let may_go_on = error.is_unknown() || error == ProposeError::NoLeader;
             assert!(may_go_on, "{command}: {error}");
-            assert!(begun.elapsed() < BOUND, "{command} timed out");
+            assert!(begun.elapsed() < TIMEOUT, "{command} timed out");
         }
         session.settle(once);
         proposed.push(command);
@@ -176,8 +176,8 @@ fn client(replica: &Replica<Journal>, id: u64, is_over: &AtomicBool) -> Vec<Stri
 }
 
 #[test]
-fn attempts_that_cant_be_answered_are_refused_and_change_nothing() {
-    let group = Group::new(3);
+fn invalid_session_attempts_are_rejected() {
+    let group = TestCluster::new(3);
     let (leader, follower) = (group.leader(), group.follower());
     let mut session = session(group.at(leader));
     let (first, open) = (session.once(), session.once());
@@ -215,13 +215,13 @@ fn attempts_that_cant_be_answered_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn waits_end_within_their_time() {
+fn proposals_respect_their_timeouts() {
     // A partitioned leader stays the leader for one election timeout.
     let patient = Timing {
         heartbeat: Duration::from_millis(20),
         election: Duration::from_secs(1),
     };
-    let group = Group::with(3, |builder| builder.timing(patient));
+    let group = TestCluster::with(3, |builder| builder.timing(patient));
     let leader = group.leader();
     group.hub.isolate(leader);
     let within = |millis| ProposeOptions::new().within(Duration::from_millis(millis));
@@ -249,8 +249,8 @@ fn waits_end_within_their_time() {
 }
 
 #[test]
-fn p56_a_durable_machine_keeps_the_sessions_with_itself() {
-    let _bound = Bound::new();
+fn p56_durable_state_machine_persists_sessions() {
+    let _watchdog = Watchdog::new();
     let (hub, storage, disk) = (MemoryCluster::new(), MemoryStorage::new(), Disk::default());
     let start = || {
         Replica::<Counter>::builder(1)
@@ -300,8 +300,8 @@ impl RawStateMachine for Mute {
 }
 
 #[test]
-fn a_machine_that_keeps_no_responses_has_no_sessions() {
-    let _bound = Bound::new();
+fn sessions_require_a_response_encoding() {
+    let _watchdog = Watchdog::new();
     let replica = Replica::<Mute>::builder(1)
         .members([(1, "")])
         .storage(MemoryStorage::new())

@@ -8,7 +8,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use common::durable::{Counter, Disk};
-use common::{BOUND, Bound, Dir, Journal, outcome, response, stop, timing, until};
+use common::{TIMEOUT, Watchdog, Dir, Journal, outcome, response, stop, timing, until};
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::config::Timing;
 use little_raft::error::{EntryId, ProposeError, ReadError, StopReason, UnknownCause};
@@ -21,20 +21,20 @@ use little_raft::{Builder, Context, Replica};
 use little_raft_tools::skip::{SkipError, skip_entry};
 
 /// Replicas with data directories.
-struct Group {
+struct TestCluster {
     hub: MemoryCluster,
     dir: Dir,
     count: u64,
-    _bound: Bound,
+    _watchdog: Watchdog,
 }
 
-impl Group {
+impl TestCluster {
     fn new(name: &str, count: u64) -> Self {
         Self {
             hub: MemoryCluster::new(),
             dir: Dir::new(&format!("skip-{name}")),
             count,
-            _bound: Bound::new(),
+            _watchdog: Watchdog::new(),
         }
     }
 
@@ -46,7 +46,7 @@ impl Group {
         Replica::builder(id)
             .members((1..=self.count).map(|id| (id, format!("place {id}"))))
             .timing(timing())
-            .options(|options| options.timeout = BOUND)
+            .options(|options| options.timeout = TIMEOUT)
             .data_dir(self.dir(id))
             .cluster(self.hub.link(id))
     }
@@ -64,7 +64,7 @@ impl Group {
     fn three(&self) -> [Replica<Journal>; 3] {
         let three = [1, 2, 3].map(|id| self.start(id));
         assert!(
-            outcome(three[0].propose_with("before".into(), ProposeOptions::new().within(BOUND)))
+            outcome(three[0].propose_with("before".into(), ProposeOptions::new().within(TIMEOUT)))
                 .is_ok()
         );
         for replica in &three {
@@ -75,7 +75,7 @@ impl Group {
 
     /// Proposes the command `panic`, and waits until all these replicas have stopped at it.
     fn poison(&self, replicas: Vec<Replica<Journal>>) -> EntryId {
-        drop(replicas[0].propose_with("panic".into(), ProposeOptions::new().within(BOUND)));
+        drop(replicas[0].propose_with("panic".into(), ProposeOptions::new().within(TIMEOUT)));
         self.all_fail(replicas)
     }
 
@@ -127,8 +127,8 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 }
 
 #[test]
-fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restarts() {
-    let group = Group::new("all", 3);
+fn skip_applies_to_lagging_new_and_restarted_replicas() {
+    let group = TestCluster::new("all", 3);
     let [one, two, three] = group.three();
     stop([three]);
     let entry = group.poison(vec![one, two]);
@@ -136,7 +136,7 @@ fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restart
         group.skip(id, entry);
         group.start(id)
     });
-    assert!(outcome(one.propose_with("after".into(), ProposeOptions::new().within(BOUND))).is_ok());
+    assert!(outcome(one.propose_with("after".into(), ProposeOptions::new().within(TIMEOUT))).is_ok());
     for replica in [&one, &two] {
         assert_eq!(commands(replica), ["before", "after"]);
         // The entry is not exported, because replaying it would also fail.
@@ -166,8 +166,8 @@ fn a_skip_holds_for_a_replica_that_was_down_for_one_that_joins_and_after_restart
 }
 
 #[test]
-fn a_replica_that_has_stopped_at_the_entry_follows_the_majority() {
-    let group = Group::new("follows", 3);
+fn stopped_replica_follows_majority_decision() {
+    let group = TestCluster::new("follows", 3);
     let entry = group.poison(group.three().into());
     let [one, _two] = [1, 2].map(|id| {
         group.skip(id, entry);
@@ -188,10 +188,10 @@ fn a_replica_that_has_stopped_at_the_entry_follows_the_majority() {
 }
 
 #[test]
-fn one_replica_skips_nothing_that_the_majority_has_applied() {
-    let group = Group::new("minority", 3);
+fn minority_cannot_skip_applied_entry() {
+    let group = TestCluster::new("minority", 3);
     let (one, two, three) = (group.start_mended(1), group.start_mended(2), group.start(3));
-    assert!(outcome(one.propose_with("panic".into(), ProposeOptions::new().within(BOUND))).is_ok());
+    assert!(outcome(one.propose_with("panic".into(), ProposeOptions::new().within(TIMEOUT))).is_ok());
     let entry = failure(&three);
     let refused = skip_entry(group.dir(1), entry);
     assert!(
@@ -206,18 +206,18 @@ fn one_replica_skips_nothing_that_the_majority_has_applied() {
         }
     });
     let three = three.start(Journal::default).expect("replica should start");
-    let said = told.recv_timeout(BOUND).expect("replica should log a warning");
+    let said = told.recv_timeout(TIMEOUT).expect("replica should log a warning");
     assert!(said.contains("until a majority agrees"), "{said}");
-    assert!(outcome(one.propose_with("after".into(), ProposeOptions::new().within(BOUND))).is_ok());
+    assert!(outcome(one.propose_with("after".into(), ProposeOptions::new().within(TIMEOUT))).is_ok());
     assert_eq!(commands(&two), ["panic", "after"]);
     assert!(three.status().applied < entry.position.index);
 }
 
 #[test]
-fn a_replica_that_has_applied_a_skipped_entry_stops() {
-    let group = Group::new("applied", 3);
+fn replica_that_applied_skipped_entry_stops() {
+    let group = TestCluster::new("applied", 3);
     let (one, two, three) = (group.start(1), group.start(2), group.start_mended(3));
-    drop(three.propose_with("panic".into(), ProposeOptions::new().within(BOUND)));
+    drop(three.propose_with("panic".into(), ProposeOptions::new().within(TIMEOUT)));
     let entry = group.all_fail(vec![one, two]);
     let [one, two] = [1, 2].map(|id| group.start(id));
     until("the entry is applied", || {
@@ -234,8 +234,8 @@ fn a_replica_that_has_applied_a_skipped_entry_stops() {
 }
 
 #[test]
-fn a_skip_needs_the_very_entry_and_is_refused_once_that_is_applied() {
-    let group = Group::new("named", 1);
+fn skip_requires_exact_unapplied_entry() {
+    let group = TestCluster::new("named", 1);
     let replica = group.start(1);
     assert_eq!(
         outcome(replica.propose("panic".into())),
@@ -259,8 +259,8 @@ fn a_skip_needs_the_very_entry_and_is_refused_once_that_is_applied() {
 }
 
 #[test]
-fn a_retry_in_a_session_is_told_of_the_skip_and_stops_nobody() {
-    let group = Group::new("session", 1);
+fn session_retry_of_skipped_command_fails_without_panic() {
+    let group = TestCluster::new("session", 1);
     let replica = group.start(1);
     let mut session = outcome(replica.register_session()).expect("session should be registered");
     let (bad, good) = (session.once(), session.once());
@@ -318,7 +318,7 @@ impl DurableStateMachine for Fragile {
 
 #[test]
 fn skipped_command_leaves_no_partial_effect() {
-    let (group, disk) = (Group::new("together", 1), Disk::default());
+    let (group, disk) = (TestCluster::new("together", 1), Disk::default());
     let start = |builder: Builder<Fragile>, disk| {
         builder
             .start_any(common::prepared(Fragile(Counter::open(disk))))

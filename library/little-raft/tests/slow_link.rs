@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use common::{Bound, Dir, Journal, members, timing, until};
+use common::{Watchdog, Dir, Journal, members, timing, until};
 use little_raft::Replica;
 use little_raft::status::State;
 
@@ -20,8 +20,8 @@ const MIB: usize = 8;
 
 /// `LITTLE_RAFT_LINK_MIB` sets the amount of data.
 #[test]
-fn p53_entries_on_a_narrow_link_cost_no_election() {
-    let _bound = Bound::new();
+fn p53_slow_link_does_not_cause_election() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("slow-link");
     let (public, private) = (members(3), members(3));
     for ((_, public), (_, private)) in public.iter().zip(&private) {

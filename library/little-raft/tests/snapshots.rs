@@ -7,8 +7,8 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use common::straggler::{COMMANDS, Group, STATE_BYTES, STRAGGLER, assert_caught_up, fill};
-use common::{Bound, Journal, outcome, stop, timing, until};
+use common::straggler::{COMMANDS, TestCluster, STATE_BYTES, STRAGGLER, assert_caught_up, fill};
+use common::{Watchdog, Journal, outcome, stop, timing, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::StorageError;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine, Snapshot};
@@ -69,8 +69,8 @@ fn alone(storage: &MemoryStorage) -> Builder<Counter> {
 }
 
 #[test]
-fn commands_are_answered_while_a_snapshot_is_written() {
-    let _bound = Bound::new();
+fn commands_are_applied_while_snapshot_is_written() {
+    let _watchdog = Watchdog::new();
     let (machine, storage) = (Counter::default(), MemoryStorage::new());
     let builder = alone(&storage).options(|options| options.snapshot_entries = 10);
     let replica = builder
@@ -97,8 +97,8 @@ fn commands_are_answered_while_a_snapshot_is_written() {
 }
 
 #[test]
-fn a_snapshot_is_taken_after_so_many_bytes() {
-    let _bound = Bound::new();
+fn snapshot_is_triggered_by_log_size() {
+    let _watchdog = Watchdog::new();
     let machine = Counter::default();
     machine.may_write.store(true, Ordering::SeqCst);
     let builder = alone(&MemoryStorage::new()).options(|options| options.snapshot_bytes = 100_000..=100_000);
@@ -138,8 +138,8 @@ impl RawStateMachine for Large {
 }
 
 #[test]
-fn a_large_state_is_not_written_again_for_a_few_commands() {
-    let (_bound, taken) = (Bound::new(), Arc::new(AtomicU64::new(0)));
+fn snapshot_threshold_grows_with_state_size() {
+    let (_watchdog, taken) = (Watchdog::new(), Arc::new(AtomicU64::new(0)));
     let builder = Replica::<Large>::builder(1).members([(1, "")]);
     let builder = builder.storage(MemoryStorage::new());
     let builder = builder.cluster(MemoryCluster::new().link(1));
@@ -181,8 +181,8 @@ impl Storage for Hanging {
 }
 
 #[test]
-fn a_follower_that_lags_keeps_no_more_of_the_log_than_asked_for() {
-    let _bound = Bound::new();
+fn log_retained_for_lagging_follower_is_bounded() {
+    let _watchdog = Watchdog::new();
     let (hub, storages) = (MemoryCluster::new(), [(); 3].map(|()| Hanging::default()));
     let group = [1, 2, 3].map(|id: u64| {
         let machine = Counter::default();
@@ -212,8 +212,8 @@ fn a_follower_that_lags_keeps_no_more_of_the_log_than_asked_for() {
 /// Otherwise, the log would be compacted past each snapshot before its transfer completes, and the
 /// follower would never catch up.
 #[test]
-fn a_follower_needs_one_snapshot_however_much_is_written_meanwhile() {
-    let group = Group::new("catching-up");
+fn follower_needs_only_one_snapshot_under_write_load() {
+    let group = TestCluster::new("catching-up");
     let start = |id| {
         group.start_with(id, Journal::default(), |builder| {
             let builder = builder.held_log_max(STATE_BYTES / 8);

@@ -5,7 +5,7 @@ mod common;
 use std::pin::{Pin, pin};
 use std::task::{Context, Waker};
 
-use common::{Group, outcome, until};
+use common::{TestCluster, outcome, until};
 use futures_core::Stream;
 use little_raft::error::ReadError;
 use little_raft::request::ProposeOptions;
@@ -13,7 +13,7 @@ use little_raft_engine::pending::block_on;
 
 #[test]
 fn follower_delivers_old_and_new_commands_in_order() {
-    let group = Group::new(3);
+    let group = TestCluster::new(3);
     let (leader, follower) = (group.at(group.leader()), group.at(group.follower()));
     let propose = |number: usize| {
         // These commands are large enough to require several reads.
@@ -33,7 +33,7 @@ fn follower_delivers_old_and_new_commands_in_order() {
 
 #[test]
 fn retry_is_delivered_with_the_same_session_key() {
-    let group = Group::new(1);
+    let group = TestCluster::new(1);
     let replica = group.at(1);
     let once = outcome(replica.register_session()).expect("session should be registered").once();
     let mut subscription = replica.subscribe(0);
@@ -47,8 +47,8 @@ fn retry_is_delivered_with_the_same_session_key() {
 }
 
 #[test]
-fn cancelled_recv_loses_no_command() {
-    let group = Group::new(1);
+fn canceled_recv_loses_no_command() {
+    let group = TestCluster::new(1);
     let mut subscription = group.at(1).subscribe(1);
     let mut poll_once = || {
         let polled = pin!(subscription.recv()).poll(&mut Context::from_waker(Waker::noop()));
@@ -66,7 +66,7 @@ fn cancelled_recv_loses_no_command() {
 }
 
 /// Takes a snapshot after each of 30 commands, and returns the index of the tenth from the end.
-fn write_and_compact(group: &Group) -> u64 {
+fn write_and_compact(group: &TestCluster) -> u64 {
     let replica = group.at(1);
     for _ in 0..30 {
         outcome(replica.propose("+".into())).expect("proposal should succeed");
@@ -77,7 +77,7 @@ fn write_and_compact(group: &Group) -> u64 {
 
 #[test]
 fn lagging_subscriber_gets_an_error_and_its_stream_ends() {
-    let group = Group::new(1);
+    let group = TestCluster::new(1);
     let index = write_and_compact(&group);
     let mut subscription = group.at(1).subscribe(index);
     let mut next = || {
@@ -91,7 +91,7 @@ fn lagging_subscriber_gets_an_error_and_its_stream_ends() {
 
 #[test]
 fn retention_keeps_entries_that_snapshots_cover() {
-    let group = Group::with(1, |builder| builder.options(|options| options.retained_entries = Some(10)));
+    let group = TestCluster::with(1, |builder| builder.options(|options| options.retained_entries = Some(10)));
     let index = write_and_compact(&group);
     let first = |index| {
         group
@@ -106,7 +106,7 @@ fn retention_keeps_entries_that_snapshots_cover() {
 
 #[test]
 fn stop_ends_a_waiting_subscription() {
-    let group = Group::new(1);
+    let group = TestCluster::new(1);
     let mut subscription = group.at(1).subscribe(1);
     let subscriber = std::thread::spawn(move || subscription.blocking_recv());
     outcome(group.at(1).stop()).expect("replica should stop cleanly");
@@ -119,7 +119,7 @@ fn stop_ends_a_waiting_subscription() {
 /// A client retries such a command in a new session, so its key would not identify the duplicate.
 #[test]
 fn attempt_in_an_expired_session_is_not_delivered() {
-    let group = Group::new(1);
+    let group = TestCluster::new(1);
     let replica = group.at(1);
     let mut once = outcome(replica.register_session()).expect("session should be registered").once();
     once.session += 1_000;
@@ -135,7 +135,7 @@ fn attempt_in_an_expired_session_is_not_delivered() {
 
 #[test]
 fn full_apply_queue_does_not_end_a_subscription() {
-    let group = Group::new(1);
+    let group = TestCluster::new(1);
     let replica = group.at(1);
     outcome(replica.propose("one".into())).expect("proposal should succeed");
     let (resume, resumed) = std::sync::mpsc::channel::<()>();

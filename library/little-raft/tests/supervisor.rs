@@ -23,7 +23,7 @@ use little_raft::status::State;
 use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Cluster, Context, Replica};
 
-use common::{Bound, Dir, members, outcome, stop, timing, until};
+use common::{Watchdog, Dir, members, outcome, stop, timing, until};
 
 const FIRST: &str = "the first command";
 
@@ -161,7 +161,7 @@ struct Three {
     members: Vec<(u64, String)>,
     adjust: Adjust,
     dir: Dir,
-    _bound: Bound,
+    _watchdog: Watchdog,
 }
 
 impl Three {
@@ -176,7 +176,7 @@ impl Three {
             members: members(3),
             adjust: Box::new(adjust),
             dir: Dir::new(name),
-            _bound: Bound::new(),
+            _watchdog: Watchdog::new(),
         };
         three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
         three.propose(FIRST);
@@ -341,7 +341,7 @@ impl<C> Drop for Counted<C> {
 }
 
 #[test]
-fn corrupt_log_is_repaired_over_a_custom_cluster_that_starts_once() {
+fn repair_reuses_custom_transport() {
     let (hub, transports) = (MemoryCluster::new(), Arc::<Probe>::default());
     let probe = transports.clone();
     let three = Three::with("supervisor-custom", move |id, builder| {
@@ -491,7 +491,7 @@ fn panic_is_not_repaired() {
 }
 
 #[test]
-fn corruption_stops_a_replica_that_may_not_be_repaired() {
+fn corruption_stops_replica_if_repair_is_not_allowed() {
     let mut three = Three::with("supervisor-limit", |_, builder| {
         builder.healing(|healing| healing.repairs_per_day = 0)
     });

@@ -7,7 +7,7 @@ use std::io::{self, Cursor, Read};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use common::{Bound, Dir, outcome, stop, timing};
+use common::{Watchdog, Dir, outcome, stop, timing};
 use little_raft::cluster::{MemoryCluster, ReplicaId};
 use little_raft::error::{ProposeError, StartError, StopReason};
 use little_raft::raw::{
@@ -52,7 +52,7 @@ impl<const V: u32> StateMachine for App<V> {
 struct Cluster {
     hub: MemoryCluster,
     storages: Vec<MemoryStorage>,
-    _bound: Bound,
+    _watchdog: Watchdog,
 }
 
 impl Cluster {
@@ -60,7 +60,7 @@ impl Cluster {
         Self {
             hub: MemoryCluster::new(),
             storages: (0..size).map(|_| MemoryStorage::new()).collect(),
-            _bound: Bound::new(),
+            _watchdog: Watchdog::new(),
         }
     }
 
@@ -68,7 +68,7 @@ impl Cluster {
         Replica::builder(id)
             .members((1..=self.storages.len() as u64).map(|id| (id, "")))
             .timing(timing())
-            .options(|options| options.timeout = common::BOUND)
+            .options(|options| options.timeout = common::TIMEOUT)
             .adjust(|config| config.bootstrap_wait = Duration::from_millis(50))
             .storage(self.storages[id as usize - 1].clone())
             .cluster(self.hub.link(id))

@@ -7,7 +7,7 @@ mod common;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use common::{Bound, Dir, Group, Journal, members, outcome, stop, timing, until};
+use common::{Watchdog, Dir, TestCluster, Journal, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, MemoryCluster, ReplicaId, Witness};
 use little_raft::error::{
     ChangeError, MembersError, StartError, StopReason, StorageError, TransferError,
@@ -19,7 +19,7 @@ use little_raft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 use little_raft::{Builder, Replica};
-use little_raft_core::{Base, HardState, Member, Membership, Position};
+use little_raft_core::{SnapshotMeta, HardState, Member, Membership, Position};
 use little_raft_tools::RecoverError;
 use little_raft_tools::recover::{Recovery, recover_group};
 
@@ -66,12 +66,12 @@ fn follows(witness: &Replica<Witness>, leader: u64) {
 }
 
 /// A storage whose log the test can read while the replica is running.
-struct Seen {
+struct ReadableStorage {
     log: WalStorage,
     reader: Arc<OnceLock<Arc<dyn LogReader>>>,
 }
 
-impl Storage for Seen {
+impl Storage for ReadableStorage {
     fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         let opened = self.log.open(bootstrap)?;
         let _ = self.reader.set(self.log.reader());
@@ -98,7 +98,7 @@ impl Watched {
         let reader = Arc::new(OnceLock::new());
         let log = WalStorage::new(dir.join(WITNESS.to_string()));
         let seen = reader.clone();
-        let builder = described(WITNESS, members, dir).storage(Seen { log, reader: seen });
+        let builder = described(WITNESS, members, dir).storage(ReadableStorage { log, reader: seen });
         let replica = builder.start_witness().expect("witness should start");
         let reader = reader.get().expect("storage should be open").clone();
         Self { replica, reader }
@@ -114,8 +114,8 @@ impl Watched {
 }
 
 #[test]
-fn two_full_replicas_and_a_witness_outlive_one_of_them() {
-    let _bound = Bound::new();
+fn cluster_with_witness_survives_loss_of_full_replica() {
+    let _watchdog = Watchdog::new();
     let dir = Dir::new("witness");
     let members = members(3);
     let (first, second) = (full(1, &members, &dir.0), full(2, &members, &dir.0));
@@ -149,7 +149,7 @@ struct Three {
     hub: MemoryCluster,
     full: Vec<Option<Replica<Journal>>>,
     witness: Replica<Witness>,
-    _bound: Bound,
+    _watchdog: Watchdog,
 }
 
 impl Three {
@@ -161,7 +161,7 @@ impl Three {
             full: full.map(|started| Some(started.expect("replica should start"))).into(),
             witness: witness.expect("witness should start"),
             hub,
-            _bound: Bound::new(),
+            _watchdog: Watchdog::new(),
         }
     }
 
@@ -188,7 +188,7 @@ fn in_memory<M: RawStateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
 /// The surviving replica receives from the witness the committed entries that only the witness and
 /// the failed leader had.
 #[test]
-fn a_witness_supplies_what_only_it_has_left() {
+fn witness_supplies_entries_that_only_it_has() {
     let mut three = Three::new();
     let leader = three.leader();
     let other = 3 - leader;
@@ -202,7 +202,7 @@ fn a_witness_supplies_what_only_it_has_left() {
     assert_eq!(there.len(), 6, "{there:?}");
 }
 
-fn joiner<M: RawStateMachine>(id: u64, group: &Group) -> Builder<M> {
+fn joiner<M: RawStateMachine>(id: u64, group: &TestCluster) -> Builder<M> {
     let joiner = Replica::builder(id)
         .members((1..=4).map(|id| (id, "")))
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
@@ -214,8 +214,8 @@ fn joiner<M: RawStateMachine>(id: u64, group: &Group) -> Builder<M> {
 }
 
 #[test]
-fn a_witness_joins_and_leaves() {
-    let group = Group::new(2);
+fn witness_joins_and_leaves() {
+    let group = TestCluster::new(2);
     let witness = joiner(WITNESS, &group).start_witness().expect("witness should start");
     let joins = MemberChange::new().add_witness(WITNESS, "x");
     let joined = outcome(group.at(1).change_members(joins)).expect("witness should be added");
@@ -230,7 +230,7 @@ fn a_witness_joins_and_leaves() {
 }
 
 #[test]
-fn what_a_witness_cant_do_is_refused_with_the_reason() {
+fn witness_cannot_become_leader_or_only_voter() {
     let three = Three::new();
     let (leader, witness) = (three.leader(), &three.witness);
     propose(three.at(leader), 1);
@@ -258,7 +258,7 @@ fn what_a_witness_cant_do_is_refused_with_the_reason() {
 }
 
 #[test]
-fn who_is_a_witness_is_said_the_same_everywhere() {
+fn inconsistent_witness_settings_are_rejected() {
     let three = |id| Replica::<Journal>::builder(id).members((1..=3).map(|id| (id, "")));
     let in_memory = |builder: Builder<Journal>| {
         let hub = MemoryCluster::new();
@@ -308,7 +308,7 @@ fn who_is_a_witness_is_said_the_same_everywhere() {
 
 /// The stored membership, rather than the settings, determines whether a member is a witness.
 #[test]
-fn a_member_stays_what_it_was_when_it_joined() {
+fn member_cannot_switch_between_witness_and_full_replica() {
     let dir = Dir::new("stays-a-witness");
     let members = members(3);
     stop([full(1, &members, &dir.0)]);
@@ -342,8 +342,8 @@ fn a_member_stays_what_it_was_when_it_joined() {
 }
 
 #[test]
-fn who_joins_as_something_else_than_it_is_stops() {
-    let group = Group::new(2);
+fn replica_added_with_wrong_kind_stops() {
+    let group = TestCluster::new(2);
     let full = joiner(3, &group).start(Journal::default);
     let full = full.expect("replica should start");
     let witness = joiner(4, &group).start_witness().expect("witness should start");
@@ -365,7 +365,7 @@ fn who_joins_as_something_else_than_it_is_stops() {
 /// The witness was stopped while catching up, so its log ends before the removal of the full
 /// replica that previously had its id.
 #[test]
-fn a_witness_starts_with_a_membership_of_a_former_replica() {
+fn witness_starts_with_membership_of_former_replica() {
     let dir = Dir::new("former-replica");
     let builder = || {
         let builder = Replica::builder(WITNESS)
@@ -385,10 +385,10 @@ fn a_witness_starts_with_a_membership_of_a_former_replica() {
         directory_id: Some(identity.directory_id ^ 1),
         ..Member::voter(WITNESS, "")
     };
-    let base = Base {
+    let base = SnapshotMeta {
         position: Position::new(5, 1),
         membership: Membership::initial([Member::voter(1, ""), former]),
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     let write = Write {
         number: 1,

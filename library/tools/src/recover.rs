@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Base, Codec, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored,
+    SnapshotMeta, Codec, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored,
     Role, Write,
 };
 use little_raft_wal::{Disk, Options, RealDisk, Rewrite, SnapshotStore};
@@ -114,7 +114,7 @@ pub struct Recovered {
 ///
 /// Fails if the directory contains no replica, the replica is running, or its log is corrupt.
 pub fn inspect_group(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> {
-    Ok(Found::read(Around::here(), dir.as_ref())?.survivor)
+    Ok(LockedDirectory::read(RecoveryEnv::here(), dir.as_ref())?.survivor)
 }
 
 /// Recovers a cluster that has permanently lost its majority, by making the stopped replica in
@@ -166,11 +166,11 @@ pub fn recover_group(
     dir: impl AsRef<Path>,
     recovery: &Recovery,
 ) -> Result<Recovered, RecoverError> {
-    recover_group_around(Around::here(), dir.as_ref(), recovery)
+    recover_group_in(RecoveryEnv::here(), dir.as_ref(), recovery)
 }
 
 /// The disk, clock and randomness that a recovery uses. The simulator supplies its own.
-pub struct Around {
+pub struct RecoveryEnv {
     /// The disk that holds the data directory.
     pub disk: Arc<dyn Disk>,
     /// The current time, in nanoseconds since the Unix epoch.
@@ -179,7 +179,7 @@ pub struct Around {
     pub random: u64,
 }
 
-impl Around {
+impl RecoveryEnv {
     fn here() -> Self {
         Self {
             disk: Arc::new(RealDisk),
@@ -194,12 +194,12 @@ impl Around {
 /// # Errors
 ///
 /// See [`recover_group`].
-pub fn recover_group_around(
-    around: Around,
+pub fn recover_group_in(
+    around: RecoveryEnv,
     dir: &Path,
     recovery: &Recovery,
 ) -> Result<Recovered, RecoverError> {
-    let found = Found::read(around, dir)?;
+    let found = LockedDirectory::read(around, dir)?;
     if found.survivor.is_unfinished {
         return found.finish();
     }
@@ -218,19 +218,19 @@ pub fn recover_group_around(
 }
 
 /// A locked data directory and its contents.
-struct Found {
-    around: Around,
+struct LockedDirectory {
+    around: RecoveryEnv,
     dir: PathBuf,
     log: little_raft_wal::Survivor,
     restored: Restored,
     /// A received snapshot that is ahead of the log because of a crash. The replica would start
     /// from it.
-    ahead: Option<Base>,
+    ahead: Option<SnapshotMeta>,
     survivor: Survivor,
 }
 
-impl Found {
-    fn read(around: Around, dir: &Path) -> Result<Self, RecoverError> {
+impl LockedDirectory {
+    fn read(around: RecoveryEnv, dir: &Path) -> Result<Self, RecoverError> {
         let (dir, disk) = (dir.to_path_buf(), around.disk.clone());
         let read = little_raft_wal::Survivor::read(disk, &dir, Options::default())?;
         let Some(log) = read else {
@@ -411,7 +411,7 @@ fn is_ahead(log: &Restored, at: Position) -> bool {
 fn newest_snapshot(
     snapshots: &SnapshotStore,
     log: &Restored,
-) -> Result<Option<Base>, RecoverError> {
+) -> Result<Option<SnapshotMeta>, RecoverError> {
     let newest = snapshots.newest(Position::default())?;
     let found = newest.snapshot.map(|snapshot| snapshot.base().clone());
     let best = found.as_ref().map_or(0, |base| base.position.index);

@@ -3,7 +3,7 @@
 use little_raft_engine::raw::Kind;
 use std::io::{self, Cursor, Read};
 
-use little_raft_core::{Base, Entry, EntryKind, Position};
+use little_raft_core::{SnapshotMeta, Entry, EntryKind, Position};
 
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{ApplierConfig, Replicated, read_with};
@@ -31,9 +31,9 @@ impl<M: RawStateMachine> Replay<M> {
             Some(stager) => machine.restore(&mut Cursor::new(stager.stage(position, state)?)),
             None => machine.restore(state),
         })?;
-        let at = Base {
+        let at = SnapshotMeta {
             position,
-            ..Base::default()
+            ..SnapshotMeta::default()
         };
         let sessions_max = ApplierConfig::default().sessions_max;
         let state = Replicated::new(machine, at, sessions, sessions_max);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Base, Codec, EntryKind, HardState, Member, Membership, Position, ReplicaId, Write,
+    SnapshotMeta, Codec, EntryKind, HardState, Member, Membership, Position, ReplicaId, Write,
 };
 use little_raft_wal::{Options, RealDisk, Rewrite, Survivor};
 
@@ -124,8 +124,8 @@ impl Restoration {
         (self.begin, library_state(&self.base(), &sessions))
     }
 
-    fn base(&self) -> Base {
-        Base {
+    fn base(&self) -> SnapshotMeta {
+        SnapshotMeta {
             position: self.begin,
             membership: Membership::initial(self.members.iter().cloned()),
             terms: [self.begin].into(),
@@ -238,7 +238,7 @@ impl<M: RawStateMachine> Replay<M> {
         };
         // The sessions belong to clients of the old cluster. Only time and version are kept.
         let mut sessions = Sessions::default();
-        sessions.tell_time(self.time());
+        sessions.advance_time(self.time());
         sessions.versions = Versions::starting_at(self.cluster_version());
         let mut snapshot = FullSnapshot {
             sessions: sessions.to_bytes(),

@@ -12,13 +12,13 @@ use crate::Options;
 use crate::disk::{Disk, DiskLock};
 use crate::error::{Damage, OpenError};
 use crate::identity::{self, Bootstrap};
-use crate::manifest::{Listed, LogOffset, Manifest};
-use crate::recovery::read_header;
+use crate::manifest::{SegmentList, LogOffset, Manifest};
+use crate::crash_recovery::read_header;
 use crate::segment::{
     BATCH_HEADER_BYTES, BatchHeader, Chain, SEGMENT_HEADER_BYTES, Segment, SegmentHeader,
     segment_identity, segment_number, segment_path,
 };
-use crate::upkeep::reserve;
+use crate::maintenance::reserve;
 
 const FIRST_SEGMENT: u64 = 1;
 
@@ -54,7 +54,7 @@ pub(crate) fn create(
     let path = segment_path(dir, FIRST_SEGMENT);
     make_first_segment(disk, dir, &path, options, identity.directory_id)
         .map_err(|error| OpenError::io(&path, error))?;
-    let listed = Listed {
+    let listed = SegmentList {
         first: FIRST_SEGMENT,
         last: FIRST_SEGMENT,
         last_bytes: options.first_bytes(),

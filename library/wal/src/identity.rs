@@ -10,7 +10,7 @@ use little_raft_core::{Codec, Identity, Member, ReplicaId};
 use crate::FORMAT_VERSION;
 use crate::disk::{Disk, replace};
 use crate::error::{Damage, OpenError};
-use crate::plan::Former;
+use crate::recovery_plan::FormerCluster;
 use crate::small_file::{SmallFile, encode_small_file};
 
 const NAME: &str = "identity";
@@ -60,7 +60,7 @@ impl Bootstrap {
     pub(crate) fn check(
         &self,
         recorded: &Identity,
-        former: Option<&Former>,
+        former: Option<&FormerCluster>,
         dir: &Path,
     ) -> Result<(), OpenError> {
         let dir = PathBuf::from(dir);
@@ -116,7 +116,7 @@ impl Bootstrap {
         Ok(())
     }
 
-    fn matches_recovery(&self, recorded: &Identity, former: &Former) -> bool {
+    fn matches_recovery(&self, recorded: &Identity, former: &FormerCluster) -> bool {
         let given = describe(&self.initial_members);
         let as_before =
             self.cluster == former.cluster && given == describe(&former.initial_members);

@@ -20,38 +20,38 @@
 //! - `survivor.rs` and `recovery_plan.rs` implement quorum-loss recovery.
 //! - `corrupt_dir.rs` inspects a corrupt directory before a repair.
 
-mod damaged;
+mod corrupt_dir;
 mod directory;
 mod disk;
 mod error;
 mod identity;
 mod log_state;
 mod manifest;
-mod plan;
+mod recovery_plan;
 mod reader;
-mod real;
+mod real_disk;
 mod record;
-mod recovery;
+mod crash_recovery;
 mod segment;
 mod small_file;
 mod snapshot;
 mod survivor;
-mod upkeep;
+mod maintenance;
 mod wal;
 
 #[cfg(test)]
 mod tests;
 
-pub use damaged::DamagedDirectory;
+pub use corrupt_dir::DamagedDirectory;
 pub use disk::{Disk, DiskFile, DiskLock};
 pub use error::{AppendError, Damage, OpenError, ReadError};
 pub use identity::{Bootstrap, fresh_directory_id};
 pub use reader::Reader;
-pub use real::RealDisk;
-pub use recovery::Torn;
-pub use snapshot::{Newest, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
+pub use real_disk::RealDisk;
+pub use crash_recovery::Torn;
+pub use snapshot::{NewestSnapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
 pub use survivor::{Rewrite, Survivor};
-pub use upkeep::Upkeeper;
+pub use maintenance::Maintainer;
 pub use wal::{Appended, Options, Recovered, Wal};
 
 /// The format version of all files. Directories with a different version are rejected.

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use little_raft_core::{Base, Entry, EntryKind, HardState, Position, Write};
+use little_raft_core::{SnapshotMeta, Entry, EntryKind, HardState, Position, Write};
 
 /// A range of bytes in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Run {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogState {
     pub(crate) hard_state: HardState,
-    pub(crate) base: Base,
+    pub(crate) base: SnapshotMeta,
     pub(crate) terms: Vec<Position>,
     pub(crate) last: u64,
     /// The membership entries after the base.
@@ -54,7 +54,7 @@ impl LogState {
     /// Moves the start of the log to `base`. If the log has a matching entry, later entries are
     /// kept; otherwise all entries are discarded. A base older than the current one is ignored,
     /// because compacted entries cannot be restored.
-    fn set_base(&mut self, base: &Base) {
+    fn set_base(&mut self, base: &SnapshotMeta) {
         let Position { index, term } = base.position;
         if index < self.base.position.index {
             return;
@@ -97,7 +97,7 @@ impl LogState {
     }
 
     /// Returns whether [`LogState::can_append`] will hold once `base` is set.
-    pub(crate) fn can_append_after(&self, base: Option<&Base>, entries: &[Entry]) -> bool {
+    pub(crate) fn can_append_after(&self, base: Option<&SnapshotMeta>, entries: &[Entry]) -> bool {
         let mut draft = self.draft();
         if let Some(base) = base {
             draft.set_base(base);
@@ -121,7 +121,7 @@ impl LogState {
     pub(crate) fn apply(
         &mut self,
         hard_state: HardState,
-        base: Option<&Base>,
+        base: Option<&SnapshotMeta>,
         entries: &[Entry],
         runs: &[Run],
     ) {

@@ -30,7 +30,7 @@ pub(crate) struct LogOffset {
 /// The data that must exist. Invariant: `first <= last`, and `first`, `last` and `synced` never
 /// decrease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Listed {
+pub(crate) struct SegmentList {
     /// The oldest segment.
     pub(crate) first: u64,
     /// The newest segment. It is the only one that may be preallocated but still unused.
@@ -47,7 +47,7 @@ pub(crate) struct Manifest {
     directory_id: u64,
     /// The number of changes so far. A change is written into slot `generation % 2`.
     generation: u64,
-    listed: Listed,
+    listed: SegmentList,
 }
 
 impl Manifest {
@@ -55,7 +55,7 @@ impl Manifest {
         disk: &dyn Disk,
         dir: &Path,
         directory_id: u64,
-        listed: Listed,
+        listed: SegmentList,
     ) -> io::Result<Self> {
         let mut bytes = vec![0; 2 * SLOT_BYTES];
         bytes[..USED_BYTES].copy_from_slice(&slot(directory_id, 0, listed));
@@ -80,7 +80,7 @@ impl Manifest {
             }
             other => other.map_err(|error| OpenError::io(&path, error))?,
         };
-        let mut newest: Option<(u64, Listed)> = None;
+        let mut newest: Option<(u64, SegmentList)> = None;
         for begin in [0, SLOT_BYTES] {
             let Some(bytes) = bytes.get(begin..begin + USED_BYTES) else {
                 continue;
@@ -107,7 +107,7 @@ impl Manifest {
         })
     }
 
-    pub(crate) fn listed(&self) -> Listed {
+    pub(crate) fn listed(&self) -> SegmentList {
         self.listed
     }
 
@@ -121,7 +121,7 @@ impl Manifest {
 
     /// Durably updates the manifest. After an error, the log must be closed, because it is unknown
     /// which version is on disk.
-    pub(crate) fn change(&mut self, listed: Listed) -> io::Result<()> {
+    pub(crate) fn change(&mut self, listed: SegmentList) -> io::Result<()> {
         assert!(
             listed.first >= self.listed.first
                 && listed.last >= self.listed.last
@@ -148,7 +148,7 @@ impl Manifest {
     }
 }
 
-fn slot(directory_id: u64, generation: u64, listed: Listed) -> BytesMut {
+fn slot(directory_id: u64, generation: u64, listed: SegmentList) -> BytesMut {
     let mut body = BytesMut::with_capacity(USED_BYTES);
     body.put_u64_le(directory_id);
     body.put_u64_le(generation);
@@ -167,7 +167,7 @@ fn slot(directory_id: u64, generation: u64, listed: Listed) -> BytesMut {
 
 /// Parses a slot into its generation and contents. Returns `None` if the slot is invalid, and the
 /// format version as an error if it is newer than ours.
-fn parse(bytes: &[u8], directory_id: u64) -> Result<Option<(u64, Listed)>, u32> {
+fn parse(bytes: &[u8], directory_id: u64) -> Result<Option<(u64, SegmentList)>, u32> {
     let mut bytes = Bytes::copy_from_slice(bytes);
     if &bytes[..8] != MAGIC {
         return Ok(None);
@@ -179,7 +179,7 @@ fn parse(bytes: &[u8], directory_id: u64) -> Result<Option<(u64, Listed)>, u32> 
         return Err(version);
     }
     let generation = bytes.get_u64_le();
-    let listed = Listed {
+    let listed = SegmentList {
         first: bytes.get_u64_le(),
         last: bytes.get_u64_le(),
         last_bytes: bytes.get_u64_le(),
@@ -198,14 +198,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_that_could_not_be_changed_again_is_not_valid() {
-        let few = Listed {
+    fn slot_with_implausible_numbers_is_invalid() {
+        let few = SegmentList {
             first: 1,
             last: 2,
             last_bytes: 4096,
             synced: LogOffset::default(),
         };
-        let many = Listed {
+        let many = SegmentList {
             last: u64::MAX,
             ..few
         };

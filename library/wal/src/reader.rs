@@ -9,7 +9,7 @@ use crate::error::{Damage, OpenError, ReadError};
 use crate::log_state::{LogState, Run};
 use crate::record::decode_entry;
 use crate::segment::Segment;
-use crate::upkeep::Shared;
+use crate::maintenance::Shared;
 
 /// A handle for reading durable entries from any thread. It is cheap to clone. If it outlives the
 /// log, it reads the entries that were durable when the log was closed.

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use little_raft_core::{Base, Codec, DecodeError, Entry, HardState, Write};
+use little_raft_core::{SnapshotMeta, Codec, DecodeError, Entry, HardState, Write};
 
 use crate::log_state::{LogState, Run, Span};
 
@@ -26,7 +26,7 @@ pub(crate) enum Record {
     /// A write. `runs` holds the locations of its entries, relative to the start of the body.
     Write {
         hard_state: HardState,
-        base: Option<Base>,
+        base: Option<SnapshotMeta>,
         entries: Vec<Entry>,
         runs: Vec<Run>,
     },

@@ -63,10 +63,10 @@ pub(crate) struct BatchHeader {
 
 /// The result of parsing the first bytes of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Beginning {
-    Begun(SegmentHeader),
+pub(crate) enum HeaderState {
+    InUse(SegmentHeader),
     /// The bytes are zeros, stale data in a recycled file, or a torn or corrupt header.
-    NotBegun,
+    Unused,
     Newer(u32),
 }
 
@@ -117,9 +117,9 @@ impl SegmentHeader {
         bytes
     }
 
-    pub(crate) fn parse(mut bytes: &[u8], identity: u64) -> Beginning {
+    pub(crate) fn parse(mut bytes: &[u8], identity: u64) -> HeaderState {
         if bytes.len() < SEGMENT_HEADER_BYTES || &bytes[..8] != SEGMENT_MAGIC {
-            return Beginning::NotBegun;
+            return HeaderState::Unused;
         }
         let sum = crc32c::crc32c(&bytes[16..SEGMENT_HEADER_BYTES]);
         bytes.advance(8);
@@ -134,13 +134,13 @@ impl SegmentHeader {
             bytes: bytes.get_u64_le(),
         };
         if checksum != sum || header.identity != identity {
-            Beginning::NotBegun
+            HeaderState::Unused
         } else if version > FORMAT_VERSION {
-            Beginning::Newer(version)
+            HeaderState::Newer(version)
         } else if version == FORMAT_VERSION {
-            Beginning::Begun(header)
+            HeaderState::InUse(header)
         } else {
-            Beginning::NotBegun
+            HeaderState::Unused
         }
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, BytesMut};
-use little_raft_core::{Base, Codec, Position};
+use little_raft_core::{SnapshotMeta, Codec, Position};
 
 pub use reader::SnapshotReader;
 
@@ -97,7 +97,7 @@ pub struct SnapshotStore {
 }
 
 /// The snapshot to start from.
-pub struct Newest {
+pub struct NewestSnapshot {
     /// The fully verified snapshot, or `None` if there is none and the log has never been
     /// compacted.
     pub snapshot: Option<SnapshotReader>,
@@ -165,7 +165,7 @@ impl SnapshotStore {
     ///
     /// Returns [`SnapshotError::Unusable`] or [`SnapshotError::Missing`] if there is no such
     /// snapshot, and another error if I/O fails.
-    pub fn newest(&self, log_base: Position) -> Result<Newest, SnapshotError> {
+    pub fn newest(&self, log_base: Position) -> Result<NewestSnapshot, SnapshotError> {
         let mut damaged = Vec::new();
         for position in self.list()?.into_iter().rev() {
             if position.index < log_base.index {
@@ -174,14 +174,14 @@ impl SnapshotStore {
             match self.open_checked(position)? {
                 Ok(snapshot) => {
                     let snapshot = Some(snapshot);
-                    return Ok(Newest { snapshot, damaged });
+                    return Ok(NewestSnapshot { snapshot, damaged });
                 }
                 Err(damage) => damaged.push(damage),
             }
         }
         if log_base.index == 0 {
             let snapshot = None;
-            return Ok(Newest { snapshot, damaged });
+            return Ok(NewestSnapshot { snapshot, damaged });
         }
         Err(match damaged.into_iter().next() {
             Some(damage) => SnapshotError::Unusable { damage, log_base },
@@ -233,7 +233,7 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// Fails on an I/O error.
-    pub fn begin(&self, base: &Base) -> Result<SnapshotWriter, SnapshotError> {
+    pub fn begin(&self, base: &SnapshotMeta) -> Result<SnapshotWriter, SnapshotError> {
         let number = self.temporaries.fetch_add(1, Ordering::Relaxed);
         let path = self.dir.join(format!("{number:x}.tmp"));
         let file = self.disk.create(&path);
@@ -241,7 +241,7 @@ impl SnapshotStore {
         Ok(self.writer(base, file, path))
     }
 
-    fn writer(&self, base: &Base, file: Arc<dyn DiskFile>, path: PathBuf) -> SnapshotWriter {
+    fn writer(&self, base: &SnapshotMeta, file: Arc<dyn DiskFile>, path: PathBuf) -> SnapshotWriter {
         let mut encoded = BytesMut::new();
         self.directory_id.encode(&mut encoded);
         base.encode(&mut encoded);
@@ -328,7 +328,7 @@ pub struct SnapshotWriter {
     store: SnapshotStore,
     unfinished: Unfinished,
     file: Arc<dyn DiskFile>,
-    base: Base,
+    base: SnapshotMeta,
     /// The offset of the content in the file.
     content: u64,
     /// The number of bytes written to the file, excluding those in `buffer`.
@@ -340,7 +340,7 @@ pub struct SnapshotWriter {
 
 impl SnapshotWriter {
     /// Returns the snapshot metadata.
-    pub fn base(&self) -> &Base {
+    pub fn base(&self) -> &SnapshotMeta {
         &self.base
     }
 
@@ -414,7 +414,7 @@ impl SnapshotWriter {
     /// # Errors
     ///
     /// Fails on an I/O error, after which the snapshot may or may not exist.
-    pub fn finish(mut self) -> Result<Base, SnapshotError> {
+    pub fn finish(mut self) -> Result<SnapshotMeta, SnapshotError> {
         self.end()?;
         let flushed = self.file.sync_data();
         flushed.map_err(|error| self.failed(error))?;

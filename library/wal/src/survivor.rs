@@ -12,11 +12,11 @@ use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::identity;
 use crate::manifest::Manifest;
-use crate::plan::{Former, Plan};
-use crate::recovery::{Torn, recover};
+use crate::recovery_plan::{FormerCluster, Plan};
+use crate::crash_recovery::{Torn, recover};
 use crate::segment::Segment;
 use crate::snapshot::SnapshotStore;
-use crate::upkeep::Upkeep;
+use crate::maintenance::MaintenanceState;
 use crate::{Options, Wal};
 
 /// The data directory of a stopped replica, which stays locked until this value is dropped. Only
@@ -70,7 +70,7 @@ impl Survivor {
         let found = recover(&*disk, dir, recorded.directory_id, manifest.listed())?;
         let (newest_batch, torn) = (found.newest_batch.clone(), found.torn.clone());
         let newest_batch = newest_batch.map(|range| (found.active.clone(), range));
-        let upkeep = Upkeep {
+        let upkeep = MaintenanceState {
             manifest,
             spare: found.spare.clone(),
             recycled: Vec::new(),
@@ -157,7 +157,7 @@ impl Survivor {
         let has_entries = !rewrite.write.entries.is_empty();
         assert!(has_entries, "a recovery must write at least one entry");
         self.make_durable()?;
-        let now = Former {
+        let now = FormerCluster {
             cluster: self.recorded.cluster,
             initial_members: self.recorded.initial_members.clone(),
         };

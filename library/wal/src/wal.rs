@@ -14,15 +14,15 @@ use crate::error::{AppendError, Damage, OpenError, ReadError};
 use crate::identity::{self, Bootstrap};
 use crate::log_state::{LogState, Run};
 use crate::manifest::{LogOffset, Manifest};
-use crate::plan::Plan;
+use crate::recovery_plan::Plan;
 use crate::reader::Reader;
 use crate::record::{encode_opening, encode_write, entry_is_sound};
-use crate::recovery::{Found, Torn, check_length, recover};
+use crate::crash_recovery::{ScanResult, Torn, check_length, recover};
 use crate::segment::{
     ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Chain, SEGMENT_HEADER_BYTES, Segment,
     SegmentHeader, segment_identity,
 };
-use crate::upkeep::{Index, Shared, Upkeep, Upkeeper};
+use crate::maintenance::{Index, Shared, MaintenanceState, Maintainer};
 
 /// The size limit of one append, in bytes.
 const APPEND_BYTES_MAX: usize = 1 << 30;
@@ -89,7 +89,7 @@ pub struct Appended {
 
 /// The write-ahead log in a data directory.
 ///
-/// One thread appends. [`Wal::reader`] and [`Wal::upkeeper`] return handles for other threads. Any
+/// One thread appends. [`Wal::reader`] and [`Wal::maintainer`] return handles for other threads. Any
 /// error except [`AppendError::NoSpace`], [`AppendError::TooLarge`] and [`AppendError::BadEntry`]
 /// closes the log permanently.
 pub struct Wal {
@@ -156,7 +156,7 @@ impl Wal {
             Damage::new(dir.join("identity"), 0, what)
         })?;
         store_identity(&*disk, dir, &identity, &mut recycled)?;
-        let upkeep = Upkeep {
+        let upkeep = MaintenanceState {
             manifest,
             spare: found.spare.clone(),
             recycled,
@@ -200,8 +200,8 @@ impl Wal {
         dir: &Path,
         options: Options,
         directory_id: u64,
-        upkeep: Upkeep,
-        found: Found,
+        upkeep: MaintenanceState,
+        found: ScanResult,
     ) -> Self {
         let index = Index {
             log: found.log,
@@ -345,8 +345,8 @@ impl Wal {
     }
 
     /// Returns a handle for running [`Wal::maintenance`] on another thread, off the append path.
-    pub fn upkeeper(&self) -> Upkeeper {
-        Upkeeper {
+    pub fn maintainer(&self) -> Maintainer {
+        Maintainer {
             shared: self.shared.clone(),
         }
     }

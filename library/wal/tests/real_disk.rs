@@ -58,7 +58,7 @@ fn vote(term: u64) -> Write {
 }
 
 #[test]
-fn remembers_across_starts_and_locks_out_others() {
+fn log_persists_across_restarts_and_is_locked() {
     let scratch = Scratch::new();
     let dir = scratch.0.join("deep").join("down");
     let (mut wal, recovered) = open(&dir).expect("opens");
@@ -74,7 +74,7 @@ fn remembers_across_starts_and_locks_out_others() {
 }
 
 #[test]
-fn a_file_in_the_place_of_the_directory_is_named() {
+fn error_names_a_file_in_place_of_the_directory() {
     let scratch = Scratch::new();
     fs::write(&scratch.0, "a file").expect("writes");
     let error = open(&scratch.0).map(|_| ()).expect_err("a file should not open as a directory");
@@ -99,7 +99,7 @@ fn a_hundred_appends() {
 
 /// Uses `strace` to check that each append is one positional write followed by one `fdatasync`.
 #[test]
-fn the_system_sees_one_write_and_one_flush_an_append() {
+fn append_takes_one_write_and_one_fsync() {
     if Command::new("strace").arg("-V").output().is_err() {
         return skipped("strace is not installed");
     }

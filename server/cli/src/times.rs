@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_with_units() {
+    fn durations_are_parsed_with_units() {
         assert_eq!(seconds("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(seconds("5"), Ok(Duration::from_secs(5)));
         assert!(seconds("5 parsecs").is_err());

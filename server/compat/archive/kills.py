@@ -69,7 +69,7 @@ def restore_twice(scene, moment):
         twin.members[1].call("kv/put", {"key": encoded(b"history"), "value": encoded(twin.history.encode())})
         highest = revision + 1
     for twin in twins:
-        until("the write to be archived", lambda: archived(scene, "--from-history", twin.history) == twin.members[0].keys())
+        until("the write to be archived", lambda: archived(scene, "--from-timeline", twin.history) == twin.members[0].keys())
     print(scene.run("archive", "list", "--archive-url", URL).stdout, end="")
 
 

@@ -151,8 +151,8 @@ class Cluster:
         for name, port, peer in zip(names, found, peers):
             identity = ["--name", name, "--data-dir", scene.folder / name, "--initial-cluster", initial, "--initial-advertise-peer-urls", peer]
             if moment is not None:
-                self.history = scene.run("snapshot", "restore", url, *identity, *moment).stdout.split("`--history ")[1][:16]
-                moment = ["--history", self.history]
+                self.history = scene.run("snapshot", "restore", url, *identity, *moment).stdout.split("`--timeline ")[1][:16]
+                moment = ["--timeline", self.history]
             archive = ["--archive-url", url, *scene.key] if url else []
             self.members.append(Member(scene, name, port, [*identity, "--listen-peer-urls", peer, *archive, *flags]))
         for member in self.members:

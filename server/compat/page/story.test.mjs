@@ -87,7 +87,7 @@ test('a new user writes a key, kills the leader and sees the failover explained'
       await answers.getByText('greeting = hello').nth(1).waitFor();
     });
 
-    await withProgram(['play', ...['1', '2', '3'].map(name => join(dir, name))], async page => {
+    await withProgram(['replay', ...['1', '2', '3'].map(name => join(dir, name))], async page => {
       const events = page.getByRole('list', { name: 'Events' });
       const cause = events.getByRole('button', { name: /started an election: no message from leader / }).first();
       await cause.click();

@@ -51,7 +51,7 @@ groups:
 
   - name: little-raft-alerts
     rules:
-      - alert: LittleRaftNoMajority
+      - alert: LittleRaftNoQuorum
         expr: sum by (job) (up{job="little-raft"}) < floor(count by (job) (up{job="little-raft"}) / 2) + 1
         for: 1m
         labels: {severity: critical}
@@ -69,7 +69,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader; check its log"
-      - alert: LittleRaftManyElections
+      - alert: LittleRaftFrequentLeaderChanges
         expr: job:etcd_leader_changes:increase15m >= 4
         for: 5m
         labels: {severity: warning}
@@ -93,31 +93,31 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "p99 round-trip time from {{ $labels.instance }} to {{ $labels.To }} is {{ $value | humanizeDuration }}"
-      - alert: LittleRaftSlowCalls
+      - alert: LittleRaftSlowRequests
         expr: instance:grpc_unary_seconds:p99 > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "p99 request latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-      - alert: LittleRaftCallsFail
+      - alert: LittleRaftFailedRequests
         expr: instance:grpc_failures:ratio_rate5m > 0.05
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.instance }} are failing"
-      - alert: LittleRaftWritesFail
+      - alert: LittleRaftFailedProposals
         expr: instance:etcd_proposals_failed:rate5m > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} proposals per second are failing on {{ $labels.instance }}"
-      - alert: LittleRaftWritesPileUp
+      - alert: LittleRaftPendingProposals
         expr: instance:etcd_proposals_pending:min5m > 100
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "At least {{ $value }} proposals have been pending on {{ $labels.instance }} for 5 minutes"
-      - alert: LittleRaftLags
+      - alert: LittleRaftApplyLag
         expr: instance:etcd_unapplied:entries > 5000
         for: 5m
         labels: {severity: warning}
@@ -129,12 +129,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its storage quota; writes are rejected at 100%"
-      - alert: LittleRaftCertificateEnds
+      - alert: LittleRaftCertificateExpiring
         expr: (little_raft_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
         labels: {severity: warning}
         annotations:
           summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanize }} days"
-      - alert: LittleRaftArchiveIsBehind
+      - alert: LittleRaftArchiveLag
         expr: max by (job) (little_raft_archive_lagging_since_timestamp_seconds) > 0
         for: 2m
         labels: {severity: warning}

@@ -20,7 +20,7 @@ tests:
           - exp_labels: {severity: warning, job: little-raft, instance: c}
             exp_annotations:
               summary: "c is down; another failure may cause a loss of quorum"
-      - alertname: LittleRaftNoMajority
+      - alertname: LittleRaftNoQuorum
         eval_time: 25m
       - alertname: LittleRaftPeerUnreachable
         eval_time: 25m
@@ -35,7 +35,7 @@ tests:
       - series: up{job="little-raft", instance="c"}
         values: 0x30
     alert_rule_test:
-      - alertname: LittleRaftNoMajority
+      - alertname: LittleRaftNoQuorum
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: critical, job: little-raft}
@@ -87,7 +87,7 @@ tests:
       - series: little_raft_certificate_expiry_timestamp_seconds{job="little-raft", instance="a", file="ca.pem"}
         values: 2678700x10
     alert_rule_test:
-      - alertname: LittleRaftCertificateEnds
+      - alertname: LittleRaftCertificateExpiring
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: warning, job: little-raft, instance: a, file: a.pem}
@@ -102,9 +102,9 @@ tests:
       - series: little_raft_archive_lagging_since_timestamp_seconds{job="little-raft", instance="b"}
         values: 0x10
     alert_rule_test:
-      - alertname: LittleRaftArchiveIsBehind
+      - alertname: LittleRaftArchiveLag
         eval_time: 4m
-      - alertname: LittleRaftArchiveIsBehind
+      - alertname: LittleRaftArchiveLag
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, job: little-raft}

@@ -50,7 +50,7 @@ pub enum Mode {
 }
 
 #[derive(Serialize)]
-struct Whole {
+struct AboutResponse {
     #[serde(flatten)]
     about: About,
     recordings: Vec<Listed>,
@@ -65,7 +65,7 @@ struct Listed {
 
 /// Returns a router that serves the dashboard's static files and configuration.
 pub fn files(about: About) -> Router {
-    let whole = Whole {
+    let whole = AboutResponse {
         about,
         recordings: recordings(),
     };
@@ -105,7 +105,7 @@ pub fn events<T: Serialize>(values: impl Stream<Item = T> + Send + 'static) -> R
 
 /// Restricts a router to requests whose `Host` and `Origin` headers match the local address `own`,
 /// which prevents DNS rebinding and cross-origin requests.
-pub fn only_from_here(answers: Router, own: SocketAddr) -> Router {
+pub fn same_origin_only(answers: Router, own: SocketAddr) -> Router {
     answers.layer(from_fn_with_state(own, refuse_others))
 }
 
@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_page_itself_may_ask() {
+    fn foreign_hosts_and_origins_are_rejected() {
         let own = SocketAddr::from(([127, 0, 0, 1], 8080));
         let asks = |host, origin: Option<&'static str>| {
             let mut headers = HeaderMap::new();
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn every_recording_can_be_read_and_is_small() {
+    fn bundled_recordings_are_valid_and_small() {
         for path in Web::iter().filter(|path| path.starts_with("recordings/")) {
             let file = Web::get(&path).expect("listed file should exist");
             assert!(file.data.len() < 200_000, "{path} is too large");

@@ -32,7 +32,7 @@ mod initial_members;
 mod limits;
 mod peer_certificates;
 mod retention;
-mod spelling;
+mod addresses;
 mod traces;
 mod urls;
 
@@ -53,7 +53,7 @@ pub use initial_members::{InitialMember, MemberArgs};
 pub(crate) use initial_members::{names, replica_id};
 pub use peer_certificates::PeerCertificateArgs;
 pub use retention::{CompactionMode, Retention};
-pub(crate) use spelling::{is_same, is_same_place};
+pub(crate) use addresses::{is_same, is_same_place};
 pub use traces::{TraceArgs, TraceConfig};
 pub use urls::Address;
 pub(crate) use urls::{authority, listed, parse, single};
@@ -90,7 +90,7 @@ pub struct ServeArgs {
     /// URLs to serve the web dashboard on, such as http://localhost:8080 [default: none]. Requires
     /// a login if authentication is enabled.
     #[arg(long, help_heading = "Monitoring")]
-    pub listen_page_urls: Option<String>,
+    pub listen_dashboard_urls: Option<String>,
     /// Level of detail for metrics; extensive adds gRPC latency histograms.
     #[arg(long, value_enum, default_value = "basic", help_heading = "Monitoring")]
     pub metrics: MetricsDetail,
@@ -266,7 +266,7 @@ pub struct Config {
     pub peer_url: String,
     /// Whether the data directory is already initialized. If so, it determines the member's
     /// identity and cluster, and the `--initial-*` flags are ignored.
-    pub has_begun: bool,
+    pub is_initialized: bool,
     /// The member that previously used the data directory, according to the member file.
     pub former_id: Option<ReplicaId>,
     /// Whether this member joins, or has joined, an existing cluster instead of bootstrapping one.
@@ -311,7 +311,7 @@ pub struct Config {
     /// The certificates of all ports.
     pub certificates_in_use: Vec<CertificateSource>,
     /// Whether the peer port is unauthenticated, so that any client can impersonate a member.
-    pub trusts_everybody: bool,
+    pub is_peer_port_unauthenticated: bool,
     /// The heartbeat interval.
     pub heartbeat: Duration,
     /// The election timeout.
@@ -360,15 +360,15 @@ impl Config {
             Some(identity) => identity.initial_members.is_empty(),
             None => args.joins(),
         };
-        let has_begun = recorded.is_some();
-        if !has_begun && !joins {
+        let is_initialized = recorded.is_some();
+        if !is_initialized && !joins {
             name_witnesses(args, &mut initial_members)?;
         }
         let listens = several("--listen-peer-urls", &args.listen_peer_urls)?;
         let cipher_suites = args.ciphers.suites()?;
         let peer_tls = peer_tls(listens[0], args)?;
         let peer_tls = peer_tls.map(|tls| tls.cipher_suites(&cipher_suites[..]));
-        check_schemes(&listens, if has_begun { &[] } else { &initial_members })?;
+        check_schemes(&listens, if is_initialized { &[] } else { &initial_members })?;
         let client_ports = client_ports::of(args, &data_dir, &cipher_suites)?;
         let of_peers = peer_tls.as_ref().map(|_| &args.peer_certificates);
         let advertised = args
@@ -385,14 +385,14 @@ impl Config {
                 )),
             })
             .collect::<Result<_, _>>()?;
-        if !has_begun && joins && args.join.is_none() && initial_members.len() == 1 {
+        if !is_initialized && joins && args.join.is_none() && initial_members.len() == 1 {
             return Err(ConfigError::NobodyToJoin);
         }
         Ok(Self {
             id: own.id,
             name: own.name,
             peer_url: own.peer_url,
-            has_begun,
+            is_initialized,
             former_id,
             joins,
             join_at: address_in("--join", args.join.as_ref())?,
@@ -418,7 +418,7 @@ impl Config {
             traces: args.traces.config(),
             client_urls: advertised,
             peer_addresses: peer_addresses(&listens)?,
-            trusts_everybody: peer_tls.is_none() || args.peer_certificates.peer_cert_file.is_none(),
+            is_peer_port_unauthenticated: peer_tls.is_none() || args.peer_certificates.peer_cert_file.is_none(),
             peer_tls,
             heartbeat: Duration::from_millis(args.heartbeat_interval),
             election_timeout: Duration::from_millis(args.election_timeout),
@@ -557,7 +557,7 @@ fn name_witnesses(
         }
     }
     if initial_members.iter().all(|member| member.is_witness) {
-        return Err(ConfigError::NobodyToLead);
+        return Err(ConfigError::NoEligibleLeader);
     }
     let name = args.member.name.clone();
     let own = initial_members.iter().find(|member| member.name == name);

@@ -99,7 +99,7 @@ fn names_file(data_dir: &Path) -> PathBuf {
 
 /// Saves member names for `replay`, which cannot read them from the store while a running server
 /// holds its lock.
-pub(crate) fn note_names<'a>(
+pub(crate) fn save_names<'a>(
     data_dir: &Path,
     names: impl Iterator<Item = (ReplicaId, &'a str)>,
 ) -> io::Result<()> {
@@ -181,12 +181,12 @@ pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
 /// Durably renames a file or directory whose contents are already synced.
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
-    keep_name(to)
+    sync_parent_dir(to)
 }
 
 /// Syncs the parent directory of `path`. The process that created the file may have been killed
 /// before doing so.
-pub(crate) fn keep_name(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_parent_dir(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_else_reads_the_data() {
+    fn data_dir_is_owner_only() {
         let name = format!("little-raft-private-{}", std::process::id());
         let dir = std::env::temp_dir().join(name);
         make(&dir).expect("temp dir should be writable");

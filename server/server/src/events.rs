@@ -7,7 +7,7 @@ mod tests;
 use std::time::Duration;
 
 use little_raft::cluster::ReplicaId;
-use little_raft::internals::VoteRefusal;
+use little_raft::internals::VoteRejection;
 use little_raft::status::{Event, RaftEvent, State};
 use little_raft_page::frame::{Kind, PageEvent, Text};
 
@@ -52,11 +52,11 @@ fn kind(event: &Event) -> Option<Kind> {
             ..
         }) => return None,
         // Initial members reject votes until they have contacted each other.
-        Event::Raft(RaftEvent::VoteRefused(_, VoteRefusal::MayNotVote)) => return None,
+        Event::Raft(RaftEvent::VoteRejected(_, VoteRejection::MayNotVote)) => return None,
         Event::Raft(
             RaftEvent::Leadership { .. }
             | RaftEvent::Campaigns(_)
-            | RaftEvent::VoteRefused(..)
+            | RaftEvent::VoteRejected(..)
             | RaftEvent::SteppedDown(_),
         ) => Kind::Election,
         Event::Members(_) | Event::Raft(RaftEvent::Removed) => Kind::Members,

@@ -13,7 +13,7 @@ pub mod data_dir;
 pub mod events;
 pub mod metrics;
 pub mod node;
-pub mod play;
+pub mod replay;
 mod port;
 pub mod recover;
 pub mod serve;

@@ -12,7 +12,7 @@ use little_raft_cli::client::{self, ClientCommand, ClientError, Connection};
 use little_raft_cli::demo::{self, DemoArgs, DemoError};
 use little_raft_server::backup::{self, ArchiveCommand, SnapshotCommand, SnapshotError};
 use little_raft_server::config::{ServeArgs, environment, go_flags};
-use little_raft_server::play::{self, PlayArgs, PlayError};
+use little_raft_server::replay::{self, ReplayArgs, PlayError};
 use little_raft_server::recover::{self, RecoverArgs, RecoverError};
 use little_raft_server::serve::{self, ServeError};
 use little_raft_server::skip::{self, SkipArgs};
@@ -27,7 +27,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 /// An etcd-compatible key-value server for configuration and service discovery.
 #[derive(Parser, Debug)]
 #[command(name = "little-raft", version)]
-struct Line {
+struct Cli {
     #[command(flatten)]
     connection: Connection,
     #[command(subcommand)]
@@ -42,7 +42,7 @@ enum Command {
     /// cluster.
     Recover(RecoverArgs),
     Skip(SkipArgs),
-    Play(PlayArgs),
+    Replay(ReplayArgs),
     /// Run a three-member demo cluster that shows elections, writes, reads, failover and restarts.
     Demo(DemoArgs),
     #[command(flatten)]
@@ -61,11 +61,11 @@ enum Command {
 
 fn main() -> ExitCode {
     let serve = |serve| environment::read_by(serve).args_override_self(true);
-    let command = Line::command().mut_subcommand("serve", serve);
+    let command = Cli::command().mut_subcommand("serve", serve);
     let command = without_connection(command);
     let args = arguments(&command);
     let matches = command.clone().get_matches_from(args);
-    let line = match Line::from_arg_matches(&matches) {
+    let line = match Cli::from_arg_matches(&matches) {
         Ok(line) => line,
         Err(error) => error.exit(),
     };
@@ -74,14 +74,14 @@ fn main() -> ExitCode {
         Command::Serve(args) => end(serve::serve(&args), ServeError::exit_code),
         Command::Recover(args) => end(recover::run(&args), RecoverError::exit_code),
         Command::Skip(args) => end(skip::run(&args), failure),
-        Command::Play(args) => end(play::run(&args), PlayError::exit_code),
+        Command::Replay(args) => end(replay::run(&args), PlayError::exit_code),
         Command::Demo(args) => end(demo::run(&args), DemoError::exit_code),
         Command::Client(command) => end(client::run(connection, command), ClientError::exit_code),
         Command::Snapshot(command) => {
             end(backup::run(connection, command), SnapshotError::exit_code)
         }
         Command::Archive(command) => {
-            end(backup::look(connection, command), SnapshotError::exit_code)
+            end(backup::inspect(connection, command), SnapshotError::exit_code)
         }
         Command::Completion(args) => end(manual::print_completions(command, &args), failure),
         Command::Manual(args) => end(manual::write_manual(command, &args), failure),
@@ -122,7 +122,7 @@ fn without_connection(command: clap::Command) -> clap::Command {
         "serve",
         "recover",
         "skip",
-        "play",
+        "replay",
         "demo",
         "completion",
         "manual",

@@ -278,7 +278,7 @@ impl Metrics {
     }
 
     /// Updates the metrics from a replica event.
-    pub fn hear(&self, event: &Event) {
+    pub fn on_event(&self, event: &Event) {
         match event {
             Event::Stage(stage, time) => {
                 self.stages[*stage as usize].observe(time.as_secs_f64());

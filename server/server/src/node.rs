@@ -91,7 +91,7 @@ impl Node {
     /// Fails like [`propose`](Self::propose), and also if the caller lacks permission.
     pub async fn propose_for(&self, caller: Caller, command: Kind) -> Result<Answer, Status> {
         let may_nest = matches!(command, Kind::Txn(_));
-        let patience = match is_vital(&command) {
+        let patience = match frees_space(&command) {
             true => ROOM_TIMEOUT,
             false => Duration::ZERO,
         };
@@ -336,7 +336,7 @@ impl Node {
 }
 
 /// Returns whether a command stores no values and may free space.
-fn is_vital(command: &Kind) -> bool {
+fn frees_space(command: &Kind) -> bool {
     match command {
         Kind::DeleteRange(_) | Kind::Compact(_) => true,
         Kind::LeaseRevoke(_) => true,

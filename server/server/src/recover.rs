@@ -82,7 +82,7 @@ pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
     let log = log_dir(&args.data_dir);
     let survivor = inspect_group(&log)?;
     let mut out = io::stdout().lock();
-    out.write_all(remembered(&survivor, &args.data_dir).as_bytes())?;
+    out.write_all(describe_survivor(&survivor, &args.data_dir).as_bytes())?;
     let replica = survivor.replica;
     if survivor.membership.is_witness(replica) {
         return Err(little_raft_tools::RecoverError::Witness { replica, dir: log }.into());
@@ -112,7 +112,7 @@ fn recover(args: &RecoverArgs, log: &Path) -> Result<Recovered, RecoverError> {
     );
     if let Some(url) = &args.archive_url {
         let own = store.as_ref().map_or(0, Store::revision);
-        let Branch { id, revision } = args.key.open(url)?.open_history(own, bump)?;
+        let Branch { id, revision } = args.key.open(url)?.create_timeline(own, bump)?;
         (recovery, bump) = (recovery.cluster_id(id.0), revision - own);
     }
     Ok(recover_group(
@@ -121,7 +121,7 @@ fn recover(args: &RecoverArgs, log: &Path) -> Result<Recovered, RecoverError> {
     )?)
 }
 
-fn remembered(survivor: &Survivor, dir: &Path) -> String {
+fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {
     let Survivor {
         replica,
         cluster,

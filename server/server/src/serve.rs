@@ -3,13 +3,13 @@
 mod announce;
 mod archive;
 mod compactor;
-mod early;
+mod startup;
 mod error;
-mod expected;
-mod expiry;
-mod full;
+mod member_id;
+mod certificate_expiry;
+mod full_member;
 pub mod lessor;
-mod page;
+mod dashboard;
 mod parent;
 mod process;
 mod scrub;
@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::dispatch::Routers;
 use crate::api::witness::Witness;
-use crate::api::{Api, BACKUPS_MAX, Endings, Jwt, Simple, Tokens};
+use crate::api::{Api, BACKUPS_MAX, Terminator, Jwt, Simple, Tokens};
 use crate::command::MemberAttributes;
 use crate::config::{self, Address, AuthToken, Config, Content, ServeArgs, environment};
 use crate::data_dir::{self, log_dir, store_file};
@@ -125,7 +125,7 @@ fn start_logging(args: &ServeArgs) {
 }
 
 fn log_settings(config: &Config) {
-    if config.has_begun {
+    if config.is_initialized {
         let (id, dir) = (config.id, config.data_dir.display());
         tracing::info!(
             "{dir} already contains the data of member {id}, so the --initial-* flags are \
@@ -136,7 +136,7 @@ fn log_settings(config: &Config) {
         .peer_addresses
         .iter()
         .filter(|address| !address.ip().is_loopback());
-    if let (true, Some(open)) = (config.trusts_everybody, open.next()) {
+    if let (true, Some(open)) = (config.is_peer_port_unauthenticated, open.next()) {
         tracing::warn!(
             "peer port {open} is unauthenticated, so anyone who can reach it can impersonate a \
              member and destroy data; restrict access to it, or configure certificates \
@@ -210,7 +210,7 @@ async fn serve_api(
     stopping: watch::Receiver<bool>,
 ) -> Option<StopReason> {
     let closing = api.node.closing(stopping.clone());
-    announce::note_names(config);
+    announce::save_names(config);
     let data_dir = config.data_dir.display();
     tracing::info!(id = %api.id, %data_dir, peers = ?config.peer_addresses, urls = ?config.client_urls, "serving clients");
     let announcing = announce(
@@ -246,7 +246,7 @@ async fn serve_api(
         tokio::spawn(scrub::run(api.reader.clone(), interval));
     }
     let routers = Routers {
-        dashboard: page::router(&api, config),
+        dashboard: dashboard::router(&api, config),
         ..Arc::clone(&api).routers()
     };
     let ended = serve_all(config, routers, failed, ports, stopping.clone()).await;
@@ -278,7 +278,7 @@ async fn witness(
     data_dir::claim(&config.data_dir, true)?;
     let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
     let replica = replica_builder(config, monitoring).start_witness()?;
-    announce::note_names(config);
+    announce::save_names(config);
     let members = config.initial_members.iter();
     let names = members.map(|member| (member.id, member.name.clone()));
     let witness = Arc::new(Witness {
@@ -315,7 +315,7 @@ async fn witness_ended<M: RawStateMachine>(
         }
         last_repair = status.repair;
         match data_dir::claim(&config.data_dir, true) {
-            Ok(()) => announce::note_names(config),
+            Ok(()) => announce::save_names(config),
             Err(error) => tracing::warn!("{error}"),
         }
     }
@@ -340,7 +340,7 @@ fn api(
         hub,
         archiver,
         unarchived_since: Mutex::default(),
-        endings: Endings::default(),
+        endings: Terminator::default(),
         reader,
         node: Node::new(
             replica.clone(),
@@ -384,7 +384,7 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
     let initial_members = config.initial_members.iter();
     let witnesses = initial_members.clone().filter(|member| member.is_witness);
     // An initialized replica reads the other members from its log.
-    let members = initial_members.filter(|member| !config.has_begun || member.id == config.id);
+    let members = initial_members.filter(|member| !config.is_initialized || member.id == config.id);
     let members = members.map(|member| (member.id, &member.peer_address[..]));
     let mut builder = Replica::builder(config.id);
     if let Some(tls) = &config.peer_tls {
@@ -392,10 +392,10 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
     }
     let own = config.initial_members.iter().find(|member| member.id == config.id);
     let mut builder = match (&config.join_at, own) {
-        (Some(member), Some(own)) if !config.has_begun => {
+        (Some(member), Some(own)) if !config.is_initialized => {
             builder.join([member]).address(&own.peer_address)
         }
-        _ if config.joins || config.has_begun => builder
+        _ if config.joins || config.is_initialized => builder
             .members(members)
             .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true),
         _ => builder.members(members),
@@ -434,8 +434,8 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
             options.timeout = request_timeout(config);
         })
         .observer(move |event| {
-            metrics.hear(event);
-            views.hear(event);
+            metrics.on_event(event);
+            views.on_event(event);
         })
 }
 

@@ -50,7 +50,7 @@ pub fn not_changed(error: MembersError) -> Status {
         MembersError::Stopped | MembersError::Repairing => stopped(),
         MembersError::Refused(error) => change_refused(error),
         MembersError::BadAddress { .. } => bad_member_urls(),
-        MembersError::UnderWay | MembersError::OtherVersion { .. } => {
+        MembersError::InProgress | MembersError::OtherVersion { .. } => {
             Status::unavailable(format!("etcdserver: {error}"))
         }
         _ => timed_out(),
@@ -63,7 +63,7 @@ fn change_refused(error: ChangeError) -> Status {
         ChangeError::Known(_) => member_exists(),
         ChangeError::AddressInUse(_, _) => peer_urls_exist(),
         ChangeError::NoVoters => not_enough_started(),
-        ChangeError::Lags(..) => lags(),
+        ChangeError::Lagging(..) => lags(),
         error => {
             let text = MembersError::Refused(error).to_string();
             Status::invalid_argument(format!("etcdserver: {text}"))
@@ -148,7 +148,7 @@ fn auth_code(refusal: AuthRefusal) -> Code {
         AuthRefusal::Denied => Code::PermissionDenied,
         AuthRefusal::BadToken => Code::Unauthenticated,
         AuthRefusal::NoRoot
-        | AuthRefusal::PowerlessRoot
+        | AuthRefusal::RootLacksRootRole
         | AuthRefusal::UserExists
         | AuthRefusal::UserNotFound
         | AuthRefusal::RoleExists

@@ -200,19 +200,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_with_many_requests_lets_other_connections_pass() {
+    async fn busy_connection_does_not_starve_others() {
         let origins = [vec![origin(1, 1); 20], vec![origin(1, 2)]].concat();
         assert!(before_the_last(origins).await <= 3);
     }
 
     #[tokio::test]
-    async fn an_address_with_many_connections_lets_other_addresses_pass() {
+    async fn busy_address_does_not_starve_others() {
         let origins = (1..=20).map(|connection| origin(1, connection));
         assert!(before_the_last(origins.chain([origin(2, 21)]).collect()).await <= 3);
     }
 
     #[tokio::test]
-    async fn work_whose_caller_has_left_is_never_begun() {
+    async fn canceled_work_is_never_started() {
         let queue = Queue::new(1);
         let (begun, has_begun) = std::sync::mpsc::channel();
         let turn = queue.turn(origin(1, 1)).await;

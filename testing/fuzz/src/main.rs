@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_target_runs_for_a_moment() {
+    fn every_target_runs_briefly() {
         for target in ALL {
             fuzz(target, Duration::from_millis(200));
         }

@@ -11,8 +11,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    Base, Change, Codec, Entry, EntryKind, HardState, Identity, Member, Membership, Message,
-    Position, Proposal, Refusal, ReplicaId, Role, Timing,
+    SnapshotMeta, Change, Codec, Entry, EntryKind, HardState, Identity, Member, Membership, Message,
+    Position, Proposal, Rejection, ReplicaId, Role, Timing,
 };
 
 const LIST_MAX: usize = 4;
@@ -97,11 +97,11 @@ pub fn membership(u: &mut Unstructured<'_>) -> Result<Membership> {
     })
 }
 
-pub fn base(u: &mut Unstructured<'_>) -> Result<Base> {
+pub fn base(u: &mut Unstructured<'_>) -> Result<SnapshotMeta> {
     let Position { index, term } = position(u)?;
     let mut terms = list(u, position)?;
-    terms.truncate(Base::TERMS_MAX);
-    Ok(Base {
+    terms.truncate(SnapshotMeta::TERMS_MAX);
+    Ok(SnapshotMeta {
         // The highest bit of the term is a flag.
         position: Position::new(index, term >> 1),
         membership: membership(u)?,
@@ -220,17 +220,17 @@ pub fn proposal(u: &mut Unstructured<'_>) -> Result<Proposal> {
     })
 }
 
-fn refusal(u: &mut Unstructured<'_>) -> Result<Refusal> {
+fn refusal(u: &mut Unstructured<'_>) -> Result<Rejection> {
     let number = number(u)?;
     Ok(u.choose(&[
-        Refusal::NoLeader,
-        Refusal::Transferring,
-        Refusal::Busy,
-        Refusal::DiskFull,
-        Refusal::OtherVersion(number),
-        Refusal::Gap(number),
-        Refusal::PrefixInUse,
-        Refusal::Witness,
+        Rejection::NoLeader,
+        Rejection::Transferring,
+        Rejection::Busy,
+        Rejection::DiskFull,
+        Rejection::OtherVersion(number),
+        Rejection::Gap(number),
+        Rejection::PrefixInUse,
+        Rejection::Witness,
     ])?
     .clone())
 }
@@ -316,7 +316,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
         3 => Body::AppendEntriesReply(AppendEntriesReply {
             stamp: stamp(u)?,
             promise: number(u)?,
-            is_able_to_lead: u.arbitrary()?,
+            is_eligible_to_lead: u.arbitrary()?,
             applied: number(u)?,
             outcome: append_outcome(u)?,
         }),

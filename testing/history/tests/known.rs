@@ -225,7 +225,7 @@ fn good_histories_are_accepted() {
 }
 
 #[test]
-fn bad_histories_are_refused_where_they_break() {
+fn bad_histories_are_rejected_at_the_right_operation() {
     for (name, rows, at) in BAD {
         let Err(violation) = check(parse(rows)) else {
             panic!("{name} was accepted");
@@ -235,7 +235,7 @@ fn bad_histories_are_refused_where_they_break() {
 }
 
 #[test]
-fn a_violation_shows_the_whole_history_and_what_was_possible() {
+fn violation_shows_the_history_and_possible_values() {
     let stale = parse(&[
         "1 0 1000000 put 1",
         "1 2000000 ? put 2",

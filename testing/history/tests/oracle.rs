@@ -5,7 +5,7 @@ use little_raft_history::{Call, Held, Operation, check};
 const HISTORIES: u64 = 50_000;
 
 #[test]
-fn it_says_what_trying_every_order_says() {
+fn checker_agrees_with_brute_force() {
     let mut refused = 0;
     for seed in 0..HISTORIES {
         let history = random_history(&mut Random(seed));

@@ -2,7 +2,7 @@
 
 use little_raft_core::ReplicaId;
 
-use crate::letter::Letter;
+use crate::envelope::Envelope;
 
 /// One event. A replica's outputs take effect immediately, except for syncs and message deliveries.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,13 +13,13 @@ pub enum Action {
     /// Like `Timeout`, while the second replica's clock runs as slow as the bounds allow.
     TimeoutWhileSlow(ReplicaId, ReplicaId),
     /// The oldest message on a link arrives.
-    Deliver(Letter),
+    Deliver(Envelope),
     /// The oldest message on a link is delayed, and later messages overtake it.
-    HoldUp(Letter),
+    HoldUp(Envelope),
     /// A delayed message arrives. If this never happens, the message was lost.
-    Straggle(Letter),
+    Straggle(Envelope),
     /// The oldest message on a link arrives, and a copy of it is delayed.
-    Duplicate(Letter),
+    Duplicate(Envelope),
     /// The oldest pending write becomes durable, and the replica is notified.
     Flush(ReplicaId),
     /// A replica crashes and restarts, losing all unsynced writes.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use little_raft_core::{Change, Leases, Member, Membership, ReplicaId, Role, Timing};
 
-use crate::replica::Habits;
+use crate::replica::SharedConfig;
 
 /// The maximum number of events of each kind on the path to a state. In addition, a link may always
 /// stop delivering messages.
@@ -189,20 +189,20 @@ impl Setting {
 
     /// Returns the shortest possible timeouts, which keep clock values small so that more states
     /// are equal. A lease must be longer than one nanosecond of drift.
-    pub(crate) fn habits(self) -> Habits {
+    pub(crate) fn shared_config(self) -> SharedConfig {
         let timing = |heartbeat, election| Timing {
             heartbeat: Duration::from_nanos(heartbeat),
             election: Duration::from_nanos(election),
         };
         match self {
-            Self::Leases => Habits {
+            Self::Leases => SharedConfig {
                 timing: timing(1, 4),
                 leases: Some(Leases {
                     longest: Duration::from_nanos(4),
                     drift: Duration::from_nanos(1),
                 }),
             },
-            _ => Habits {
+            _ => SharedConfig {
                 timing: timing(1, 2),
                 leases: None,
             },

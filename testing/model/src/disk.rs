@@ -1,6 +1,6 @@
 //! The simulated disk of a replica: the state that survives a crash.
 
-use little_raft_core::{Base, Entry, EntryKind, HardState, Membership, Position, Restored, Write};
+use little_raft_core::{SnapshotMeta, Entry, EntryKind, HardState, Membership, Position, Restored, Write};
 
 /// The contents of the log on disk.
 #[derive(Clone, Debug, Hash)]
@@ -8,7 +8,7 @@ pub(crate) struct Disk {
     hard: HardState,
     /// The last entry before the log (index 0 if there is none), and the membership at that
     /// position.
-    pub(crate) base: Base,
+    pub(crate) base: SnapshotMeta,
     pub(crate) entries: Vec<Entry>,
 }
 
@@ -16,9 +16,9 @@ impl Disk {
     pub(crate) fn new(initial_members: Membership) -> Self {
         Self {
             hard: HardState::default(),
-            base: Base {
+            base: SnapshotMeta {
                 membership: initial_members,
-                ..Base::default()
+                ..SnapshotMeta::default()
             },
             entries: Vec::new(),
         }
@@ -37,7 +37,7 @@ impl Disk {
     }
 
     /// Compacts the log up to `base`. The entries after it are kept only if the log contains the base's entry.
-    fn begin_at(&mut self, base: &Base) {
+    fn begin_at(&mut self, base: &SnapshotMeta) {
         let dropped = base.position.index - self.base.position.index;
         match self.holds(base.position) {
             true => drop(self.entries.drain(..dropped as usize)),
@@ -48,7 +48,7 @@ impl Disk {
 
     /// Resets the log to a snapshot's position if it does not contain that position, as a
     /// restarting replica does.
-    pub(crate) fn reach(&mut self, base: &Base) {
+    pub(crate) fn reach(&mut self, base: &SnapshotMeta) {
         if self.holds(base.position) {
             return;
         }

@@ -2,13 +2,13 @@
 //! bounds.
 //!
 //! It uses `stateright` to explore all states that three replicas can reach. [`Action`] defines the
-//! events, [`Bounds`] limits their number, and [`Broken`] lists the invariants.
+//! events, [`Bounds`] limits their number, and [`Invariant`] lists the invariants.
 
 mod action;
 mod bounds;
 mod disk;
-mod known;
-mod letter;
+mod invariants;
+mod envelope;
 mod machine;
 mod model;
 mod properties;
@@ -20,7 +20,7 @@ mod state;
 
 pub use action::Action;
 pub use bounds::{Bounds, Setting};
-pub use known::Broken;
+pub use invariants::Invariant;
 pub use model::Cluster;
 pub use properties::must_be_reached;
 pub use search::{Search, search};

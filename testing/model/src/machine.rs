@@ -4,13 +4,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
 use little_raft_core::message::{Content, InstallSnapshot};
-use little_raft_core::{Base, Entry, Membership};
+use little_raft_core::{SnapshotMeta, Entry, Membership};
 
 /// The state machine, which also serves as its own snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Machine {
     /// The position of the last applied entry, and the membership at that position.
-    pub(crate) at: Base,
+    pub(crate) at: SnapshotMeta,
     /// A hash over all applied entries, in order.
     pub(crate) digest: u64,
 }
@@ -18,9 +18,9 @@ pub(crate) struct Machine {
 impl Machine {
     pub(crate) fn new(initial_members: Membership) -> Self {
         Self {
-            at: Base {
+            at: SnapshotMeta {
                 membership: initial_members,
-                ..Base::default()
+                ..SnapshotMeta::default()
             },
             digest: 0,
         }

@@ -28,7 +28,7 @@ fn explore(arguments: &Arguments) -> bool {
         if found.broken.is_some() {
             return false;
         }
-        is_well &= found.is_whole;
+        is_well &= found.is_complete;
         missed.retain(|name| !found.reached.contains(name));
     }
     print::missed(&missed);

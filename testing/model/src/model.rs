@@ -9,8 +9,8 @@ use stateright::{Model, Property};
 
 use crate::action::Action;
 use crate::bounds::{Bounds, Setting};
-use crate::known::{Broken, Known};
-use crate::letter::Letter;
+use crate::invariants::{Invariant, History};
+use crate::envelope::Envelope;
 use crate::properties::properties;
 use crate::replica::{Effects, Replica};
 use crate::state::State;
@@ -30,7 +30,7 @@ impl Cluster {
     fn started(&self) -> State {
         let initial_members = self.setting.initial_members();
         let replicas = IDS.map(|id| {
-            let replica = Replica::new(id, initial_members.clone(), self.setting.habits());
+            let replica = Replica::new(id, initial_members.clone(), self.setting.shared_config());
             let fingerprint = replica.fingerprint();
             (Arc::new(replica), fingerprint)
         });
@@ -39,7 +39,7 @@ impl Cluster {
             replicas,
             letters: Vec::new(),
             stragglers: Vec::new(),
-            known: Arc::new(Known::default()),
+            known: Arc::new(History::default()),
             left: Bounds {
                 timeouts: u8::MAX,
                 heartbeats: u8::MAX,
@@ -56,7 +56,7 @@ impl Cluster {
         let one = IDS[0];
         for _ in 0..2 {
             state = self.after(&state, Action::Timeout(one));
-            while let Some(next) = self.quieter(&state) {
+            while let Some(next) = self.settle_once(&state) {
                 state = next;
             }
         }
@@ -80,7 +80,7 @@ impl Cluster {
         while state.replica(two).raft.state() != Part::Leader {
             state = self.after(&state, Action::Timeout(two));
             state.cut_off(one);
-            while let Some(next) = self.quieter(&state) {
+            while let Some(next) = self.settle_once(&state) {
                 state = next;
                 state.cut_off(one);
             }
@@ -93,7 +93,7 @@ impl Cluster {
 
     /// Returns the state after the next delivery or sync that has an effect, or `None` if there is
     /// none.
-    fn quieter(&self, state: &State) -> Option<State> {
+    fn settle_once(&self, state: &State) -> Option<State> {
         let mut actions = deliveries(state).chain(flushes(state));
         actions.find_map(|action| self.happens(state, &action))
     }
@@ -127,7 +127,7 @@ impl Cluster {
         match stepped {
             Ok(Some(())) => next.tidy(),
             Ok(None) => return None,
-            Err(_) => next.broken = Some(Broken::Panic),
+            Err(_) => next.broken = Some(Invariant::Panic),
         }
         Some(next)
     }
@@ -207,13 +207,13 @@ impl State {
         let stepped = known.stepped(&self.replicas[Self::place(id)].0, all, &effects);
         self.broken = stepped.err();
         let has_said = !effects.messages.is_empty();
-        let new = effects.messages.into_iter().map(Letter::new);
+        let new = effects.messages.into_iter().map(Envelope::new);
         self.letters.extend(new);
         has_said
     }
 
     /// Delivers a message. Returns whether the receiver changed its state or sent a message.
-    fn arrive(&mut self, letter: &Letter) -> bool {
+    fn arrive(&mut self, letter: &Envelope) -> bool {
         let (to, message) = (letter.message().to, letter.message().clone());
         let before = self.replicas[Self::place(to)].1;
         let has_said = self.step(to, |replica| replica.step(Input::Message(message.into())));
@@ -231,7 +231,7 @@ impl State {
             let is_slow = slow == Some(replica.id());
             let lost = if is_slow { self.left.slips.into() } else { 0 };
             // The other replicas also observe the new time, but their timers fire later.
-            *fingerprint = Arc::make_mut(replica).noticing(wait.saturating_sub(lost));
+            *fingerprint = Arc::make_mut(replica).advance_clock(wait.saturating_sub(lost));
         }
         self.step(id, |replica| replica.step(Input::Wake));
     }

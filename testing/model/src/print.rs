@@ -16,7 +16,7 @@ pub(crate) fn row(cluster: &Cluster, found: &Search) {
     if let Some((invariant, path)) = &found.broken {
         println!("\n{invariant} does not hold:");
         print_path(path);
-    } else if !found.is_whole {
+    } else if !found.is_complete {
         println!("\nnot finished in {wall:.0} s");
     }
 }

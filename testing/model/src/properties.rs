@@ -2,7 +2,7 @@
 
 use stateright::{Expectation, Property};
 
-use crate::known::Broken;
+use crate::invariants::Invariant;
 use crate::model::Cluster;
 use crate::reads::Answered;
 use crate::state::State;
@@ -53,9 +53,9 @@ pub(crate) fn properties() -> Vec<Property<Cluster>> {
 
 /// Returns the property that the invariant with this number holds.
 fn invariant<const NUMBER: usize>() -> Property<Cluster> {
-    let (_, name) = Broken::ALL[NUMBER];
+    let (_, name) = Invariant::ALL[NUMBER];
     Property::always(name, |_, state: &State| {
-        state.broken != Some(Broken::ALL[NUMBER].0)
+        state.broken != Some(Invariant::ALL[NUMBER].0)
     })
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use little_raft_core::{ReplicaId, State};
 
-use crate::known::{Broken, ensure};
+use crate::invariants::{Invariant, ensure};
 use crate::replica::Replica;
 
 /// The way in which a read was answered.
@@ -45,14 +45,14 @@ impl Reads {
         replica: &Replica,
         answers: &[(u64, u64)],
         committed: u64,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Invariant> {
         let asked_now = self.newest.take();
         for (ticket, index) in answers {
             let Some((at, before)) = self.open.remove(ticket) else {
-                return Err(Broken::Reads);
+                return Err(Invariant::Reads);
             };
-            ensure(at == replica.id(), Broken::Reads)?;
-            ensure((before..=committed).contains(index), Broken::Reads)?;
+            ensure(at == replica.id(), Invariant::Reads)?;
+            ensure((before..=committed).contains(index), Invariant::Reads)?;
             let leads = replica.raft.state() == State::Leader;
             self.answered.insert(match leads {
                 true if asked_now == Some(*ticket) => Answered::Lease,

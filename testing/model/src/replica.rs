@@ -15,7 +15,7 @@ use crate::machine::Machine;
 
 /// The settings that all replicas share.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Habits {
+pub(crate) struct SharedConfig {
     pub(crate) timing: Timing,
     pub(crate) leases: Option<Leases>,
 }
@@ -54,11 +54,11 @@ pub(crate) struct Effects {
 }
 
 impl Replica {
-    pub(crate) fn new(id: ReplicaId, initial_members: Membership, habits: Habits) -> Self {
+    pub(crate) fn new(id: ReplicaId, initial_members: Membership, shared_config: SharedConfig) -> Self {
         let disk = Disk::new(initial_members.clone());
         let machine = Machine::new(initial_members);
         Self {
-            raft: start(id, 1, &disk, 0, habits),
+            raft: start(id, 1, &disk, 0, shared_config),
             boot: 1,
             clock: 0,
             durable: disk.clone(),
@@ -170,7 +170,7 @@ impl Replica {
     }
 
     /// Advances the clock and returns the new fingerprint.
-    pub(crate) fn noticing(&mut self, passed: u64) -> u64 {
+    pub(crate) fn advance_clock(&mut self, passed: u64) -> u64 {
         self.clock += passed;
         self.raft.step(at(self.clock), Input::HasDiskSpace(true));
         self.fingerprint()
@@ -200,11 +200,11 @@ impl Replica {
         self.served.clear();
         self.boot += 1;
         let config = self.raft.config();
-        let habits = Habits {
+        let shared_config = SharedConfig {
             timing: config.timing,
             leases: config.leases,
         };
-        self.raft = start(self.id(), self.boot, &self.durable, self.clock, habits);
+        self.raft = start(self.id(), self.boot, &self.durable, self.clock, shared_config);
         let mut effects = Effects::default();
         let index = self.machine.at.position.index;
         self.step_into(Input::Applied(index), &mut effects);
@@ -234,7 +234,7 @@ fn at(clock: u64) -> Now {
     }
 }
 
-fn start(id: ReplicaId, boot: u64, disk: &Disk, clock: u64, habits: Habits) -> Raft {
+fn start(id: ReplicaId, boot: u64, disk: &Disk, clock: u64, shared_config: SharedConfig) -> Raft {
     let identity = Identity {
         cluster: 1,
         replica: id,
@@ -243,8 +243,8 @@ fn start(id: ReplicaId, boot: u64, disk: &Disk, clock: u64, habits: Habits) -> R
         initial_members: Vec::new(),
     };
     let config = Config {
-        timing: habits.timing,
-        leases: habits.leases,
+        timing: shared_config.timing,
+        leases: shared_config.leases,
         bootstrap_wait: Duration::ZERO,
         ..Config::new(&identity)
     };

@@ -20,7 +20,7 @@ pub struct Search {
     /// The duration of the search.
     pub wall: Duration,
     /// Whether all states within the bounds were explored.
-    pub is_whole: bool,
+    pub is_complete: bool,
     /// The violated invariant, and the events that led to the violation.
     pub broken: Option<(&'static str, Vec<Action>)>,
     /// The names of the expected situations that were reached.
@@ -48,7 +48,7 @@ pub fn search(cluster: Cluster, threads: usize, limit: Duration) -> Search {
         unique: checker.unique_state_count(),
         depth: checker.max_depth(),
         wall,
-        is_whole: broken.is_none() && wall < limit,
+        is_complete: broken.is_none() && wall < limit,
         broken,
         reached,
     }

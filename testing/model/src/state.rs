@@ -6,8 +6,8 @@ use std::sync::Arc;
 use little_raft_core::ReplicaId;
 
 use crate::bounds::Bounds;
-use crate::known::{Broken, Known};
-use crate::letter::Letter;
+use crate::invariants::{Invariant, History};
+use crate::envelope::Envelope;
 use crate::replica::Replica;
 
 /// The state of all replicas and of the network. Two states are equal if their replicas behave
@@ -18,14 +18,14 @@ pub struct State {
     /// The replicas, each with its fingerprint.
     pub(crate) replicas: [(Arc<Replica>, u64); 3],
     /// The messages in transit, sorted by link and then by age, oldest first.
-    pub(crate) letters: Vec<Letter>,
+    pub(crate) letters: Vec<Envelope>,
     /// The delayed messages.
-    pub(crate) stragglers: Vec<Letter>,
-    pub(crate) known: Arc<Known>,
+    pub(crate) stragglers: Vec<Envelope>,
+    pub(crate) known: Arc<History>,
     /// The number of events of each kind that may still happen.
     pub(crate) left: Bounds,
     /// The invariant that was violated, if any. Such a state has no successors.
-    pub(crate) broken: Option<Broken>,
+    pub(crate) broken: Option<Invariant>,
 }
 
 impl State {
@@ -38,7 +38,7 @@ impl State {
     }
 
     /// Returns the oldest message of each link.
-    pub(crate) fn heads(&self) -> impl Iterator<Item = &Letter> {
+    pub(crate) fn heads(&self) -> impl Iterator<Item = &Envelope> {
         let links = self
             .letters
             .chunk_by(|one, other| one.link() == other.link());
@@ -46,7 +46,7 @@ impl State {
     }
 
     /// Removes a message from its link.
-    pub(crate) fn take_off(&mut self, letter: &Letter) {
+    pub(crate) fn take_off(&mut self, letter: &Envelope) {
         let place = self
             .letters
             .iter()
@@ -65,7 +65,7 @@ impl State {
     /// Sorts the messages whose order does not matter, so that equal states compare equal.
     pub(crate) fn tidy(&mut self) {
         let now = self.now;
-        self.letters.sort_by_key(Letter::link);
+        self.letters.sort_by_key(Envelope::link);
         self.stragglers.sort_by_key(|letter| letter.key(now));
     }
 

@@ -14,26 +14,26 @@ fn walk(setting: Setting, number: usize) -> Search {
 }
 
 #[test]
-fn a_walk_holds_is_whole_and_always_the_same() {
+fn search_is_complete_and_deterministic() {
     let one = walk(Setting::Members, 0);
     let other = walk(Setting::Members, 0);
     assert_eq!(one.broken, None);
-    assert!(one.is_whole);
+    assert!(one.is_complete);
     assert_eq!((one.states, one.unique), (other.states, other.unique));
     assert!(one.reached.contains(&"a membership change completes"));
 }
 
 #[test]
-fn what_was_not_flushed_is_lost_in_a_crash() {
+fn invariants_hold_when_a_crash_loses_unsynced_writes() {
     let found = walk(Setting::Replication, 2);
-    assert!(found.broken.is_none() && found.is_whole);
+    assert!(found.broken.is_none() && found.is_complete);
     assert!(found.reached.contains(&"a command is committed"));
 }
 
 /// A lease is safe as long as clock drift stays within its bound. The second search shows that the
 /// model's clocks do drift.
 #[test]
-fn a_clock_that_loses_more_than_the_stated_drift_makes_a_lease_answer_too_late() {
+fn lease_read_is_stale_only_beyond_the_drift_bound() {
     let walk = |slips| {
         let cluster = Cluster {
             setting: Setting::Leases,
@@ -45,7 +45,7 @@ fn a_clock_that_loses_more_than_the_stated_drift_makes_a_lease_answer_too_late()
         search(cluster, 1, Duration::from_secs(300))
     };
     let stated = walk(1);
-    assert!(stated.broken.is_none() && stated.is_whole);
+    assert!(stated.broken.is_none() && stated.is_complete);
     assert!(stated.reached.contains(&"a lease answers a read"));
     let broken = walk(4).broken.map(|(invariant, _)| invariant);
     assert_eq!(broken, Some("freshness of reads"));

@@ -43,7 +43,7 @@ pub(crate) struct Arguments {
     pub(crate) record: Option<PathBuf>,
     /// Continue after a seed fails
     #[arg(long)]
-    pub(crate) go_on: bool,
+    pub(crate) keep_going: bool,
     /// Duration of the fault phase, in simulated milliseconds
     #[arg(long, default_value_t = 12_000)]
     rough_ms: u64,
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_printed_command_repeats_the_run() {
+    fn printed_command_reproduces_the_run() {
         let arguments = Arguments::parse_from(["littleraft-sim", "--replicas", "5"]);
         let mut options = arguments.options();
         options.faults = "kill,all-lose-power".parse().expect("fault names should be valid");

@@ -26,7 +26,7 @@ fn main() -> ExitCode {
         tally.add(report);
         records.clone_from(&report.records);
         print::report(report, &arguments);
-        let has_failed = report.violation.is_some() && !arguments.go_on;
+        let has_failed = report.violation.is_some() && !arguments.keep_going;
         match has_failed || arguments.is_over(began.elapsed()) {
             true => ControlFlow::Break(()),
             false => ControlFlow::Continue(()),

@@ -18,7 +18,7 @@ fn last_line(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn the_last_line_says_the_same_with_any_number_of_jobs() {
+fn summary_is_independent_of_job_count() {
     let with = |jobs| last_line(&["--json", "--seeds", "3", "--jobs", jobs]);
     let (alone, together) = (with("1"), with("3"));
     let hash = |line: &str| {
@@ -43,7 +43,7 @@ fn the_last_line_says_the_same_with_any_number_of_jobs() {
 }
 
 #[test]
-fn the_file_of_a_seed_has_the_events_of_its_run_at_their_times() {
+fn recording_file_matches_the_run() {
     let file = format!("{}/run-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
     last_line(&["--start", "7", "--rough-ms", "2000", "--record", &file]);
     let written = simulated::read(file.as_ref()).expect("recording should be readable");

@@ -16,7 +16,7 @@ use little_raft_wal::Disk;
 
 /// A bug in a state machine.
 #[derive(Clone, Copy, Default, PartialEq)]
-enum Wrong {
+enum Bug {
     /// Its responses depend on the order of a hash map.
     #[default]
     Order,
@@ -27,9 +27,9 @@ enum Wrong {
 }
 
 /// A [`Histogram`] with one of these bugs.
-struct Bad(HashMap<u8, u64>, Wrong);
+struct BuggyMachine(HashMap<u8, u64>, Bug);
 
-impl RawStateMachine for Bad {
+impl RawStateMachine for BuggyMachine {
     type Kind = InMemory;
     type Command = Bytes;
     type Response = u64;
@@ -40,13 +40,13 @@ impl RawStateMachine for Bad {
     fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<u64> {
         *self.0.entry(command[0]).or_default() += 1;
         Ok(match self.1 {
-            Wrong::Order => self.0.values().next().copied().unwrap_or_default(),
-            Wrong::Clock => Instant::now().elapsed().as_nanos() as u64,
-            Wrong::Snapshot => self.0[&command[0]],
+            Bug::Order => self.0.values().next().copied().unwrap_or_default(),
+            Bug::Clock => Instant::now().elapsed().as_nanos() as u64,
+            Bug::Snapshot => self.0[&command[0]],
         })
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
-        let least = u64::from(self.1 == Wrong::Snapshot) + 1;
+        let least = u64::from(self.1 == Bug::Snapshot) + 1;
         let pairs = self.0.iter().filter(|(_, count)| **count >= least);
         Ok(pairs
             .flat_map(|(value, count)| [*value].into_iter().chain(count.to_le_bytes()))
@@ -65,7 +65,7 @@ fn bytes(chance: &mut Chance<'_>) -> Vec<u8> {
 }
 
 #[test]
-fn a_good_machine_passes() {
+fn correct_state_machine_passes() {
     let passed = simulate(Histogram::default, bytes, 1..=20).expect("simulation should pass");
     assert!(passed.applied > 1_000, "{passed:?}");
     assert!(
@@ -86,13 +86,13 @@ fn a_good_machine_passes() {
 }
 
 #[test]
-fn each_wrong_machine_is_found_and_told_apart() {
+fn each_bug_is_detected_and_diagnosed() {
     for (wrong, text) in [
-        (Wrong::Order, "not deterministic"),
-        (Wrong::Clock, "not deterministic"),
-        (Wrong::Snapshot, "snapshot is incomplete"),
+        (Bug::Order, "not deterministic"),
+        (Bug::Clock, "not deterministic"),
+        (Bug::Snapshot, "snapshot is incomplete"),
     ] {
-        let failed = simulate(|| Bad(HashMap::new(), wrong), bytes, 1..=200);
+        let failed = simulate(|| BuggyMachine(HashMap::new(), wrong), bytes, 1..=200);
         let failed = failed.expect_err("simulation should fail");
         assert!(failed.to_string().contains(text), "{failed}");
         assert!(failed.to_string().contains("(incarnation "), "{failed}");
@@ -101,16 +101,16 @@ fn each_wrong_machine_is_found_and_told_apart() {
 
 /// A UTF-8 command is shown as text.
 #[test]
-fn a_failure_shows_the_command_that_replicas_disagree_about() {
+fn failure_shows_the_diverging_command() {
     let command = |_: &mut Chance<'_>| "pay 5 to Zoë".into();
-    let failed = simulate(|| Bad(HashMap::new(), Wrong::Clock), command, 1..=200);
+    let failed = simulate(|| BuggyMachine(HashMap::new(), Bug::Clock), command, 1..=200);
     let text = failed.expect_err("simulation should fail").to_string();
     assert!(text.contains("responded to \"pay 5 to Zoë\" with "), "{text}");
 }
 
 #[test]
-fn the_printed_command_repeats_the_run_in_the_same_test() {
-    let failed = simulate(|| Bad(HashMap::new(), Wrong::Snapshot), bytes, 1..=200);
+fn printed_command_reproduces_the_failure() {
+    let failed = simulate(|| BuggyMachine(HashMap::new(), Bug::Snapshot), bytes, 1..=200);
     let failed = failed.expect_err("simulation should fail");
     if std::env::var_os("LITTLE_RAFT_REPEAT").is_some() {
         panic!("{failed}");
@@ -121,7 +121,7 @@ fn the_printed_command_repeats_the_run_in_the_same_test() {
         .expect("failure should contain a command");
     let (variable, cargo) = command.split_once(' ').expect("command should set a variable");
     let (name, run) = variable.split_once('=').expect("variable should have a value");
-    let test = "the_printed_command_repeats_the_run_in_the_same_test";
+    let test = "printed_command_reproduces_the_failure";
     let flags = format!("{test} -- --exact --nocapture");
     assert_eq!(cargo, format!("cargo test -p littleraft-sim {flags}"));
 
@@ -137,8 +137,8 @@ fn the_printed_command_repeats_the_run_in_the_same_test() {
 }
 
 #[test]
-fn what_is_left_of_a_failure_repeats_it() {
-    let mut simulation = Simulation::new(|| Bad(HashMap::new(), Wrong::Snapshot), bytes);
+fn shrunk_options_reproduce_the_failure() {
+    let mut simulation = Simulation::new(|| BuggyMachine(HashMap::new(), Bug::Snapshot), bytes);
     let failed = simulation.run_all(1..=200).expect_err("simulation should fail");
     assert_ne!(failed.options, simulation.options, "options were not shrunk");
     simulation.options = failed.options;
@@ -147,7 +147,7 @@ fn what_is_left_of_a_failure_repeats_it() {
 }
 
 #[test]
-fn a_seed_gives_one_run() {
+fn simulation_is_deterministic() {
     let run = || simulate(Histogram::default, bytes, 5..=8);
     assert_eq!(run(), run());
 }
@@ -228,7 +228,7 @@ impl DurableStateMachine for Stored {
 }
 
 #[test]
-fn a_durable_machine_that_forgets_to_flush_is_found_and_its_mended_twin_passes() {
+fn missing_sync_in_durable_state_machine_is_detected() {
     let run = |flushes: bool, seeds| {
         let mut simulation = Simulation::durable(|disk| Stored::open(disk, flushes), bytes);
         // Corruption is excluded, because this state machine has no checksum to detect it.

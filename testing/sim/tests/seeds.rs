@@ -8,7 +8,7 @@ fn run(seed: u64) -> Report {
 }
 
 #[test]
-fn ten_seeds_hold() {
+fn ten_seeds_pass() {
     for seed in 1..=10 {
         let report = run(seed);
         assert_eq!(report.violation, None, "{report:?}");
@@ -17,13 +17,13 @@ fn ten_seeds_hold() {
 }
 
 #[test]
-fn a_seed_gives_the_same_run_twice_and_another_seed_another_run() {
+fn seed_determines_the_run() {
     assert_eq!(run(3), run(3));
     assert_ne!(run(1).hash, run(2).hash);
 }
 
 #[test]
-fn a_record_changes_nothing() {
+fn recording_does_not_affect_the_run() {
     let command = |chance: &mut Chance<'_>| vec![chance.below(200) as u8];
     let mut simulation = Simulation::new(Histogram::default, command);
     simulation.options.record = true;

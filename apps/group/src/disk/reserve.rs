@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn reserve_is_released_in_steps_and_restored_whole() {
+    fn reserve_is_released_in_steps_and_restored_at_once() {
         let target = |free, reserved| usage(free, reserved).target() >> 20;
         assert_eq!([target(1000, 0), target(2, 64)], [64, 64]);
         assert_eq!([target(0, 64), target(1, 60), target(0, 3)], [60, 57, 1]);

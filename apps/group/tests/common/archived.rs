@@ -81,8 +81,8 @@ impl Archived {
         };
         let said = restore(1, &["--at", moment]);
         for id in 2..=self.size {
-            let mut words = said.split(' ').skip_while(|word| *word != "--history");
-            restore(id, &["--history", words.nth(1).expect("restore should print the timeline ID")]);
+            let mut words = said.split(' ').skip_while(|word| *word != "--timeline");
+            restore(id, &["--timeline", words.nth(1).expect("restore should print the timeline ID")]);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::rest::Rest;
+use super::cursor::Cursor;
 use super::{AGGREGATIONS_MAX, Query, QueryError};
 use crate::line::{Labels, Line, Time};
 
@@ -96,7 +96,7 @@ impl Grouping {
         Self::Without(BTreeSet::new())
     }
 
-    fn take(rest: &mut Rest<'_>) -> Result<Option<Self>, QueryError> {
+    fn take(rest: &mut Cursor<'_>) -> Result<Option<Self>, QueryError> {
         let group = if rest.skip_word("by") {
             Self::By
         } else if rest.skip_word("without") {
@@ -150,7 +150,7 @@ impl Metric {
     /// # Errors
     /// If the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
-        let mut rest = Rest::new(text);
+        let mut rest = Cursor::new(text);
         // A loop instead of recursion, because deeply nested input could overflow the stack.
         let mut operators = Vec::new();
         let function = loop {
@@ -159,7 +159,7 @@ impl Metric {
             if let Some(function) = Function::named(&name) {
                 break function;
             }
-            let operator = Operator::named(&name).ok_or_else(|| before.not_built())?;
+            let operator = Operator::named(&name).ok_or_else(|| before.unsupported())?;
             operators.push((operator, Grouping::take(&mut rest)?));
             rest.expect("(")?;
         };

@@ -21,7 +21,7 @@ const AT_ONCE_MAX: usize = 4;
 const ANSWER_BYTES_MAX: usize = 512 << 20;
 
 /// A callback that returns whether the client has disconnected.
-pub type HasLeft<'a> = &'a (dyn Fn() -> bool + Sync);
+pub type IsCanceled<'a> = &'a (dyn Fn() -> bool + Sync);
 
 /// An error from selecting lines.
 #[derive(Debug, Error)]
@@ -34,7 +34,7 @@ pub enum SelectError {
     TooLarge,
     /// The client has disconnected.
     #[error("client disconnected")]
-    Left,
+    Canceled,
 }
 
 /// Reads parts concurrently and returns the matching lines.
@@ -133,10 +133,10 @@ impl Logs {
         limit: usize,
         wants_stream: impl Fn(&Labels) -> bool,
         wants: impl Fn(&Line) -> bool + Sync,
-        has_left: HasLeft<'_>,
+        is_canceled: IsCanceled<'_>,
     ) -> Result<Vec<Line>, SelectError> {
-        let parts = self.parts(times, is_backward, |labels| !has_left() && wants_stream(labels));
-        let wants = |line: &Line| !has_left() && wants(line);
+        let parts = self.parts(times, is_backward, |labels| !is_canceled() && wants_stream(labels));
+        let wants = |line: &Line| !is_canceled() && wants(line);
         let (mut found, mut rest, mut at_once) = (Vec::<Line>::new(), &parts[..], 1);
         while let Some(part) = rest.first() {
             let last = found.last().filter(|_| found.len() >= limit);
@@ -144,7 +144,7 @@ impl Logs {
                 true => part.last < last.record.time,
                 false => part.first > last.record.time,
             });
-            if is_complete || limit == 0 || has_left() {
+            if is_complete || limit == 0 || is_canceled() {
                 break;
             }
             let (next, later) = rest.split_at(at_once.min(rest.len()));
@@ -161,8 +161,8 @@ impl Logs {
             // ramps up.
             (rest, at_once) = (later, AT_ONCE_MAX.min(2 * at_once));
         }
-        match has_left() {
-            true => Err(SelectError::Left),
+        match is_canceled() {
+            true => Err(SelectError::Canceled),
             false => Ok(found),
         }
     }

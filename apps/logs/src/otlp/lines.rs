@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::messages::{ExportRequest, KeyValue, LogRecord, Scope, Value};
-use crate::answer::Refused;
+use crate::error::HttpError;
 use crate::line::{Labels, Record, Streams, Time, label_name};
 
 /// The resource attributes that become labels, as in Loki's default configuration.
@@ -40,12 +40,12 @@ type Pairs = Vec<(String, String)>;
 struct Budget(usize);
 
 impl Budget {
-    fn spend(&mut self, bytes: usize) -> Result<(), Refused> {
+    fn spend(&mut self, bytes: usize) -> Result<(), HttpError> {
         self.0 += bytes;
         let reason = "lines are too large with their attributes expanded; send smaller batches";
         match self.0 <= BYTES_MAX {
             true => Ok(()),
-            false => Err(Refused::too_large(reason)),
+            false => Err(HttpError::too_large(reason)),
         }
     }
 }
@@ -54,7 +54,7 @@ impl Budget {
 ///
 /// # Errors
 /// If the lines exceed the memory limit.
-pub fn streams(request: ExportRequest, now: Time) -> Result<Streams, Refused> {
+pub fn streams(request: ExportRequest, now: Time) -> Result<Streams, HttpError> {
     let mut streams = BTreeMap::<Labels, Vec<Record>>::new();
     let budget = &mut Budget::default();
     for logs in request.resource_logs {
@@ -90,7 +90,7 @@ fn split(attributes: Pairs) -> (Labels, Pairs) {
 }
 
 /// Returns the metadata that all lines of a scope share.
-fn scope(scope: Scope, budget: &mut Budget) -> Result<Pairs, Refused> {
+fn scope(scope: Scope, budget: &mut Budget) -> Result<Pairs, HttpError> {
     let mut metadata = flatten("", scope.attributes, budget)?;
     let dropped = number(scope.dropped_attributes_count);
     metadata.extend(present([
@@ -106,7 +106,7 @@ fn record_parts(
     record: LogRecord,
     now: Time,
     budget: &mut Budget,
-) -> Result<(Time, String, Pairs), Refused> {
+) -> Result<(Time, String, Pairs), HttpError> {
     let (time, observed) = match (record.time_unix_nano, record.observed_time_unix_nano) {
         (0, 0) => (now, 0),
         (0, observed) => (observed, 0),
@@ -131,7 +131,7 @@ fn record_parts(
 
 /// Flattens attributes into strings with valid label names. For example, `method` in the map `http`
 /// becomes `http_method`.
-fn flatten(prefix: &str, attributes: Vec<KeyValue>, budget: &mut Budget) -> Result<Pairs, Refused> {
+fn flatten(prefix: &str, attributes: Vec<KeyValue>, budget: &mut Budget) -> Result<Pairs, HttpError> {
     let mut pairs = Pairs::new();
     for KeyValue { key, value } in attributes.into_iter().filter(|attribute| !attribute.key.is_empty()) {
         budget.spend(size_of::<(String, String)>() + prefix.len() + key.len())?;

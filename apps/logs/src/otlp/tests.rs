@@ -50,7 +50,7 @@ fn streams(json: &[u8]) -> Streams {
 }
 
 #[tokio::test]
-async fn both_formats_are_taken_plain_or_compressed() {
+async fn both_formats_are_accepted_plain_or_compressed() {
     let client = Client::new();
     let now = client.service.time();
     let body = |text| request(&[], &[record(now, "first"), record(now, text)]);
@@ -76,7 +76,7 @@ async fn both_formats_are_taken_plain_or_compressed() {
 }
 
 #[tokio::test]
-async fn the_answer_counts_the_lines_that_are_not_taken() {
+async fn response_counts_rejected_lines() {
     let client = Client::new();
     let records = [record(client.service.time(), "new"), record(1, "old")];
     let (status, answer) = export(&client, JSON, "identity", &request(&[], &records)).await;
@@ -87,7 +87,7 @@ async fn the_answer_counts_the_lines_that_are_not_taken() {
 }
 
 #[test]
-fn some_attributes_of_the_resource_are_labels_and_all_else_is_metadata() {
+fn resource_attributes_split_into_labels_and_metadata() {
     let resource = [
         attribute("service.name", "shop"),
         attribute("k8s.pod.name", "shop-7"),
@@ -121,7 +121,7 @@ fn some_attributes_of_the_resource_are_labels_and_all_else_is_metadata() {
 }
 
 #[test]
-fn a_line_needs_no_service_and_no_time() {
+fn service_name_and_timestamp_have_defaults() {
     let records = [json!({ "observedTimeUnixNano": "6" }), json!({})];
     let (labels, lines) = &streams(&request(&[], &records))[0];
     assert_eq!(labels.to_string(), r#"{service_name="unknown_service"}"#);
@@ -129,7 +129,7 @@ fn a_line_needs_no_service_and_no_time() {
 }
 
 #[test]
-fn each_kind_of_body_becomes_a_text() {
+fn every_body_type_converts_to_text() {
     let list = json!([{ "intValue": "7" }, { "stringValue": "a" }, {}]);
     for (body, text) in [
         (json!(null), ""),
@@ -161,7 +161,7 @@ fn each_kind_of_body_becomes_a_text() {
 }
 
 #[tokio::test]
-async fn a_small_request_cant_grow_without_a_limit() {
+async fn request_expansion_is_limited() {
     let client = Client::new();
     let long = "x".repeat(200_000);
     let resource = [attribute("host.name", &long)];

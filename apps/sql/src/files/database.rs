@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use crate::files::copy::RunningCopy;
-use crate::files::databases::Common;
+use crate::files::databases::Env;
 use crate::files::new_file::NewFile;
 use crate::files::open::OpenFile;
 use crate::files::pages::{Page, PagesError, Stamp};
@@ -18,7 +18,7 @@ use crate::files::stored::{FileName, StoredFile};
 use crate::files::turns::lock;
 use crate::files::view::View;
 use crate::files::wal;
-use crate::statements::Traffic;
+use crate::statements::ClientQueues;
 
 /// The maximum number of pages (256 MB) that may change during a repair. Beyond that, the repair
 /// restarts.
@@ -58,7 +58,7 @@ pub struct Database {
     /// The name.
     pub name: String,
     /// The queues and statistics of its clients.
-    pub traffic: Traffic,
+    pub traffic: ClientQueues,
     /// Held during a fork on the leader, so that only one runs at a time.
     forking: Mutex<()>,
     /// `None` unless a repair is running. Held while the file is changed or replaced.
@@ -70,16 +70,16 @@ pub struct Database {
     copy: Mutex<Option<RunningCopy>>,
     reservations: Mutex<Vec<Weak<PinnedView>>>,
     was_used: AtomicBool,
-    common: Arc<Common>,
+    common: Arc<Env>,
 }
 
 impl Database {
     /// Creates the handle without accessing any file.
-    pub fn new(name: FileName, common: Arc<Common>) -> Self {
+    pub fn new(name: FileName, common: Arc<Env>) -> Self {
         Self {
             id: name.id,
             name: name.database.clone(),
-            traffic: Traffic::default(),
+            traffic: ClientQueues::default(),
             forking: Mutex::default(),
             missed: Mutex::default(),
             open: Mutex::default(),
@@ -148,14 +148,14 @@ impl Database {
         if let Some(file) = open.as_ref() {
             return stored.watch(is_reached.then(|| Arc::clone(file)).ok_or_else(is_behind));
         }
-        let file = Arc::new(stored.watch(self.open_anew(&stored, expected))?);
+        let file = Arc::new(stored.watch(self.open_file(&stored, expected))?);
         *open = Some(Arc::clone(&file));
         drop(open);
         self.common.has_opened(self);
         Ok(file)
     }
 
-    fn open_anew(&self, stored: &Arc<StoredFile>, expected: Stamp) -> Result<OpenFile, PagesError> {
+    fn open_file(&self, stored: &Arc<StoredFile>, expected: Stamp) -> Result<OpenFile, PagesError> {
         // The file is created on first use.
         if expected.index == 0 && !stored.path.try_exists()? {
             stored.remove();
@@ -260,10 +260,10 @@ impl Database {
         name.generation += 1;
         let stored = self.common.stored_file(name);
         let filled = self.fill(&stored, new, missed.take());
-        filled.inspect_err(|_| stored.give_up())?;
+        filled.inspect_err(|_| stored.mark_obsolete())?;
         let mut open = lock(&self.open);
         *open = None;
-        std::mem::replace(&mut *lock(&self.stored), stored).give_up();
+        std::mem::replace(&mut *lock(&self.stored), stored).mark_obsolete();
         Ok(())
     }
 
@@ -336,7 +336,7 @@ impl Database {
         if stamp.index > 0 && !target.stored().path.exists() {
             let copied = self.copy_at(stamp).and_then(|new| target.install(new));
             if let Err(error) = copied {
-                if !error.is_damage() && !matches!(error, PagesError::Overtaken) {
+                if !error.is_damage() && !matches!(error, PagesError::Outdated) {
                     return Err(error);
                 }
                 let text = format!("the fork could not be copied locally: {error}");
@@ -354,7 +354,7 @@ impl Database {
         let new = copy?.finish()?;
         (new.stamp == stamp)
             .then_some(new)
-            .ok_or(PagesError::Overtaken)
+            .ok_or(PagesError::Outdated)
     }
 }
 

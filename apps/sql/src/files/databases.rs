@@ -12,7 +12,7 @@ use rustix::process::{Resource, getrlimit};
 use tokio::sync::Notify;
 
 use crate::files::database::Database;
-use crate::files::directory::{DATABASES, files_that_begin};
+use crate::files::directory::{DATABASES, files_with_prefix};
 use crate::files::gate::Gate;
 use crate::files::pages::PagesError;
 use crate::files::stored::{FileName, StoredFile};
@@ -37,11 +37,11 @@ const PAUSE_FACTOR: u32 = 9;
 /// catalog yet.
 pub struct Databases {
     all: Mutex<BTreeMap<u64, Arc<Database>>>,
-    common: Arc<Common>,
+    common: Arc<Env>,
 }
 
 /// The state that all databases of a replica share.
-pub struct Common {
+pub struct Env {
     /// The replica's directory.
     pub directory: PathBuf,
     /// Guards access to the files.
@@ -58,21 +58,21 @@ impl Databases {
     /// If an I/O operation fails.
     pub fn find(directory: &Path) -> io::Result<Self> {
         let files_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let common = Arc::new(Common {
+        let common = Arc::new(Env {
             directory: directory.to_owned(),
             gate: Arc::default(),
             on_damage: Arc::default(),
             open: Mutex::default(),
             open_max: OPEN_MAX.min(files_max / FILES_EACH) as usize,
         });
-        let paths = files_that_begin(&directory.join(DATABASES), "")?;
+        let paths = files_with_prefix(&directory.join(DATABASES), "")?;
         let mut names = Vec::from_iter(paths.iter().filter_map(|path| FileName::of(path)));
         names.sort();
         let mut all = BTreeMap::new();
         for name in names {
             let database = Arc::new(Database::new(name, Arc::clone(&common)));
             if let Some(older) = all.insert(database.id, database) {
-                older.stored().give_up();
+                older.stored().mark_obsolete();
             }
         }
         let all = Mutex::new(all);
@@ -83,7 +83,7 @@ impl Databases {
     ///
     /// # Errors
     /// If a thread cannot be started.
-    pub fn look_after(self: &Arc<Self>) -> io::Result<()> {
+    pub fn start_maintenance(self: &Arc<Self>) -> io::Result<()> {
         self.repeat("sql-close", CLOSING_INTERVAL, |databases| {
             databases.common.close_beyond(databases.common.open_max);
         })?;
@@ -177,7 +177,7 @@ impl Databases {
     pub fn remove(&self, is_deleted: impl Fn(u64) -> bool) {
         let deleted = Vec::from_iter(lock(&self.all).extract_if(.., |id, _| is_deleted(*id)));
         for (_, database) in deleted {
-            database.stored().give_up();
+            database.stored().mark_obsolete();
         }
     }
 
@@ -208,7 +208,7 @@ fn verify(database: &Arc<Database>) -> Result<(), PagesError> {
     }
 }
 
-impl Common {
+impl Env {
     /// Creates the handle for a database file.
     pub fn stored_file(&self, name: FileName) -> Arc<StoredFile> {
         let (gate, on_damage) = (Arc::clone(&self.gate), Arc::clone(&self.on_damage));

@@ -15,10 +15,10 @@ pub const CATALOG: &str = "catalog";
 /// The name prefix of files with staged pages.
 pub const STAGED: &str = "staged-";
 /// The name prefix of files that are being uploaded, copied or fetched.
-const UNFINISHED: &str = "upload-";
+const TEMP_PREFIX: &str = "upload-";
 
 /// Returns the path of one of SQLite's auxiliary files for a database.
-pub fn beside(database: &Path, suffix: &str) -> PathBuf {
+pub fn aux_path(database: &Path, suffix: &str) -> PathBuf {
     let mut path = database.as_os_str().to_owned();
     path.push(suffix);
     path.into()
@@ -33,22 +33,22 @@ pub fn prepare(directory: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(0o700);
     builder.create(directory.join(DATABASES))?;
-    for path in files_that_begin(directory, UNFINISHED)? {
+    for path in files_with_prefix(directory, TEMP_PREFIX)? {
         fs::remove_file(path)?;
     }
-    for path in files_that_begin(directory, REPLAY)? {
+    for path in files_with_prefix(directory, REPLAY)? {
         fs::remove_dir_all(path)?;
     }
     // A killed process may have renamed a file without syncing the directory.
-    flush_names(&directory.join(DATABASES))?;
-    flush_names(directory)
+    sync_dir(&directory.join(DATABASES))?;
+    sync_dir(directory)
 }
 
 /// Returns the files in `folder` whose names have the given prefix.
 ///
 /// # Errors
 /// If the directory cannot be read.
-pub fn files_that_begin(folder: &Path, beginning: &str) -> io::Result<Vec<PathBuf>> {
+pub fn files_with_prefix(folder: &Path, beginning: &str) -> io::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for file in fs::read_dir(folder)? {
         let file = file?;
@@ -73,27 +73,27 @@ pub fn create(path: &Path) -> io::Result<File> {
 ///
 /// # Errors
 /// If an I/O operation fails.
-pub fn create_unfinished(directory: &Path) -> io::Result<NamedTempFile> {
-    NamedTempFile::with_prefix_in(UNFINISHED, directory)
+pub fn create_temp_file(directory: &Path) -> io::Result<NamedTempFile> {
+    NamedTempFile::with_prefix_in(TEMP_PREFIX, directory)
 }
 
 /// Writes a file atomically and durably.
 ///
 /// # Errors
 /// If an I/O operation fails.
-pub fn write_whole(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let mut file = create_unfinished(directory)?;
+pub fn write_atomically(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let mut file = create_temp_file(directory)?;
     file.write_all(bytes)?;
     file.as_file().sync_all()?;
     file.persist(directory.join(name))?;
-    flush_names(directory)
+    sync_dir(directory)
 }
 
 /// Syncs a directory's entries.
 ///
 /// # Errors
 /// If an I/O operation fails.
-pub fn flush_names(folder: &Path) -> io::Result<()> {
+pub fn sync_dir(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 

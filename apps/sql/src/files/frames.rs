@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use crate::files::directory::beside;
+use crate::files::directory::aux_path;
 
 /// The number of 32-bit page numbers in each index block. SQLite's hash table follows them.
 const NUMBERS: u64 = 4_096;
@@ -30,7 +30,7 @@ impl Frames {
     /// # Errors
     /// If the index cannot be opened.
     pub fn open(database: &Path) -> io::Result<Self> {
-        let index = File::open(beside(database, "-shm"))?;
+        let index = File::open(aux_path(database, "-shm"))?;
         Ok(Self { index })
     }
 

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 use tempfile::NamedTempFile;
 
-use crate::files::directory::{create_unfinished, flush_names};
+use crate::files::directory::{create_temp_file, sync_dir};
 use crate::files::pages::{PAGE_BYTES, Page, STAMP, Stamp, numbers};
 use crate::files::turns::lock;
 
@@ -32,7 +32,7 @@ impl NewFile {
     /// If an I/O operation fails.
     pub fn create(directory: &Path) -> io::Result<Self> {
         let mut new = Self {
-            file: create_unfinished(directory)?,
+            file: create_temp_file(directory)?,
             unflushed_bytes: 0,
             stamp: Stamp::of_empty_database(),
             count: 1,
@@ -109,7 +109,7 @@ impl NewFile {
         file.write_all_at(&self.stamp.to_bytes(), STAMP.start as u64)?;
         file.sync_all()?;
         self.file.persist(path)?;
-        path.parent().map_or(Ok(()), flush_names)
+        path.parent().map_or(Ok(()), sync_dir)
     }
 }
 

@@ -150,7 +150,7 @@ impl OpenFile {
     pub fn compare(&self, base: u64, written: Vec<Page>) -> Result<Option<Change>, PagesError> {
         let own = lock(&self.own);
         if own.stamp.index != base {
-            return Err(PagesError::Overtaken);
+            return Err(PagesError::Outdated);
         }
         self.stored.watch(self.compare_in(&own, written))
     }

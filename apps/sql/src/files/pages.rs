@@ -53,7 +53,7 @@ pub enum PagesError {
     Damaged(String),
     /// The database has changed since the transaction began.
     #[error("another transaction was committed first")]
-    Overtaken,
+    Outdated,
     /// The state machine that owned the database was dropped.
     #[error("the replica is being repaired or stopped")]
     Closed,

@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
-use crate::files::directory::{DATABASES, beside};
+use crate::files::directory::{DATABASES, aux_path};
 use crate::files::gate::Gate;
 use crate::files::pages::PagesError;
 
@@ -106,14 +106,14 @@ impl StoredFile {
     }
 
     /// Marks the file for removal once it is no longer in use.
-    pub fn give_up(&self) {
+    pub fn mark_obsolete(&self) {
         self.is_obsolete.store(true, Ordering::Relaxed);
     }
 
     /// Removes the file and its auxiliary files. Failures are only logged, because leftover files
     /// just waste space.
     pub fn remove(&self) {
-        for path in ["-wal", "-shm", ""].map(|suffix| beside(&self.path, suffix)) {
+        for path in ["-wal", "-shm", ""].map(|suffix| aux_path(&self.path, suffix)) {
             match fs::remove_file(&path) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
                     apps_group::log!("cannot remove {}: {error}", path.display());

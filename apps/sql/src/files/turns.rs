@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::failure::Failure;
 
 /// The maximum time to wait for a turn.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The queue of waiting writers, and the current write transaction.
 pub struct Turns {
@@ -46,7 +46,7 @@ impl Turns {
     /// # Errors
     /// If the wait times out.
     pub async fn wait(self: Arc<Self>) -> Result<Turn, Failure> {
-        let permit = timeout(PATIENCE, Arc::clone(&self.line).acquire_owned()).await;
+        let permit = timeout(TIMEOUT, Arc::clone(&self.line).acquire_owned()).await;
         let permit = permit.map_err(|_| Failure::busy("timed out waiting for other writers"))?;
         Ok(Turn {
             turns: self,

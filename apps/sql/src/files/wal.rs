@@ -8,9 +8,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use apps_group::Seldom;
+use apps_group::LogThrottle;
 
-use crate::files::directory::beside;
+use crate::files::directory::aux_path;
 use crate::files::pages::{self, PAGE_BYTES, PagesError};
 
 /// The WAL may grow to this size or to the size of its database, whichever is larger.
@@ -22,7 +22,7 @@ const READER_GRACE: Duration = Duration::from_millis(50);
 /// The longest wait for readers in one change. SQLite cannot interrupt a running SQL function.
 const TIMEOUT: Duration = Duration::from_millis(250);
 
-static FAILURES: Seldom = Seldom::every(Duration::from_secs(60));
+static FAILURES: LogThrottle = LogThrottle::every(Duration::from_secs(60));
 
 /// Truncates the WAL if it exceeds its limit. `abort_readers` must abort the readers whose snapshot
 /// is older than its argument. If truncation fails, the next change retries it.
@@ -61,7 +61,7 @@ fn limit(page_count: u32) -> u64 {
 }
 
 fn size(database: &Path) -> io::Result<u64> {
-    Ok(fs::metadata(beside(database, "-wal"))?.len())
+    Ok(fs::metadata(aux_path(database, "-wal"))?.len())
 }
 
 /// Errors are only logged, because a failed checkpoint leaves all changes in the WAL.
@@ -82,6 +82,6 @@ fn truncate_above(database: &Path, limit: u64, should_retry: impl Fn() -> bool) 
     };
     if let Err(error) = truncate() {
         let path = database.display();
-        FAILURES.say(format_args!("cannot truncate the WAL of {path}: {error}"));
+        FAILURES.emit(format_args!("cannot truncate the WAL of {path}: {error}"));
     }
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use crate::files::directory::beside;
+use crate::files::directory::aux_path;
 use crate::files::new_file::NewFile;
 use crate::files::view::View;
 use crate::state::catalog::DEFAULT;
@@ -15,7 +15,7 @@ use crate::statements::session_tests::{Database, ask, code, pipeline};
 const REWRITE: &str = "REPLACE INTO t (rowid, x) VALUES (1, randomblob(3000000))";
 
 fn wal_bytes(database: &Database) -> u64 {
-    let path = beside(&database.file().stored.path, "-wal");
+    let path = aux_path(&database.file().stored.path, "-wal");
     fs::metadata(path).unwrap().len()
 }
 
@@ -77,7 +77,7 @@ fn view_keeps_its_state_without_pinning_the_wal() {
     for _ in 0..6 {
         replica.write_and_apply(REWRITE);
     }
-    let wal = fs::metadata(beside(&file.stored.path, "-wal")).unwrap();
+    let wal = fs::metadata(aux_path(&file.stored.path, "-wal")).unwrap();
     assert!(wal.len() < 12 << 20, "the WAL has {} bytes", wal.len());
 
     // Receiving verifies the pages against the stamp's checksum.
@@ -156,7 +156,7 @@ fn writes_are_rejected_while_an_uninterruptible_reader_pins_an_overfull_wal() {
     reader.execute_batch("BEGIN").unwrap();
     reader.query_row("SELECT x FROM t", [], |_| Ok(())).unwrap();
     // SQLite ignores the zeros, and this is much faster than writing that many pages.
-    let path = beside(&database.file().stored.path, "-wal");
+    let path = aux_path(&database.file().stored.path, "-wal");
     let wal = fs::File::options().write(true).open(path).unwrap();
     wal.set_len(65 << 20).unwrap();
 

@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 
 use crate::failure::Failure;
 use crate::files::database::Database;
-use crate::http::Site;
+use crate::http::Api;
 use crate::http::names::Name;
 
 /// Hashes a token for storage. Comparing hashes also avoids leaking the token through timing.
@@ -22,18 +22,18 @@ pub fn hash(token: &str) -> [u8; 32] {
 }
 
 /// Returns whether the request carries the operator's token.
-pub fn has_operator_token(site: &Site, headers: &HeaderMap) -> bool {
-    let token = site.options.token.as_deref().map(hash);
+pub fn has_operator_token(api: &Api, headers: &HeaderMap) -> bool {
+    let token = api.options.token.as_deref().map(hash);
     token.is_some() && token == given(headers)
 }
 
 /// Middleware that requires the operator token.
 pub async fn for_operator(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
-    if site.options.token.is_some() && !has_operator_token(&site, request.headers()) {
+    if api.options.token.is_some() && !has_operator_token(&api, request.headers()) {
         let text = "this request requires the token from `--token-file`, sent as `Authorization: \
              Bearer TOKEN`";
         return Err(Failure::new("AUTH_REJECTED", text));
@@ -43,18 +43,18 @@ pub async fn for_operator(
 
 /// Middleware that authorizes a request and attaches its [`Database`].
 pub async fn for_database(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Extension(Name(name)): Extension<Name>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
     let given = given(request.headers());
-    let database = match open(&site, &name, given) {
+    let database = match open(&api, &name, given) {
         Ok(database) => database,
         Err(_) => {
             // The database or its token may be newer than this replica's state.
-            site.service.barrier().await?;
-            open(&site, &name, given)?
+            api.service.barrier().await?;
+            open(&api, &name, given)?
         }
     };
     request.extensions_mut().insert(database);
@@ -62,10 +62,10 @@ pub async fn for_database(
 }
 
 /// Checks the token first, so that unauthenticated clients cannot probe for database names.
-fn open(site: &Site, name: &str, given: Option<[u8; 32]>) -> Result<Arc<Database>, Failure> {
-    let found = site.service.find(name);
+fn open(api: &Api, name: &str, given: Option<[u8; 32]>) -> Result<Arc<Database>, Failure> {
+    let found = api.service.find(name);
     let own = found.as_ref().and_then(|(_, record)| record.settings.token);
-    let tokens = [own, site.options.token.as_deref().map(hash)];
+    let tokens = [own, api.options.token.as_deref().map(hash)];
     if tokens != [None, None] && !(given.is_some() && tokens.contains(&given)) {
         let text = "missing or invalid token for this database; pass it as `authToken`";
         return Err(Failure::new("AUTH_REJECTED", text));

@@ -24,7 +24,7 @@ const BUDGET: usize = 4 * BODY_MAX;
 /// ones.
 const FREE: usize = 64 << 10;
 /// The timeout for receiving a body.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The memory budget for all bodies, with one permit per byte.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ impl Default for MemoryBudget {
 /// Middleware that reads the whole body, and holds its permit until the response is ready.
 pub async fn collect(State(budget): State<MemoryBudget>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
-    match timeout(PATIENCE, budget.read(body)).await {
+    match timeout(TIMEOUT, budget.read(body)).await {
         Ok(Ok((body, _permit))) => next.run(Request::from_parts(parts, body.into())).await,
         Ok(Err((status, failure))) => refuse(status, failure),
         Err(_) => {

@@ -14,8 +14,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::failure::Failure;
 use crate::files::database::Database;
-use crate::http::Site;
-use crate::statements::call::{Call, Origin, Requests, Way};
+use crate::http::Api;
+use crate::statements::call::{Call, Origin, Requests, ExecutionPath};
 use crate::statements::hrana::Statements;
 use crate::statements::session::{Freshness, Session};
 use crate::statements::writer;
@@ -28,24 +28,24 @@ const REPAIR: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mil
 
 /// Executes a pipeline. A request without an [`Origin`] is a stale read.
 pub async fn pipeline(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Extension(database): Extension<Arc<Database>>,
     origin: Option<Extension<Origin>>,
     body: Bytes,
 ) -> Result<Response, Failure> {
     let requests = Requests::Pipeline(parse(&body)?);
-    answer(&site, &database, origin.map(|extension| extension.0), requests).await
+    answer(&api, &database, origin.map(|extension| extension.0), requests).await
 }
 
 /// Executes a batch and returns its results as JSON lines.
 pub async fn cursor(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Extension(database): Extension<Arc<Database>>,
     origin: Option<Extension<Origin>>,
     body: Bytes,
 ) -> Result<Response, Failure> {
     let requests = Requests::Cursor(parse(&body)?);
-    answer(&site, &database, origin.map(|extension| extension.0), requests).await
+    answer(&api, &database, origin.map(|extension| extension.0), requests).await
 }
 
 /// Parses a JSON request body.
@@ -93,7 +93,7 @@ pub fn json(body: Bytes) -> Response {
 }
 
 async fn answer(
-    site: &Arc<Site>,
+    api: &Arc<Api>,
     database: &Arc<Database>,
     origin: Option<Origin>,
     requests: Requests,
@@ -108,7 +108,7 @@ async fn answer(
     });
     let begun = Instant::now();
     loop {
-        match attempt(site, database, &call, origin.is_none()).await {
+        match attempt(api, database, &call, origin.is_none()).await {
             Err(failure) if failure.code == "DATABASE_DAMAGED" && begun.elapsed() < REPAIR.0 => {
                 sleep(REPAIR.1).await;
             }
@@ -118,23 +118,23 @@ async fn answer(
 }
 
 async fn attempt(
-    site: &Arc<Site>,
+    api: &Arc<Api>,
     database: &Arc<Database>,
     call: &Arc<Call>,
     is_stale: bool,
 ) -> Result<Bytes, Failure> {
     let way = call.requests.way();
     // On a full disk, a session runs the deletions and rejects all other writes.
-    if way == Way::Writer
+    if way == ExecutionPath::Writer
         && !is_stale
-        && site.service.disk.admit().is_ok()
-        && let Some(answer) = writer::write(&site.service, database, Arc::clone(call)).await?
+        && api.service.disk.admit().is_ok()
+        && let Some(answer) = writer::write(&api.service, database, Arc::clone(call)).await?
     {
         return Ok(answer);
     }
     // A continued stream keeps its own consistency setting.
     if !is_stale && call.requests.baton().is_none() {
-        site.service.barrier().await?;
+        api.service.barrier().await?;
     }
     let freshness = if is_stale {
         Freshness::Stale
@@ -142,7 +142,7 @@ async fn attempt(
         Freshness::CaughtUp
     };
     let reader = match way {
-        Way::Reader => database.traffic.readers.acquire().await.ok(),
+        ExecutionPath::Reader => database.traffic.readers.acquire().await.ok(),
         _ => None,
     };
     // A continued stream must not queue behind requests that are waiting for its transaction.
@@ -150,10 +150,10 @@ async fn attempt(
         None => Some(database.traffic.wait_for_thread().await),
         Some(_) => None,
     };
-    let (site, database, call) = (Arc::clone(site), Arc::clone(database), Arc::clone(call));
+    let (api, database, call) = (Arc::clone(api), Arc::clone(database), Arc::clone(call));
     let mut running = spawn_blocking(move || {
         let _thread = thread;
-        in_session(&site, database, &call, freshness)
+        in_session(&api, database, &call, freshness)
     });
     if let Ok(ended) = timeout(QUICK, &mut running).await {
         return ended?;
@@ -163,17 +163,17 @@ async fn attempt(
 }
 
 fn in_session(
-    site: &Site,
+    api: &Api,
     database: Arc<Database>,
     call: &Call,
     freshness: Freshness,
 ) -> Result<Bytes, Failure> {
     let mut session = match call.requests.baton() {
-        Some(baton) => site.streams.take(baton, database.id),
-        None => Session::new(Arc::clone(&site.service), database, freshness),
+        Some(baton) => api.streams.take(baton, database.id),
+        None => Session::new(Arc::clone(&api.service), database, freshness),
     }?;
     session.begin_call(call.caller.clone(), call.origin)?;
-    let results = call.requests.carry_out(&mut session);
+    let results = call.requests.dispatch(&mut session);
     let session = (!session.stream().is_closed).then_some(session);
-    Ok(results.into_bytes(session.and_then(|open| site.streams.put(open))))
+    Ok(results.into_bytes(session.and_then(|open| api.streams.put(open))))
 }

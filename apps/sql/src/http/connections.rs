@@ -14,7 +14,7 @@ const HEAD_MAX: usize = 64 << 10;
 pub const IDLE_MAX: Duration = Duration::from_secs(120);
 
 /// Serves clients on `port` for the lifetime of the process.
-pub async fn serve(mut port: Port, pages: Router) -> ! {
+pub async fn serve(mut port: Port, router: Router) -> ! {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
     http.max_buf_size(HEAD_MAX);
@@ -23,15 +23,15 @@ pub async fn serve(mut port: Port, pages: Router) -> ! {
         // Nagle's algorithm would delay streamed responses. This fails only if the client has
         // disconnected.
         let _ = stream.set_nodelay(true);
-        let pages = TowerToHyperService::new(pages.clone());
+        let router = TowerToHyperService::new(router.clone());
         let stream = WatchedStream::new(stream);
-        let hung_up = stream.hung_up();
-        let connection = http.serve_connection(TokioIo::new(stream), pages);
+        let disconnected = stream.disconnected();
+        let connection = http.serve_connection(TokioIo::new(stream), router);
         tokio::spawn(async {
             // A broken client connection is not a server error.
             tokio::select! {
                 _ = connection => {}
-                () = hung_up => {}
+                () = disconnected => {}
             }
         });
     }

@@ -20,12 +20,12 @@ use tokio::time::timeout;
 
 use crate::failure::Failure;
 use crate::files::database::Database;
-use crate::files::directory::{create_unfinished, free_bytes};
+use crate::files::directory::{create_temp_file, free_bytes};
 use crate::files::pages::PAGE_BYTES;
 use crate::files::view::View;
 use crate::http::access::has_operator_token;
-use crate::http::pipes::{SILENCE, written_by};
-use crate::http::{Site, upload};
+use crate::http::pipes::{STALL_TIMEOUT, written_by};
+use crate::http::{Api, upload};
 
 /// The number of temporary copies of an upload on disk: as received, in the Raft log, staged, in
 /// SQLite's WAL, and in the database.
@@ -33,21 +33,21 @@ const COPIES: u64 = 5;
 
 /// Middleware that waits for a read barrier, so that the request sees the latest tokens and data.
 pub async fn catch_up(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
-    site.service.barrier().await?;
+    api.service.barrier().await?;
     Ok(next.run(request).await)
 }
 
 /// Sends the current state of a database.
 pub async fn save(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Extension(database): Extension<Arc<Database>>,
     headers: HeaderMap,
 ) -> Result<impl IntoResponse, Failure> {
-    let is_operator = has_operator_token(&site, &headers);
+    let is_operator = has_operator_token(&api, &headers);
     let permit = database.traffic.start_backup(is_operator)?;
     let view = spawn_blocking(move || database.open().and_then(View::open)).await??;
     // `Content-Length` lets clients detect a truncated response, which is what a corrupt database
@@ -66,23 +66,23 @@ pub async fn save(
 
 /// Replaces a database with an uploaded file.
 pub async fn load(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Extension(database): Extension<Arc<Database>>,
     body: Body,
 ) -> Result<StatusCode, Failure> {
     let permit = Arc::clone(&database.traffic.upload).try_acquire_owned();
     let permit = permit.map_err(|_| Failure::busy("another upload is in progress"))?;
-    let state = site.service.state();
+    let state = api.service.state();
     let directory = state.databases.directory();
-    let file = create_unfinished(directory)?;
-    let limit = site.service.record(&database)?.settings.bytes_max;
+    let file = create_temp_file(directory)?;
+    let limit = api.service.record(&database)?.settings.bytes_max;
     receive(body, &file, |length| check_room(length, limit, directory)).await?;
     // If the client disconnects, this future is dropped. The thread detects that through `call`.
     let call = Arc::new(());
     let caller = Arc::downgrade(&call);
     let replaced = spawn_blocking(move || {
         let _permit = permit;
-        upload::replace(&site.service, &database, file, caller)
+        upload::replace(&api.service, &database, file, caller)
     });
     replaced.await?.map(|()| StatusCode::NO_CONTENT)
 }
@@ -114,14 +114,14 @@ pub async fn receive(
     let (mut out, mut length) = (File::from_std(file.reopen()?), 0);
     let mut body = body.into_data_stream();
     let stalled = |_| Failure::invalid("timed out reading the uploaded file");
-    while let Some(bytes) = timeout(SILENCE, body.next()).await.map_err(stalled)? {
+    while let Some(bytes) = timeout(STALL_TIMEOUT, body.next()).await.map_err(stalled)? {
         let bytes = bytes.map_err(io::Error::other)?;
         length += bytes.len() as u64;
         if let Err(failure) = check(length) {
             // Drain the body, because most clients read the response only after they have sent
             // everything.
             drop(
-                timeout(SILENCE, async {
+                timeout(STALL_TIMEOUT, async {
                     while let Some(Ok(_)) = body.next().await {}
                 })
                 .await,

@@ -10,44 +10,44 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
 use crate::files::turns::lock;
-use crate::http::Site;
-use crate::http::repair::check_group;
+use crate::http::Api;
+use crate::http::repair::check_cluster_id;
 
 /// Returns 200 if this replica can serve a request now, and 503 otherwise.
-pub async fn health(State(site): State<Arc<Site>>) -> Response {
-    match probe_readiness(|| probe(&site)).await {
+pub async fn health(State(api): State<Arc<Api>>) -> Response {
+    match probe_readiness(|| probe(&api)).await {
         Ok(()) => "OK".into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason.to_string()).into_response(),
     }
 }
 
-async fn probe(site: &Site) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let leadership = *site.service.leadership.borrow();
+async fn probe(api: &Api) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let leadership = *api.service.leadership.borrow();
     let (_, leader) = leadership.ok_or("no leader is known")?;
-    if leader != site.id {
-        let response = site.peers.get(leader, "ready").await;
+    if leader != api.id {
+        let response = api.peers.get(leader, "ready").await;
         let body = response.map_err(|error| format!("cannot forward to the leader: {error}"))?;
         // A lagging follower, such as one with a full disk, can forward every request as long as it
         // has the same databases and tokens as the leader.
-        if to_bytes(body, size_of::<u64>()).await? == access_digest(site) {
+        if to_bytes(body, size_of::<u64>()).await? == access_digest(api) {
             return Ok(());
         }
     }
-    Ok(site.service.barrier().await?)
+    Ok(api.service.barrier().await?)
 }
 
 /// Serves the leader's part of a follower's probe.
 pub async fn for_follower(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Path(cluster): Path<u64>,
 ) -> Result<Vec<u8>, StatusCode> {
-    check_group(&site, cluster)?;
-    let barrier = site.service.barrier().await;
+    check_cluster_id(&api, cluster)?;
+    let barrier = api.service.barrier().await;
     barrier.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?;
-    Ok(access_digest(&site))
+    Ok(access_digest(&api))
 }
 
-fn access_digest(site: &Site) -> Vec<u8> {
-    let digest = lock(&site.service.state().catalog).access_digest();
+fn access_digest(api: &Api) -> Vec<u8> {
+    let digest = lock(&api.service.state().catalog).access_digest();
     digest.to_le_bytes().into()
 }

@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 use tower::ServiceExt;
 
 use crate::address::free_address;
-use crate::http::{Site, SiteOptions};
+use crate::http::{Api, ApiOptions};
 use crate::service::Service;
 use crate::state::catalog::NewSettings;
 use crate::state::command::Action;
@@ -47,12 +47,12 @@ fn leader_with_a_stalled_state_machine_is_not_ready() {
     wait_until(|| database.send("GET", "/health", "").0 == 200);
 }
 
-async fn serve(options: &ReplicaOptions) -> (Arc<Site>, Router, u16) {
-    let site = Site::new(Service::start(options).unwrap(), SiteOptions::default());
+async fn serve(options: &ReplicaOptions) -> (Arc<Api>, Router, u16) {
+    let api = Api::new(Service::start(options).unwrap(), ApiOptions::default());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (port, router) = (listener.local_addr().unwrap().port(), site.clone().pages());
+    let (port, router) = (listener.local_addr().unwrap().port(), api.clone().pages());
     tokio::spawn(axum::serve(listener, router.clone()).into_future());
-    (site, router, port)
+    (api, router, port)
 }
 
 #[test]
@@ -78,17 +78,17 @@ fn follower_is_ready_only_if_it_can_forward_requests() {
     // The leader has not announced its port yet.
     let ((_, router, _), _) = follower();
     assert_eq!(health(router), 503);
-    for (site, _, port) in &replicas {
-        runtime.block_on(async { site.meet_peers(*port) });
+    for (api, _, port) in &replicas {
+        runtime.block_on(async { api.start_peer_tasks(*port) });
     }
     wait_until(|| replicas.iter().all(|(_, router, _)| health(router) == 200));
 
     // A follower that cannot apply entries, as on a full disk, still forwards requests.
-    let ((site, router, _), leader) = follower();
-    let _stalled = stall(&site.service);
+    let ((api, router, _), leader) = follower();
+    let _stalled = stall(&api.service);
     wait_until(|| health(router) == 200);
     // It cannot authorize requests for a database that it has not seen.
     let create = Action::Create("new".to_owned(), NewSettings::default());
-    leader.carry_out(create.into(), None).unwrap();
+    leader.dispatch(create.into(), None).unwrap();
     assert_eq!(health(router), 503);
 }

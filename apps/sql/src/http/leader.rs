@@ -21,17 +21,17 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::failure::Failure;
 use crate::http::calls::json;
 use crate::http::names::{ENCODED_NAME, NAME, Name};
-use crate::http::peers::Unanswered;
-use crate::http::{READS, Site};
+use crate::http::peers::PeerError;
+use crate::http::{READS, Api};
 use crate::state::receipts::{Awaited, Found};
 use crate::statements::call::Origin;
 
 /// Marks a forwarded request. The value is `TERM NUMBER`.
-const PASSED: HeaderName = HeaderName::from_static("x-little-raft-passed");
+const FORWARDED: HeaderName = HeaderName::from_static("x-little-raft-passed");
 /// The timeout for finding a leader.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The backoff between attempts.
-const PAUSE: Duration = Duration::from_millis(20);
+const BACKOFF: Duration = Duration::from_millis(20);
 
 /// Marks the response to a request that had no effect because this replica is no longer the leader.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ pub struct NothingDone;
 
 /// A buffered request that can be retried.
 struct Pending {
-    site: Arc<Site>,
+    api: Arc<Api>,
     parts: Parts,
     body: Bytes,
     next: Next,
@@ -47,7 +47,7 @@ struct Pending {
 
 /// Middleware that runs a request locally on the leader, and forwards it otherwise. It attaches the
 /// request's [`Origin`].
-pub async fn pass(State(site): State<Arc<Site>>, request: Request, next: Next) -> Response {
+pub async fn forward(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let is_statement = !request.uri().path().starts_with("/v1/");
     match is_stale_read(request.headers()) {
         Ok(true) if is_statement => return next.run(request).await,
@@ -57,9 +57,9 @@ pub async fn pass(State(site): State<Arc<Site>>, request: Request, next: Next) -
     let (parts, body) = request.into_parts();
     let body = to_bytes(body, usize::MAX).await;
     let body = body.expect("`bodies::collect` should have buffered the body");
-    let passed = parts.headers.get(PASSED).map(origin);
+    let passed = parts.headers.get(FORWARDED).map(origin);
     let call = Pending {
-        site,
+        api,
         parts,
         body,
         next,
@@ -86,20 +86,20 @@ fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {
 
 /// Middleware that forwards an upload or restore to the leader, where it queues like any other
 /// write. There is only one attempt, because the body is not buffered.
-pub async fn pass_upload(
-    State(site): State<Arc<Site>>,
+pub async fn forward_upload(
+    State(api): State<Arc<Api>>,
     request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
-    let leadership = *site.service.leadership.borrow();
-    let is_passed = request.headers().contains_key(PASSED);
-    let Some((term, leader)) = leadership.filter(|(_, id)| *id != site.id && !is_passed) else {
+    let leadership = *api.service.leadership.borrow();
+    let is_passed = request.headers().contains_key(FORWARDED);
+    let Some((term, leader)) = leadership.filter(|(_, id)| *id != api.id && !is_passed) else {
         return Ok(next.run(request).await);
     };
-    match site.peers.send(leader, passed(request, term, 0)).await {
+    match api.peers.send(leader, passed(request, term, 0)).await {
         Ok(answer) => Ok(answer.map(Body::new)),
-        Err(Unanswered::Refused) => Err(Failure::no_leader("the leader is unreachable")),
-        Err(Unanswered::Lost(reason)) => Err(Failure::unknown(reason)),
+        Err(PeerError::Refused) => Err(Failure::no_leader("the leader is unreachable")),
+        Err(PeerError::Lost(reason)) => Err(Failure::unknown(reason)),
     }
 }
 
@@ -111,7 +111,7 @@ fn passed(mut request: Request, term: u64, number: u128) -> Request {
         .expect("request should have a database name");
     let header = |text: String| HeaderValue::try_from(text).expect("header value should be ASCII");
     let headers = request.headers_mut();
-    headers.insert(PASSED, header(format!("{term} {number}")));
+    headers.insert(FORWARDED, header(format!("{term} {number}")));
     headers.insert(NAME, header(name));
     headers.remove(ENCODED_NAME);
     request
@@ -128,19 +128,19 @@ impl Pending {
         // The timeout starts at the first failure, because a long attempt may lose its leader just
         // before the end.
         let mut first_failure = None;
-        while first_failure.is_none_or(|at: Instant| at.elapsed() < PATIENCE) {
+        while first_failure.is_none_or(|at: Instant| at.elapsed() < TIMEOUT) {
             if let Some(answer) = self.attempt().await {
                 return answer;
             }
             first_failure.get_or_insert_with(Instant::now);
-            sleep(PAUSE).await;
+            sleep(BACKOFF).await;
         }
         Failure::no_leader("no quorum is reachable").into_response()
     }
 
     async fn attempt(&self) -> Option<Response> {
-        let (term, leader) = (*self.site.service.leadership.borrow())?;
-        if leader != self.site.id {
+        let (term, leader) = (*self.api.service.leadership.borrow())?;
+        if leader != self.api.id {
             return self.answer_at(leader, term).await;
         }
         let (term, number) = (Some(term), None);
@@ -149,14 +149,14 @@ impl Pending {
 
     /// Returns `None`, without any effect, if this replica is not the leader in the request's term.
     async fn answer_here(&self, origin: Origin) -> Option<Response> {
-        let (site, term) = (&self.site, origin.term?);
-        if *site.service.leadership.borrow() != Some((term, site.id)) {
+        let (api, term) = (&self.api, origin.term?);
+        if *api.service.leadership.borrow() != Some((term, api.id)) {
             return None;
         }
         // A new leader may not have applied all entries yet, such as one that revokes a token.
-        if site.caught_up_term.load(Ordering::SeqCst) < term {
-            site.service.barrier().await.ok()?;
-            site.caught_up_term.fetch_max(term, Ordering::SeqCst);
+        if api.caught_up_term.load(Ordering::SeqCst) < term {
+            api.service.barrier().await.ok()?;
+            api.caught_up_term.fetch_max(term, Ordering::SeqCst);
         }
         let mut request = self.request();
         request.extensions_mut().insert(origin);
@@ -170,17 +170,17 @@ impl Pending {
 
     /// Returns `None` if the request had no effect and never will.
     async fn answer_at(&self, leader: ReplicaId, term: u64) -> Option<Response> {
-        let awaited = self.site.service.local.receipts.expect();
+        let awaited = self.api.service.local.receipts.expect();
         let sent = tokio::select! {
             biased;
             sent = self.send(leader, term, awaited.call) => sent,
             // A frozen or partitioned leader does not close its connections.
-            () = self.later_leader(term) => Err(Unanswered::Lost("the leader has changed".to_owned())),
+            () = self.later_leader(term) => Err(PeerError::Lost("the leader has changed".to_owned())),
         };
         match sent {
             Ok(answer) => Some(answer),
-            Err(Unanswered::Refused) => None,
-            Err(Unanswered::Lost(reason)) => self.find_outcome(term, &awaited, &reason).await,
+            Err(PeerError::Refused) => None,
+            Err(PeerError::Lost(reason)) => self.find_outcome(term, &awaited, &reason).await,
         }
     }
 
@@ -192,11 +192,11 @@ impl Pending {
     ) -> Option<Response> {
         let settled = async {
             self.later_leader(term).await;
-            while self.site.service.barrier().await.is_err() {
-                sleep(PAUSE).await;
+            while self.api.service.barrier().await.is_err() {
+                sleep(BACKOFF).await;
             }
         };
-        let is_settled = timeout(PATIENCE, settled).await.is_ok();
+        let is_settled = timeout(TIMEOUT, settled).await.is_ok();
         match awaited.found() {
             Found::Answer(answer) => Some(json(answer)),
             Found::Nothing if is_settled => None,
@@ -205,7 +205,7 @@ impl Pending {
     }
 
     async fn later_leader(&self, term: u64) {
-        let mut leadership = self.site.service.leadership.clone();
+        let mut leadership = self.api.service.leadership.clone();
         let is_later = leadership.wait_for(|current| current.is_some_and(|(later, _)| later > term));
         if is_later.await.is_err() {
             // This replica has stopped.
@@ -218,15 +218,15 @@ impl Pending {
         leader: ReplicaId,
         term: u64,
         number: u128,
-    ) -> Result<Response, Unanswered> {
+    ) -> Result<Response, PeerError> {
         let request = passed(self.request(), term, number);
-        let (parts, body) = self.site.peers.send(leader, request).await?.into_parts();
+        let (parts, body) = self.api.peers.send(leader, request).await?.into_parts();
         // The leader may fail in the middle of its response.
         let body = to_bytes(Body::new(body), usize::MAX).await;
-        let body = body.map_err(|error| Unanswered::Lost(error.to_string()))?;
+        let body = body.map_err(|error| PeerError::Lost(error.to_string()))?;
         match parts.status {
-            StatusCode::MISDIRECTED_REQUEST => Err(Unanswered::Refused),
-            StatusCode::BAD_GATEWAY => Err(Unanswered::Lost("the leader could not determine the outcome".to_owned())),
+            StatusCode::MISDIRECTED_REQUEST => Err(PeerError::Refused),
+            StatusCode::BAD_GATEWAY => Err(PeerError::Lost("the leader could not determine the outcome".to_owned())),
             _ => Ok(Response::from_parts(parts, body.into())),
         }
     }

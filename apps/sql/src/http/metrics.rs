@@ -10,7 +10,7 @@ use axum::response::IntoResponse;
 use tokio::task::spawn_blocking;
 
 use crate::failure::Failure;
-use crate::http::Site;
+use crate::http::Api;
 use crate::http::namespaces::{Description, describe_all};
 
 /// A per-database metric: name, type, description and value. Idle databases report only their size.
@@ -46,13 +46,13 @@ const SERIES: [Series; 4] = [
 ];
 
 /// Returns all metrics.
-pub async fn metrics(State(site): State<Arc<Site>>) -> Result<impl IntoResponse, Failure> {
-    let page = spawn_blocking(move || page(&site)).await?;
+pub async fn metrics(State(api): State<Arc<Api>>) -> Result<impl IntoResponse, Failure> {
+    let page = spawn_blocking(move || page(&api)).await?;
     Ok(([(CONTENT_TYPE, METRICS_TYPE)], page))
 }
 
-fn page(site: &Site) -> String {
-    let (service, databases) = (&site.service, describe_all(&site.service));
+fn page(api: &Api) -> String {
+    let (service, databases) = (&api.service, describe_all(&api.service));
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     let own = [
         (
@@ -69,7 +69,7 @@ fn page(site: &Site) -> String {
         (
             "streams",
             "Number of idle streams that are waiting for their client's next request",
-            site.streams.count() as u64,
+            api.streams.count() as u64,
         ),
         (
             "databases",
@@ -77,7 +77,7 @@ fn page(site: &Site) -> String {
             databases.len() as u64,
         ),
     ];
-    let own = [&own[..], &service.archiving.numbers()].concat();
+    let own = [&own[..], &service.archiving.metric_values()].concat();
     let mut page = apps_group::metrics("sql", &service.replica.status(), &own);
     for (name, kind, help, value) in SERIES {
         let name = format!("sql_database_{name}");

@@ -45,7 +45,7 @@ use tokio::sync::Semaphore;
 use crate::failure::Failure;
 use crate::http::access::{for_database, for_operator};
 use crate::http::bodies::{MemoryBudget, collect};
-use crate::http::leader::{pass, pass_upload};
+use crate::http::leader::{forward, forward_upload};
 use crate::http::peers::Peers;
 use crate::service::Service;
 use crate::statements::hrana::error;
@@ -58,7 +58,7 @@ const READS: HeaderName = HeaderName::from_static("x-little-raft-reads");
 
 /// The settings of the HTTP API.
 #[derive(Default)]
-pub struct SiteOptions {
+pub struct ApiOptions {
     /// The operator token, which grants access to all databases and to the management API. Without
     /// it, no authentication is required.
     pub token: Option<String>,
@@ -67,10 +67,10 @@ pub struct SiteOptions {
 }
 
 /// The state that all requests share.
-pub struct Site {
+pub struct Api {
     service: Arc<Service>,
     id: ReplicaId,
-    options: SiteOptions,
+    options: ApiOptions,
     peers: Peers,
     streams: Arc<Streams>,
     /// The last term in which this replica, as the leader, had applied all entries of earlier
@@ -81,9 +81,9 @@ pub struct Site {
     restoring: Arc<Semaphore>,
 }
 
-impl Site {
+impl Api {
     /// Creates the shared state.
-    pub fn new(service: Arc<Service>, options: SiteOptions) -> Arc<Self> {
+    pub fn new(service: Arc<Service>, options: ApiOptions) -> Arc<Self> {
         let streams = Arc::new(Streams::new(STREAMS_MAX));
         tokio::spawn(Arc::clone(&streams).watch());
         Arc::new(Self {
@@ -98,7 +98,7 @@ impl Site {
     }
 
     /// Announces this replica's client port to the others, and starts repairing corrupt databases.
-    pub fn meet_peers(self: &Arc<Self>, port: u16) {
+    pub fn start_peer_tasks(self: &Arc<Self>, port: u16) {
         tokio::spawn(peers::announce(Arc::clone(&self.service), port));
         repair::start(self);
     }
@@ -107,7 +107,7 @@ impl Site {
     pub fn pages(self: Arc<Self>) -> Router {
         let budget = MemoryBudget::default();
         let at_leader = |pages: Router<Arc<Self>>| {
-            let pages = pages.route_layer(from_fn_with_state(Arc::clone(&self), pass));
+            let pages = pages.route_layer(from_fn_with_state(Arc::clone(&self), forward));
             pages.route_layer(from_fn_with_state(budget.clone(), collect))
         };
         let for_database = from_fn_with_state(Arc::clone(&self), for_database);
@@ -116,7 +116,7 @@ impl Site {
             .route("/v3/pipeline", post(calls::pipeline))
             .route("/v3/cursor", post(calls::cursor))
             .route_layer(for_database.clone());
-        let load = file::load.layer(from_fn_with_state(Arc::clone(&self), pass_upload));
+        let load = file::load.layer(from_fn_with_state(Arc::clone(&self), forward_upload));
         let files = get(file::save).put(load).route_layer(for_database.clone());
         let files = files.route_layer(from_fn_with_state(Arc::clone(&self), file::catch_up));
         let of_database = at_leader(calls)
@@ -125,7 +125,7 @@ impl Site {
         // A restore is never retried, because that could undo writes made after the first attempt.
         let restore = post(restore::restore)
             .route_layer(from_fn_with_state(budget.clone(), collect))
-            .route_layer(from_fn_with_state(Arc::clone(&self), pass_upload));
+            .route_layer(from_fn_with_state(Arc::clone(&self), forward_upload));
         let of_operator = at_leader(namespaces())
             .route("/v1/namespaces/{name}/restore", restore)
             .route("/metrics", get(metrics::metrics))
@@ -154,7 +154,7 @@ impl Site {
     }
 }
 
-fn namespaces() -> Router<Arc<Site>> {
+fn namespaces() -> Router<Arc<Api>> {
     use namespaces::{configure, create, fork, list, remove, show};
     Router::new()
         .route("/v1/namespaces", get(list))

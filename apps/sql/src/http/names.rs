@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 
 use crate::failure::Failure;
-use crate::http::{Site, refuse};
+use crate::http::{Api, refuse};
 use crate::state::catalog::{DEFAULT, is_name};
 
 /// The header with the plain database name. Replicas also use it when they forward a request.
@@ -25,7 +25,7 @@ pub struct Name(pub String);
 
 /// Middleware that attaches the request's [`Name`], and removes `/dev/NAME` from its path.
 pub async fn take_name(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
@@ -36,7 +36,7 @@ pub async fn take_name(
             *request.uri_mut() = rest;
             name
         }
-        None => from_headers(request.headers(), site.options.domain.as_deref())?,
+        None => from_headers(request.headers(), api.options.domain.as_deref())?,
     };
     check(&name)?;
     request.extensions_mut().insert(Name(name));

@@ -15,7 +15,7 @@ use crate::files::directory::free_bytes;
 use crate::files::turns::lock;
 use crate::http::calls::parse;
 use crate::http::restore::{self, Timestamp};
-use crate::http::{Site, access, names};
+use crate::http::{Api, access, names};
 use crate::service::Service;
 use crate::state::catalog::{NewSettings, Record};
 use crate::state::command::{Action, Command};
@@ -102,13 +102,13 @@ struct ArchiveStatus {
 }
 
 /// Lists all databases.
-pub async fn list(State(site): State<Arc<Site>>) -> Result<Json<List>, Failure> {
-    site.service.barrier().await?;
-    let archive = site.service.archiving.status().map(|status| ArchiveStatus {
+pub async fn list(State(api): State<Arc<Api>>) -> Result<Json<List>, Failure> {
+    api.service.barrier().await?;
+    let archive = api.service.archiving.status().map(|status| ArchiveStatus {
         behind_since: status.behind_since.map(|since| Utc(since).to_string()),
         error: status.error,
     });
-    let namespaces = spawn_blocking(move || describe_all(&site.service)).await?;
+    let namespaces = spawn_blocking(move || describe_all(&api.service)).await?;
     Ok(Json(List {
         namespaces,
         archive,
@@ -117,82 +117,82 @@ pub async fn list(State(site): State<Arc<Site>>) -> Result<Json<List>, Failure> 
 
 /// Describes one database.
 pub async fn show(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Path(name): Path<String>,
 ) -> Result<Json<Description>, Failure> {
     names::check(&name)?;
-    site.service.barrier().await?;
-    let found = site.service.find(&name);
-    let described = found.and_then(|(_, record)| describe(&site.service, name.clone(), &record));
+    api.service.barrier().await?;
+    let found = api.service.find(&name);
+    let described = found.and_then(|(_, record)| describe(&api.service, name.clone(), &record));
     described.map(Json).ok_or_else(|| Failure::missing(&name))
 }
 
 /// Creates an empty database.
 pub async fn create(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Extension(origin): Extension<Origin>,
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<(), Failure> {
     names::check(&name)?;
-    let action = Action::Create(name, settings(&site, config(&body)?)?);
-    spawn_blocking(move || carry_out(&site.service, action, origin)).await?
+    let action = Action::Create(name, settings(&api, config(&body)?)?);
+    spawn_blocking(move || dispatch(&api.service, action, origin)).await?
 }
 
 /// Updates the settings that the body contains.
 pub async fn configure(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Extension(origin): Extension<Origin>,
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<(), Failure> {
     names::check(&name)?;
-    let action = Action::Configure(name, settings(&site, config(&body)?)?);
-    spawn_blocking(move || carry_out(&site.service, action, origin)).await?
+    let action = Action::Configure(name, settings(&api, config(&body)?)?);
+    spawn_blocking(move || dispatch(&api.service, action, origin)).await?
 }
 
 /// Deletes a database.
 pub async fn remove(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Extension(origin): Extension<Origin>,
     Path(name): Path<String>,
 ) -> Result<(), Failure> {
     names::check(&name)?;
-    spawn_blocking(move || carry_out(&site.service, Action::Delete(name), origin)).await?
+    spawn_blocking(move || dispatch(&api.service, Action::Delete(name), origin)).await?
 }
 
 /// Copies a database as of some point during this request, or as of the `timestamp` in the body.
 pub async fn fork(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Extension(origin): Extension<Origin>,
     Path((name, to)): Path<(String, String)>,
     body: Bytes,
 ) -> Result<(), Failure> {
     names::check(&name).and(names::check(&to))?;
     let mut config = config(&body)?;
-    let (timestamp, settings) = (config.timestamp.take(), settings(&site, config)?);
-    site.service.barrier().await?;
-    if site.service.find(&to).is_some() {
+    let (timestamp, settings) = (config.timestamp.take(), settings(&api, config)?);
+    api.service.barrier().await?;
+    if api.service.find(&to).is_some() {
         return Err(Failure::exists(&to));
     }
     if let Some(at) = timestamp {
-        return restore::fork(site, (name, at), (to, settings), origin).await;
+        return restore::fork(api, (name, at), (to, settings), origin).await;
     }
-    let (source, record) = site
+    let (source, record) = api
         .service
         .find(&name)
         .ok_or_else(|| Failure::missing(&name))?;
-    if free_bytes(site.service.state().databases.directory())? < record.bytes() + SPARE_BYTES {
+    if free_bytes(api.service.state().databases.directory())? < record.bytes() + SPARE_BYTES {
         let text = "not enough disk space on the leader to copy the database";
         return Err(Failure::new("SQLITE_FULL", text));
     }
-    let fork = move || carry_out(&site.service, Action::Fork(name, to, settings), origin);
+    let fork = move || dispatch(&api.service, Action::Fork(name, to, settings), origin);
     spawn_blocking(move || source.with_copy(fork)).await??
 }
 
-fn carry_out(service: &Service, action: Action, origin: Origin) -> Result<(), Failure> {
+fn dispatch(service: &Service, action: Action, origin: Origin) -> Result<(), Failure> {
     let receipts = Vec::from_iter(origin.receipt(Some(Bytes::new())));
-    service.carry_out(Command { action, receipts }, origin.term)
+    service.dispatch(Command { action, receipts }, origin.term)
 }
 
 fn config(body: &[u8]) -> Result<Config, Failure> {
@@ -202,14 +202,14 @@ fn config(body: &[u8]) -> Result<Config, Failure> {
     }
 }
 
-fn settings(site: &Site, config: Config) -> Result<NewSettings, Failure> {
+fn settings(api: &Api, config: Config) -> Result<NewSettings, Failure> {
     if config.timestamp.is_some() {
         return Err(Failure::invalid(
             "only /fork/TO and /restore accept a timestamp",
         ));
     }
     if let Some(Some(token)) = &config.token {
-        check_token(site, token)?;
+        check_token(api, token)?;
     }
     if config.statement_timeout_ms == Some(Some(0)) {
         return Err(Failure::invalid("statement_timeout_ms must be at least 1"));
@@ -221,12 +221,12 @@ fn settings(site: &Site, config: Config) -> Result<NewSettings, Failure> {
     })
 }
 
-fn check_token(site: &Site, token: &str) -> Result<(), Failure> {
-    if site.options.token.is_none() {
+fn check_token(api: &Api, token: &str) -> Result<(), Failure> {
+    if api.options.token.is_none() {
         let text = "database tokens require --token-file, because without it anyone could change them";
         return Err(Failure::invalid(text));
     }
-    if site.options.token.as_deref().map(access::hash) == Some(access::hash(token)) {
+    if api.options.token.as_deref().map(access::hash) == Some(access::hash(token)) {
         return Err(Failure::invalid(
             "a database token must differ from the operator token",
         ));

@@ -3,7 +3,7 @@
 use axum::extract::Request;
 use serde_json::{Value, json};
 
-use crate::http::SiteOptions;
+use crate::http::ApiOptions;
 use crate::statements::session_tests::{Database, pipeline};
 
 const OPERATOR: &str = "the-token-of-the-operator";
@@ -43,7 +43,7 @@ impl Database {
 
 fn with_login() -> Database {
     let token = Some(OPERATOR.to_owned());
-    let database = Database::with(SiteOptions {
+    let database = Database::with(ApiOptions {
         token,
         domain: None,
     });
@@ -53,9 +53,9 @@ fn with_login() -> Database {
 }
 
 #[test]
-fn the_name_comes_from_the_path_a_header_or_the_host() {
+fn name_comes_from_path_header_or_host() {
     let domain = Some("db.test".to_owned());
-    let database = Database::with(SiteOptions {
+    let database = Database::with(ApiOptions {
         token: None,
         domain,
     });
@@ -90,7 +90,7 @@ fn the_name_comes_from_the_path_a_header_or_the_host() {
 }
 
 #[test]
-fn databases_are_created_copied_and_deleted() {
+fn databases_are_created_forked_and_deleted() {
     let database = Database::new();
     database.call(&["INSERT INTO t VALUES (1)"]);
     for (call, body, status) in [
@@ -119,7 +119,7 @@ fn databases_are_created_copied_and_deleted() {
 }
 
 #[test]
-fn a_token_opens_only_its_own_database() {
+fn token_grants_access_to_one_database() {
     let database = with_login();
     assert_eq!(database.manage("ada/fork/copy", json!({})), 200);
     let statuses =
@@ -144,7 +144,7 @@ fn a_token_opens_only_its_own_database() {
 }
 
 #[test]
-fn a_stream_does_not_go_on_under_the_token_of_another_database() {
+fn stream_cannot_be_resumed_from_another_database() {
     let database = with_login();
     let send = |name, token, body| {
         let (call, token) = (
@@ -165,7 +165,7 @@ fn a_stream_does_not_go_on_under_the_token_of_another_database() {
 }
 
 #[test]
-fn a_database_stays_within_its_size() {
+fn size_limit_is_enforced() {
     let database = Database::new();
     assert_eq!(
         database.manage("small/create", json!({ "max_db_size": "16 KiB" })),
@@ -198,7 +198,7 @@ fn a_database_stays_within_its_size() {
 }
 
 #[test]
-fn the_metrics_and_the_list_show_each_database() {
+fn metrics_and_config_report_each_database() {
     let database = Database::new();
     let slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 900000) SELECT count(*) FROM n";
     database.call(&["SELECT 1", slow, "SELECT 2"]);

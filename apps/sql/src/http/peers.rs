@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_group::patiently;
+use apps_group::propose_options;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
@@ -22,7 +22,7 @@ use crate::service::Service;
 use crate::state::command::{Action, Command};
 
 /// The backoff between attempts to announce the port.
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
 
 /// Sends requests to other replicas.
 pub struct Peers {
@@ -33,7 +33,7 @@ pub struct Peers {
 
 /// The reason why a request got no response.
 #[derive(Debug, Error)]
-pub enum Unanswered {
+pub enum PeerError {
     /// The request was not executed.
     #[error("replica is unreachable")]
     Refused,
@@ -47,11 +47,11 @@ pub async fn announce(service: Arc<Service>, port: u16) {
     let replica = &service.replica;
     let command = Command::from(Action::Listen(replica.id().0, port));
     while replica
-        .propose_with(command.clone(), patiently())
+        .propose_with(command.clone(), propose_options())
         .await
         .is_err()
     {
-        sleep(PAUSE).await;
+        sleep(BACKOFF).await;
     }
 }
 
@@ -86,10 +86,10 @@ impl Peers {
         &self,
         to: ReplicaId,
         mut request: Request,
-    ) -> Result<Response<Incoming>, Unanswered> {
-        let address = self.address(to).ok_or(Unanswered::Refused)?;
+    ) -> Result<Response<Incoming>, PeerError> {
+        let address = self.address(to).ok_or(PeerError::Refused)?;
         let uri = format!("http://{address}{}", request.uri().path()).parse();
-        *request.uri_mut() = uri.map_err(|_| Unanswered::Refused)?;
+        *request.uri_mut() = uri.map_err(|_| PeerError::Refused)?;
         // This replica has already checked both headers, and the peer may not accept the host name
         // used here.
         let headers = request.headers_mut();
@@ -99,8 +99,8 @@ impl Peers {
             .request(request)
             .await
             .map_err(|error| match error.is_connect() {
-                true => Unanswered::Refused,
-                false => Unanswered::Lost(error.to_string()),
+                true => PeerError::Refused,
+                false => PeerError::Lost(error.to_string()),
             })
     }
 
@@ -109,7 +109,7 @@ impl Peers {
     ///
     /// # Errors
     /// If the request fails or the status is not a success.
-    pub async fn get(&self, from: ReplicaId, path: &str) -> Result<Body, Unanswered> {
+    pub async fn get(&self, from: ReplicaId, path: &str) -> Result<Body, PeerError> {
         let path = format!(
             "/replica/{}/{path}",
             self.service.replica.status().cluster_id
@@ -123,7 +123,7 @@ impl Peers {
         let answer = self.send(from, request).await?;
         match answer.status().is_success() {
             true => Ok(Body::new(answer.into_body())),
-            false => Err(Unanswered::Lost(format!("unexpected status {}", answer.status()))),
+            false => Err(PeerError::Lost(format!("unexpected status {}", answer.status()))),
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// The timeout after which a stalled transfer is aborted.
-pub const SILENCE: Duration = Duration::from_secs(60);
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of each body chunk.
 const PART_BYTES: usize = 128 << 10;
 
@@ -34,7 +34,7 @@ struct BodyWriter(mpsc::Sender<io::Result<Bytes>>);
 impl BodyWriter {
     /// Times out if the client stops reading, because an open view occupies disk space.
     fn send(&self, part: io::Result<Bytes>) -> io::Result<()> {
-        let sent = Handle::current().block_on(self.0.send_timeout(part, SILENCE));
+        let sent = Handle::current().block_on(self.0.send_timeout(part, STALL_TIMEOUT));
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }
@@ -66,7 +66,7 @@ impl From<Body> for BodyReader {
 impl Read for BodyReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.part.is_empty() {
-            match Handle::current().block_on(timeout(SILENCE, self.parts.next()))? {
+            match Handle::current().block_on(timeout(STALL_TIMEOUT, self.parts.next()))? {
                 Some(part) => self.part = part.map_err(io::Error::other)?,
                 None => return Ok(0),
             }

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_group::Seldom;
+use apps_group::LogThrottle;
 use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path, State};
@@ -19,59 +19,59 @@ use tokio::time::{sleep, timeout};
 use crate::files::database::Database;
 use crate::files::new_file::NewFile;
 use crate::files::view::View;
-use crate::http::Site;
+use crate::http::Api;
 use crate::http::pipes::{BodyReader, written_by};
 use crate::state::snapshot::{self, Inventory};
 
 /// The timeout for another replica to start responding.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The backoff between repair attempts.
-const PAUSE: Duration = Duration::from_millis(500);
-static FAILURES: Seldom = Seldom::every(Duration::from_secs(60));
+const BACKOFF: Duration = Duration::from_millis(500);
+static FAILURES: LogThrottle = LogThrottle::every(Duration::from_secs(60));
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
 /// Starts the repair task, and installs the callback that queries a snapshot recipient's inventory.
-pub fn start(site: &Arc<Site>) {
-    tokio::spawn(keep_repairing(Arc::clone(site)));
-    let (asking, runtime) = (Arc::downgrade(site), Handle::current());
+pub fn start(api: &Arc<Api>) {
+    tokio::spawn(keep_repairing(Arc::clone(api)));
+    let (asking, runtime) = (Arc::downgrade(api), Handle::current());
     let ask = move |recipient| {
-        let site = asking.upgrade()?;
+        let api = asking.upgrade()?;
         runtime.block_on(async {
-            timeout(PATIENCE, ask_inventory(&site, recipient))
+            timeout(TIMEOUT, ask_inventory(&api, recipient))
                 .await
                 .ok()?
         })
     };
     // A replica that does not respond gets all databases.
     let ask = Box::new(move |recipient| ask(recipient).unwrap_or_default());
-    site.service.local.ask_inventory.get_or_init(|| ask);
+    api.service.local.ask_inventory.get_or_init(|| ask);
 }
 
-async fn ask_inventory(site: &Site, replica: ReplicaId) -> Option<Inventory> {
-    let body = site.peers.get(replica, "databases").await.ok()?;
+async fn ask_inventory(api: &Api, replica: ReplicaId) -> Option<Inventory> {
+    let body = api.peers.get(replica, "databases").await.ok()?;
     serde_json::from_slice(&to_bytes(body, usize::MAX).await.ok()?).ok()
 }
 
 /// Returns the databases that this replica has.
 pub async fn inventory(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Path(cluster): Path<u64>,
 ) -> Result<Json<Inventory>, StatusCode> {
-    check_group(&site, cluster)?;
-    Ok(Json(snapshot::inventory(&site.service.state().databases)))
+    check_cluster_id(&api, cluster)?;
+    Ok(Json(snapshot::inventory(&api.service.state().databases)))
 }
 
 /// Sends a database if the local copy is intact and has all changes up to `index`.
 pub async fn send(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Path((cluster, id, index)): Path<(u64, u64, u64)>,
 ) -> Result<Body, StatusCode> {
-    check_group(&site, cluster)?;
+    check_cluster_id(&api, cluster)?;
     // The requester may be ahead of this replica. If there is no leader, the local state may still
     // suffice.
-    drop(timeout(PATIENCE / 2, site.service.barrier()).await);
-    let database = site.service.state().databases.get(id);
+    drop(timeout(TIMEOUT / 2, api.service.barrier()).await);
+    let database = api.service.state().databases.get(id);
     let database = database.filter(|candidate| candidate.expected().index >= index);
     let view = spawn_blocking(move || database?.open().and_then(View::open).ok()).await;
     let view = view.ok().flatten().ok_or(StatusCode::NOT_FOUND)?;
@@ -79,39 +79,39 @@ pub async fn send(
 }
 
 /// Rejects a request from a replica of another cluster.
-pub fn check_group(site: &Site, cluster: u64) -> Result<(), StatusCode> {
-    let is_ours = cluster == site.service.replica.status().cluster_id;
+pub fn check_cluster_id(api: &Api, cluster: u64) -> Result<(), StatusCode> {
+    let is_ours = cluster == api.service.replica.status().cluster_id;
     is_ours.then_some(()).ok_or(StatusCode::NOT_FOUND)
 }
 
-async fn keep_repairing(site: Arc<Site>) {
-    let mut reopened = site.service.reopened.clone();
+async fn keep_repairing(api: Arc<Api>) {
+    let mut reopened = api.service.reopened.clone();
     loop {
-        let databases = Arc::clone(&site.service.state().databases);
+        let databases = Arc::clone(&api.service.state().databases);
         let mut damaged = databases.all();
-        damaged.retain(|candidate| candidate.index().is_none() && site.service.record(candidate).is_ok());
+        damaged.retain(|candidate| candidate.index().is_none() && api.service.record(candidate).is_ok());
         let mut is_whole = true;
         for database in damaged {
-            is_whole &= repair(&site, &database).await;
+            is_whole &= repair(&api, &database).await;
         }
         tokio::select! {
             () = databases.damage_found() => {}
             Ok(()) = reopened.changed() => {}
-            () = sleep(PAUSE), if !is_whole => {}
+            () = sleep(BACKOFF), if !is_whole => {}
         }
     }
 }
 
 /// Returns whether the database was fetched from another replica.
-async fn repair(site: &Arc<Site>, database: &Arc<Database>) -> bool {
-    let mut others = Vec::from_iter(site.service.replica.status().members.iter().map(|member| member.id));
-    others.retain(|id| *id != site.id);
+async fn repair(api: &Arc<Api>, database: &Arc<Database>) -> bool {
+    let mut others = Vec::from_iter(api.service.replica.status().members.iter().map(|member| member.id));
+    others.retain(|id| *id != api.id);
     others.shuffle(&mut rand::rng());
     let (name, mut reasons) = (&database.name, String::new());
     for other in others {
-        let (site, fetched) = (Arc::clone(site), Arc::clone(database));
+        let (api, fetched) = (Arc::clone(api), Arc::clone(database));
         let outcome = spawn_blocking(move || {
-            let outcome = fetch(&site, &fetched, other);
+            let outcome = fetch(&api, &fetched, other);
             fetched.end_repair();
             outcome
         });
@@ -123,16 +123,16 @@ async fn repair(site: &Arc<Site>, database: &Arc<Database>) -> bool {
             Err(error) => reasons += &format!("; replica {other}: {error}"),
         }
     }
-    FAILURES.say(format_args!(
+    FAILURES.emit(format_args!(
         "cannot fetch database {name} from any replica{reasons}"
     ));
     false
 }
 
-fn fetch(site: &Site, database: &Database, from: ReplicaId) -> Result<(), AnyError> {
+fn fetch(api: &Api, database: &Database, from: ReplicaId) -> Result<(), AnyError> {
     let path = format!("databases/{}/{}", database.id, database.begin_repair());
-    let body = Handle::current().block_on(timeout(PATIENCE, site.peers.get(from, &path)))??;
-    let state = site.service.state();
+    let body = Handle::current().block_on(timeout(TIMEOUT, api.peers.get(from, &path)))??;
+    let state = api.service.state();
     let directory = state.databases.directory();
     let new = NewFile::receive(directory, &mut BodyReader::from(body))?;
     Ok(database.install(new)?)

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use little_raft_archive::{Moment, time};
+use little_raft_archive::{RecoveryTarget, time};
 use serde::{Deserialize, Deserializer, de};
 use tokio::task::spawn_blocking;
 
@@ -18,7 +18,7 @@ use crate::files::turns::lock;
 use crate::http::calls::parse;
 use crate::http::file::check_room;
 use crate::http::namespaces::SPARE_BYTES;
-use crate::http::{Site, names, upload};
+use crate::http::{Api, names, upload};
 use crate::past::PastDatabase;
 use crate::service::Service;
 use crate::state::catalog::{NewSettings, Record};
@@ -39,22 +39,22 @@ impl<'de> Deserialize<'de> for Timestamp {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wanted {
+struct RestoreRequest {
     timestamp: Timestamp,
 }
 
 /// Restores an earlier state under the same name. An existing database keeps its settings, and a
 /// deleted one is recreated.
 pub async fn restore(
-    State(site): State<Arc<Site>>,
+    State(api): State<Arc<Api>>,
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<(), Failure> {
     names::check(&name)?;
-    let Wanted { timestamp } = parse(&body)?;
-    site.service.barrier().await?;
+    let RestoreRequest { timestamp } = parse(&body)?;
+    api.service.barrier().await?;
     let source = name.clone();
-    with_past(site, source, timestamp, move |service, past, caller| {
+    with_past(api, source, timestamp, move |service, past, caller| {
         service.catch_up()?;
         let Some((database, _)) = service.find(&name) else {
             let target = (name, NewSettings::default());
@@ -67,12 +67,12 @@ pub async fn restore(
 
 /// Creates the database `target` with the state of `source` at a point in time.
 pub async fn fork(
-    site: Arc<Site>,
+    api: Arc<Api>,
     (source, at): (String, Timestamp),
     target: (String, NewSettings),
     origin: Origin,
 ) -> Result<(), Failure> {
-    with_past(site, source, at, move |service, past, caller| {
+    with_past(api, source, at, move |service, past, caller| {
         create(service, past, target, origin, caller)
     })
     .await
@@ -81,19 +81,19 @@ pub async fn fork(
 /// Fetches a database from the archive and passes it to `then`, on a blocking thread. Only one such
 /// request runs at a time.
 async fn with_past(
-    site: Arc<Site>,
+    api: Arc<Api>,
     name: String,
     Timestamp(at): Timestamp,
     then: impl FnOnce(&Service, PastDatabase, Caller) -> Result<(), Failure> + Send + 'static,
 ) -> Result<(), Failure> {
-    let permit = Arc::clone(&site.restoring).try_acquire_owned();
+    let permit = Arc::clone(&api.restoring).try_acquire_owned();
     let permit = permit.map_err(|_| Failure::busy("another restore is in progress"))?;
     // If the client disconnects, this future is dropped. The thread detects that through `call`.
     let call = Arc::new(());
     let caller = Arc::downgrade(&call);
     let done = spawn_blocking(move || {
         let _permit = permit;
-        then(&site.service, fetch(&site.service, &name, at)?, caller)
+        then(&api.service, fetch(&api.service, &name, at)?, caller)
     });
     done.await?
 }
@@ -110,7 +110,7 @@ fn fetch(service: &Service, name: &str, at: SystemTime) -> Result<PastDatabase, 
         return Err(Failure::new("SQLITE_FULL", text));
     }
     apps_group::log!("replaying the archive up to {} for database {name}", time::Utc(at));
-    let past = PastDatabase::fetch(&archive, name, Moment::At(at), directory)?;
+    let past = PastDatabase::fetch(&archive, name, RecoveryTarget::At(at), directory)?;
     check_room(past.record.bytes(), None, directory)?;
     Ok(past)
 }
@@ -140,18 +140,18 @@ fn create(
     // reports the empty database as a success.
     let receipts = Vec::from_iter(origin.receipt(None));
     let action = Action::Create(name.clone(), settings);
-    service.carry_out(Command { action, receipts }, origin.term)?;
+    service.dispatch(Command { action, receipts }, origin.term)?;
     let (database, _) = service.find(&name).ok_or_else(|| Failure::missing(&name))?;
     let filled = upload::replace(service, &database, past.file, caller);
-    filled.map_err(|failure| take_back(service, name, failure))
+    filled.map_err(|failure| delete_incomplete(service, name, failure))
 }
 
 /// Deletes a database that could not be populated. Returns the failure for the client.
-fn take_back(service: &Service, name: String, failure: Failure) -> Failure {
+fn delete_incomplete(service: &Service, name: String, failure: Failure) -> Failure {
     // A client may have written to it already.
     let is_empty = (service.find(&name)).is_some_and(|(_, record)| record.stamp.index == 0);
     let delete = Command::from(Action::Delete(name.clone()));
-    if is_empty && service.carry_out(delete, None).is_ok() {
+    if is_empty && service.dispatch(delete, None).is_ok() {
         return failure;
     }
     let text = format!(

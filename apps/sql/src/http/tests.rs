@@ -15,13 +15,13 @@ use tokio::time::timeout;
 use tower::ServiceExt;
 
 use crate::failure::Failure;
-use crate::http::SiteOptions;
+use crate::http::ApiOptions;
 use crate::statements::client::Caller;
 use crate::statements::session_tests::{Database, code, pipeline};
 use crate::statements::streams::Streams;
 
 #[test]
-fn an_endless_statement_ends_with_its_caller() {
+fn infinite_statement_stops_when_the_client_disconnects() {
     let database = Database::new();
     let address = database.runtime.block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind should succeed");
@@ -58,7 +58,7 @@ fn an_endless_statement_ends_with_its_caller() {
 
 /// Few steps may run after a disconnect, because each can be a slow function.
 #[test]
-fn a_statement_makes_few_steps_after_its_caller_has_left() {
+fn statement_is_interrupted_promptly_after_disconnect() {
     let database = Database::new();
     let client = database.client();
     let (connection, watched) = (
@@ -73,7 +73,7 @@ fn a_statement_makes_few_steps_after_its_caller_has_left() {
 }
 
 #[test]
-fn unfinished_bodies_share_a_bound_and_keep_no_small_call_out() {
+fn partial_bodies_share_a_budget_and_do_not_starve_small_requests() {
     let database = Database::new();
     let post = |path, body| Request::post(path).body(body).expect("request should be valid");
     let megabyte = Bytes::from(vec![b' '; 1 << 20]);
@@ -99,7 +99,7 @@ fn unfinished_bodies_share_a_bound_and_keep_no_small_call_out() {
 }
 
 #[test]
-fn all_statements_of_a_call_share_the_bound_of_its_answer() {
+fn response_size_limit_covers_the_whole_pipeline() {
     let database = Database::new();
     // The first result is small enough to read quickly. The second is below the limit on its own.
     let results = database.call(&[
@@ -112,7 +112,7 @@ fn all_statements_of_a_call_share_the_bound_of_its_answer() {
 }
 
 #[test]
-fn a_transaction_without_room_to_wait_expires() {
+fn transaction_expires_when_the_stream_limit_is_reached() {
     let (database, streams) = (Database::new(), Streams::new(2));
     let batons = [(); 2].map(|()| {
         let mut session = database.session();
@@ -124,7 +124,7 @@ fn a_transaction_without_room_to_wait_expires() {
 }
 
 #[test]
-fn a_stream_keeps_its_settings_between_calls() {
+fn stream_keeps_its_settings_between_requests() {
     let (database, streams) = (Database::new(), Streams::new(1));
     for (name, own, usual) in [
         ("foreign_keys", "OFF", "ON"),
@@ -162,11 +162,11 @@ fn unknown_read_consistency_is_rejected() {
 }
 
 #[test]
-fn slow_backups_make_further_ones_fail_but_do_not_block_the_operator() {
+fn backup_limit_does_not_block_the_operator() {
     let (operator, tenant) = ("the-token-of-the-operator", "the-token-of-the-tenant");
-    let database = Database::with(SiteOptions {
+    let database = Database::with(ApiOptions {
         token: Some(operator.to_owned()),
-        ..SiteOptions::default()
+        ..ApiOptions::default()
     });
     let insert = "INSERT INTO t VALUES (zeroblob(2000000))";
     assert_eq!(code(&mut database.session(), insert), None);

@@ -14,7 +14,7 @@ use tempfile::NamedTempFile;
 
 use crate::failure::Failure;
 use crate::files::database::Database;
-use crate::files::directory::create_unfinished;
+use crate::files::directory::create_temp_file;
 use crate::files::header::{self, Field};
 use crate::files::pages::{PAGE_BYTES, Page, count, numbers};
 use crate::files::view::View;
@@ -23,7 +23,7 @@ use crate::statements::client::{Caller, STEPS};
 use crate::statements::sandbox::{self, is_refused_call};
 
 /// The timeout for the replicas to write a new database.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Replaces a database with `file` on all replicas. Validation stops if the caller disconnects.
 ///
@@ -38,7 +38,7 @@ pub fn replace(
     service.disk.admit()?;
     let state = service.state();
     let directory = state.databases.directory();
-    let (file, count) = with_our_pages(file, directory, caller.clone())?;
+    let (file, count) = normalize_page_size(file, directory, caller.clone())?;
     if count > service.record(database)?.settings.count_max() {
         let text = "file exceeds this database's size limit";
         return Err(Failure::new("SQLITE_FULL", text));
@@ -70,7 +70,7 @@ pub fn replace(
         Err(failure) if failure.code == "OUTCOME_UNKNOWN" => {
             // The replicas may still be writing. The checksum shows whether the upload was applied.
             let begun = Instant::now();
-            while service.catch_up().is_err() && begun.elapsed() < PATIENCE {}
+            while service.catch_up().is_err() && begun.elapsed() < TIMEOUT {}
             let record = service.record(database);
             match record.is_ok_and(|current| current.stamp.checksum == checksum) {
                 true => Ok(()),
@@ -88,7 +88,7 @@ fn base_and_cookie(view: View) -> Result<(u64, u32), Failure> {
 }
 
 /// Validates a file. Returns it, or a converted copy if its page size differs, and its page count.
-fn with_our_pages(
+fn normalize_page_size(
     file: NamedTempFile,
     directory: &Path,
     caller: Caller,
@@ -100,7 +100,7 @@ fn with_our_pages(
         return Ok((file, count(&connection)?));
     }
     // Unlike plain `VACUUM`, `VACUUM INTO` preserves all row IDs.
-    let copy = create_unfinished(directory)?;
+    let copy = create_temp_file(directory)?;
     connection.execute_batch(&format!("PRAGMA page_size = {PAGE_BYTES}"))?;
     connection.execute("VACUUM INTO ?", [copy.path().to_string_lossy()])?;
     let count = count(&sandbox::open(copy.path())?)?;

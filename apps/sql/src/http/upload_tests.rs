@@ -86,7 +86,7 @@ fn insert(rows: u32, bytes: u32) -> String {
 }
 
 #[test]
-fn a_backup_of_a_file_with_auto_vacuum_is_restored() {
+fn backup_with_auto_vacuum_can_be_restored() {
     let database = Database::new();
     let fill = insert(200, 250);
     database.upload(Plain::with(&format!("PRAGMA auto_vacuum = full; {TABLE}; {fill}")).bytes());
@@ -98,7 +98,7 @@ fn a_backup_of_a_file_with_auto_vacuum_is_restored() {
 }
 
 #[test]
-fn the_encoding_of_texts_can_change() {
+fn upload_can_change_the_text_encoding() {
     let database = Database::new();
     for encoding in ["UTF-16le", "UTF-16be", "UTF-8"] {
         let mut old = database.session();
@@ -111,7 +111,7 @@ fn the_encoding_of_texts_can_change() {
 }
 
 #[test]
-fn an_open_connection_sees_the_schema_of_a_new_file() {
+fn open_connection_sees_the_uploaded_schema() {
     let database = Database::new();
     // Both files have the same schema cookie, but `t` has a different root page.
     database.upload(Plain::with("CREATE TABLE t (x); CREATE TABLE u (x)").bytes());
@@ -126,7 +126,7 @@ fn an_open_connection_sees_the_schema_of_a_new_file() {
 }
 
 #[test]
-fn a_file_that_cannot_be_used_changes_nothing() {
+fn unusable_file_changes_nothing() {
     let database = Database::new();
     let before = database.backup();
     let right = Plain::with(&format!("{TABLE}; {}", insert(50, 250))).bytes();
@@ -149,7 +149,7 @@ fn a_file_that_cannot_be_used_changes_nothing() {
 }
 
 #[test]
-fn a_file_whose_schema_is_not_unicode_is_refused() {
+fn non_unicode_schema_is_rejected() {
     let database = Database::new();
     for table in ["t (x MARK)", "t (MARK)", "MARK (x)"] {
         let mut file = Plain::with(&format!("CREATE TABLE {table}")).bytes();
@@ -162,7 +162,7 @@ fn a_file_whose_schema_is_not_unicode_is_refused() {
 }
 
 #[test]
-fn the_schema_of_a_file_calls_no_refused_function() {
+fn schema_cannot_call_denied_functions() {
     let database = Database::new();
     for schema in [
         "CREATE TABLE t (x CHECK (rtreedepth(x) = 0))",
@@ -174,7 +174,7 @@ fn the_schema_of_a_file_calls_no_refused_function() {
 }
 
 #[test]
-fn the_endless_check_of_a_file_ends_with_its_caller() {
+fn infinite_file_check_stops_when_the_client_disconnects() {
     let database = Database::new();
     // SQLite compares the index of `f` with all rows of the view.
     let endless = Plain::with(
@@ -284,7 +284,7 @@ fn random_files_are_uploaded_written_and_restored() {
 }
 
 #[test]
-fn a_backup_of_more_than_a_gibibyte_has_each_page_in_its_place() {
+fn backup_includes_the_lock_byte_page() {
     let bytes = |number| plain(Page::new(number, vec![7; PAGE_BYTES]));
     assert_eq!(bytes(LOCK_PAGE - 1), vec![7; PAGE_BYTES]);
     assert_eq!(
@@ -294,7 +294,7 @@ fn a_backup_of_more_than_a_gibibyte_has_each_page_in_its_place() {
 }
 
 #[tokio::test]
-async fn an_upload_ends_before_it_fills_the_disk() {
+async fn upload_stops_before_the_disk_is_full() {
     let file = NamedTempFile::new().expect("temp file should be created");
     let check = |length| check_room(length, Some(100), file.path());
     let refused = receive(vec![0; 101].into(), &file, check).await;

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::path::{self, PathBuf};
 
 use little_raft_archive::WorkDir;
-use little_raft_archive::args::MomentArgs;
+use little_raft_archive::args::RecoveryTargetArgs;
 
 use super::PastDatabase;
 
@@ -18,7 +18,7 @@ pub struct ExportOptions {
     /// SQLite file to create. Its directory temporarily needs space for all databases
     file: PathBuf,
     #[command(flatten)]
-    moment: MomentArgs,
+    moment: RecoveryTargetArgs,
 }
 
 impl ExportOptions {
@@ -31,7 +31,7 @@ impl ExportOptions {
         let folder = path.parent().filter(|_| !path.exists());
         let folder = folder.ok_or_else(|| format!("{shown} already exists; choose a new file name"))?;
         let archive = self.moment.open(&self.url)?;
-        apps_group::show_warnings();
+        apps_group::init_logging();
         let scratch = WorkDir::temporary(folder)?;
         let past = PastDatabase::fetch(&archive, name, self.moment.moment(), scratch.path())?;
         past.file.as_file().sync_all()?;

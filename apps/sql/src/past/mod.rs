@@ -15,12 +15,12 @@ use std::time::SystemTime;
 
 use apps_group::{ReplayError, Replayed, Restorable};
 use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, Moment};
+use little_raft_archive::{Archive, RecoveryTarget};
 use tempfile::NamedTempFile;
 
 pub use self::export::ExportOptions;
 use crate::failure::Failure;
-use crate::files::directory::create_unfinished;
+use crate::files::directory::create_temp_file;
 use crate::files::pages::PagesError;
 use crate::files::turns::lock;
 use crate::files::view::View;
@@ -47,7 +47,7 @@ impl PastDatabase {
     pub fn fetch(
         archive: &Archive,
         name: &str,
-        moment: Moment<Machine>,
+        moment: RecoveryTarget<Machine>,
         dir: &Path,
     ) -> Result<Self, Failure> {
         let check_one = |machine: &Machine| match find(machine, name) {
@@ -57,7 +57,7 @@ impl PastDatabase {
         let replayed = Replayed::new(archive, moment, dir, check_one)?;
         let machine = replayed.past.machine();
         let record = find(machine, name).ok_or_else(|| missing(name, replayed.past.time))?;
-        let file = create_unfinished(dir)?;
+        let file = create_temp_file(dir)?;
         copy(&view(machine, name, &record)?, &file)?;
         Ok(Self {
             file,
@@ -68,7 +68,7 @@ impl PastDatabase {
 }
 
 impl Restorable for Machine {
-    const GROUP: &str = "sql";
+    const CLUSTER_NAME: &str = "sql";
 
     fn create(dir: &Path) -> io::Result<Self> {
         Self::open(dir).map_err(io::Error::other)
@@ -92,7 +92,7 @@ impl Restorable for Machine {
 
 impl From<ReplayError> for Failure {
     fn from(error: ReplayError) -> Self {
-        match error.is_no_moment() {
+        match error.is_target_unavailable() {
             true => Self::new("MOMENT_NOT_FOUND", error.to_string()),
             false => Self::new("ARCHIVE_FAILED", error.to_string()),
         }

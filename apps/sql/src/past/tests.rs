@@ -4,10 +4,10 @@ use std::io::{self, Read};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use apps_group::{RestoreOptions, patiently};
+use apps_group::{RestoreOptions, propose_options};
 use little_raft::Context;
 use little_raft::raw::{Encoding, InMemory, RawStateMachine};
-use little_raft_archive::{Archive, Archiver, Moment, Settings};
+use little_raft_archive::{Archive, Archiver, RecoveryTarget, Settings};
 use tempfile::TempDir;
 
 use super::PastDatabase;
@@ -23,13 +23,13 @@ use crate::state::snapshot::{Inventory, Snapshot};
 use crate::state::tests::Replica;
 use crate::statements::session_tests::{options_in, parse};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A state machine whose snapshots pause between the catalog and the files. Each snapshot sends a
 /// sender, and resumes when that sender is dropped.
-struct Held(Arc<Mutex<Replica>>, mpsc::Sender<mpsc::Sender<()>>);
+struct PausingMachine(Arc<Mutex<Replica>>, mpsc::Sender<mpsc::Sender<()>>);
 
-impl RawStateMachine for Held {
+impl RawStateMachine for PausingMachine {
     type Kind = InMemory;
     type Command = Command;
     type Response = bool;
@@ -60,26 +60,26 @@ impl RawStateMachine for Held {
 }
 
 /// A single-replica cluster that always has one paused snapshot.
-struct Group {
+struct TestCluster {
     hold: Option<mpsc::Sender<()>>,
     waiting: mpsc::Receiver<mpsc::Sender<()>>,
-    archiver: Option<Archiver<Held>>,
+    archiver: Option<Archiver<PausingMachine>>,
     archive: Archive,
-    replica: little_raft::Replica<Held>,
+    replica: little_raft::Replica<PausingMachine>,
     files: Arc<Mutex<Replica>>,
     dir: TempDir,
 }
 
-impl Group {
+impl TestCluster {
     /// Creates a cluster whose default database has the row `old`, and pauses the first snapshot.
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("temp dir should be created");
         let (files, (sender, waiting)) = (Arc::new(Mutex::new(Replica::new())), mpsc::channel());
         let shared = Arc::clone(&files);
-        let factory = move || Held(Arc::clone(&shared), sender.clone());
+        let factory = move || PausingMachine(Arc::clone(&shared), sender.clone());
         let started = options_in(&dir.path().join("data")).start("sql", |builder| builder.start(factory));
         let archive = Archive::open(&format!("{}/archive", dir.path().display()));
-        let mut group = Self {
+        let mut cluster = Self {
             hold: None,
             waiting,
             archiver: None,
@@ -88,27 +88,27 @@ impl Group {
             files,
             dir,
         };
-        group.write("CREATE TABLE t AS SELECT 'old' AS x");
+        cluster.write("CREATE TABLE t AS SELECT 'old' AS x");
         let settings = Settings {
             max_lag: Duration::from_millis(20),
             snapshot_interval: Duration::ZERO,
             ..Settings::default()
         };
-        group.archiver = group.archive.write(&group.replica, settings).ok();
-        group.finish_snapshot();
-        group
+        cluster.archiver = cluster.archive.write(&cluster.replica, settings).ok();
+        cluster.finish_snapshot();
+        cluster
     }
 
     /// Resumes the paused snapshot and waits for the next one, which starts only after this one is
     /// archived.
     fn finish_snapshot(&mut self) {
         self.hold = None;
-        self.hold = Some(self.waiting.recv_timeout(PATIENCE).expect("next snapshot should start"));
+        self.hold = Some(self.waiting.recv_timeout(TIMEOUT).expect("next snapshot should start"));
     }
 
     fn apply(&self, action: Action) {
         let command = Command::from(action);
-        let proposed = self.replica.propose_with(command, patiently());
+        let proposed = self.replica.propose_with(command, propose_options());
         assert!(proposed.wait().expect("proposal should commit").response);
     }
 
@@ -118,7 +118,7 @@ impl Group {
     }
 
     fn row(&self, name: &str) -> Result<String, Failure> {
-        let past = PastDatabase::fetch(&self.archive, name, Moment::Newest, self.dir.path())?;
+        let past = PastDatabase::fetch(&self.archive, name, RecoveryTarget::Newest, self.dir.path())?;
         let file = rusqlite::Connection::open(past.file.path())?;
         Ok(file.query_row("SELECT x FROM t", [], |row| row.get(0))?)
     }
@@ -133,55 +133,55 @@ impl Group {
 
 #[test]
 fn fork_during_every_snapshot_is_restorable() {
-    let mut group = Group::new();
+    let mut cluster = TestCluster::new();
     let mut expected = "old".to_owned();
     for name in ["first", "second", "third"] {
         let settings = NewSettings::default();
-        group.apply(Action::Fork(DEFAULT.into(), name.into(), settings));
-        group.write(&format!("UPDATE t SET x = '{name}'"));
-        group.finish_snapshot();
-        assert_eq!(group.row(name), Ok(expected));
+        cluster.apply(Action::Fork(DEFAULT.into(), name.into(), settings));
+        cluster.write(&format!("UPDATE t SET x = '{name}'"));
+        cluster.finish_snapshot();
+        assert_eq!(cluster.row(name), Ok(expected));
         expected = name.to_owned();
     }
-    assert_eq!(group.row(DEFAULT), Ok(expected));
-    assert_eq!(group.restore_all(&[]), Ok(()));
+    assert_eq!(cluster.row(DEFAULT), Ok(expected));
+    assert_eq!(cluster.restore_all(&[]), Ok(()));
 }
 
 #[test]
-fn a_database_that_a_snapshot_has_left_out_is_replayed_from_the_snapshot_before() {
-    let mut group = Group::new();
-    group.finish_snapshot();
-    group.write("UPDATE t SET x = 'new'");
-    let stored = lock(&group.files).database(DEFAULT).stored();
+fn omitted_database_is_replayed_from_the_previous_snapshot() {
+    let mut cluster = TestCluster::new();
+    cluster.finish_snapshot();
+    cluster.write("UPDATE t SET x = 'new'");
+    let stored = lock(&cluster.files).database(DEFAULT).stored();
     drop(stored.watch::<()>(Err(PagesError::damaged("injected corruption"))));
-    group.finish_snapshot();
-    assert_eq!(group.row(DEFAULT).as_deref(), Ok("new"));
+    cluster.finish_snapshot();
+    assert_eq!(cluster.row(DEFAULT).as_deref(), Ok("new"));
 }
 
 #[test]
-fn a_damaged_database_is_refused_until_the_next_snapshot() {
-    let mut group = Group::new();
-    group.apply(Action::Create("other".into(), NewSettings::default()));
-    let write = lock(&group.files).write_to("other", "CREATE TABLE t AS SELECT 'other' AS x");
-    group.apply(write);
-    let (database, mut copy) = (lock(&group.files).database(DEFAULT), Vec::new());
+fn corrupt_database_is_rejected_until_the_next_snapshot() {
+    let mut cluster = TestCluster::new();
+    cluster.apply(Action::Create("other".into(), NewSettings::default()));
+    let write = lock(&cluster.files).write_to("other", "CREATE TABLE t AS SELECT 'other' AS x");
+    cluster.apply(write);
+    let (database, mut copy) = (lock(&cluster.files).database(DEFAULT), Vec::new());
     let view = database.open().and_then(View::open).unwrap();
     view.write_to(&mut copy).unwrap();
     let stored = database.stored();
     drop(stored.watch::<()>(Err(PagesError::damaged("checksum mismatch"))));
-    group.finish_snapshot();
+    cluster.finish_snapshot();
     let refusals = [
-        group.row(DEFAULT).expect_err("database should be corrupt").message,
-        group.restore_all(&[]).expect_err("database should be corrupt"),
+        cluster.row(DEFAULT).expect_err("database should be corrupt").message,
+        cluster.restore_all(&[]).expect_err("database should be corrupt"),
     ];
     for text in refusals {
         assert!(text.contains("`default` is corrupt"), "{text}");
         assert!(text.contains("after the next snapshot"), "{text}");
     }
-    assert_eq!(group.row("other").as_deref(), Ok("other"));
-    assert_eq!(group.restore_all(&["--allow-damage"]), Ok(()));
-    let copy = NewFile::receive(group.dir.path(), &mut &copy[..]).unwrap();
+    assert_eq!(cluster.row("other").as_deref(), Ok("other"));
+    assert_eq!(cluster.restore_all(&["--allow-corruption"]), Ok(()));
+    let copy = NewFile::receive(cluster.dir.path(), &mut &copy[..]).unwrap();
     database.install(copy).unwrap();
-    group.finish_snapshot();
-    assert_eq!(group.row(DEFAULT).as_deref(), Ok("old"));
+    cluster.finish_snapshot();
+    assert_eq!(cluster.row(DEFAULT).as_deref(), Ok("old"));
 }

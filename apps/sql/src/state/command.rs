@@ -61,11 +61,11 @@ pub struct NewPages {
     pub pages: Vec<Page>,
 }
 
-/// The response to a command, which is the same on all replicas. Only `Made` changes the state.
+/// The response to a command, which is the same on all replicas. Only `Applied` changes the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The command took effect.
-    Made,
+    Applied,
     /// Another change committed first.
     Conflict,
     /// The named database does not exist.

@@ -89,7 +89,7 @@ fn install(index: u64, mut bytes: &[u8], to: &mut Replica) -> io::Result<()> {
     to.machine.commit(position, &LibraryState::default())
 }
 
-fn rot(path: &Path) {
+fn corrupt_row(path: &Path) {
     let mut bytes = fs::read(path).expect("file should exist");
     let at = bytes.windows(9).position(|window| window == b"first row");
     bytes[at.expect("file should contain the row")] ^= 1;
@@ -111,7 +111,7 @@ fn files(replica: &Replica) -> usize {
 }
 
 #[test]
-fn a_change_for_a_deleted_database_does_not_reach_the_next_one_of_its_name() {
+fn late_change_does_not_affect_a_recreated_database() {
     let mut leader = Leader::with(&[]);
     leader.apply(create("a"));
     let late = leader.0.write_to("a", TABLE);
@@ -123,7 +123,7 @@ fn a_change_for_a_deleted_database_does_not_reach_the_next_one_of_its_name() {
 }
 
 #[test]
-fn the_file_of_a_deleted_database_goes_and_those_of_later_ones_stay() {
+fn deletion_removes_only_that_database_file() {
     let mut leader = Leader::with(&["a", "b"]);
     leader.apply(Action::Delete("a".to_owned()));
     leader.apply(create("c"));
@@ -134,7 +134,7 @@ fn the_file_of_a_deleted_database_goes_and_those_of_later_ones_stay() {
 }
 
 #[test]
-fn a_fork_has_what_its_source_had_at_its_entry() {
+fn fork_has_the_source_state_at_its_entry() {
     let mut leader = Leader::with(&["a"]);
     // The first change is checkpointed to the main file, and the second stays in the WAL.
     leader.write("a", &insert(1_500));
@@ -158,11 +158,11 @@ fn a_fork_has_what_its_source_had_at_its_entry() {
 }
 
 #[test]
-fn a_damaged_database_stops_only_itself_and_is_repaired_while_it_changes() {
+fn corrupt_database_is_isolated_and_repaired_under_writes() {
     let mut leader = Leader::with(&["a", "b"]);
     let follower = leader.feed(Replica::new());
     let path = follower.path("a");
-    let follower = follower.restart(|_| rot(&path));
+    let follower = follower.restart(|_| corrupt_row(&path));
     for name in ["a", "b"] {
         leader.write(name, &insert(3));
     }
@@ -191,10 +191,10 @@ fn a_damaged_database_stops_only_itself_and_is_repaired_while_it_changes() {
 }
 
 #[test]
-fn damage_is_found_before_a_client_reads_it() {
+fn corruption_is_detected_before_a_client_read() {
     let remove = |path: &Path| fs::remove_file(path).expect("file should exist");
     let empty = |path: &Path| fs::write(path, "").expect("file should be writable");
-    for damage in [rot, remove, empty] {
+    for damage in [corrupt_row, remove, empty] {
         let mut leader = Leader::with(&["a", "b"]);
         // A deletion forces a sync.
         leader.apply(Action::Delete("b".to_owned()));
@@ -206,7 +206,7 @@ fn damage_is_found_before_a_client_reads_it() {
 }
 
 #[test]
-fn a_leader_proposes_no_change_of_a_page_that_has_rotted() {
+fn leader_does_not_propose_a_corrupt_page() {
     let leader = Leader::with(&["a"]).0;
     let (database, file) = (leader.database("a"), leader.file("a"));
     let checkpoint = "PRAGMA wal_checkpoint(TRUNCATE)";
@@ -214,14 +214,14 @@ fn a_leader_proposes_no_change_of_a_page_that_has_rotted() {
         .client_of("a")
         .execute_batch(checkpoint)
         .expect("checkpoint should succeed");
-    rot(&leader.path("a"));
+    corrupt_row(&leader.path("a"));
     let change = leader.take("a", "INSERT INTO t VALUES (2)", &file.frames);
     assert!(change.is_err_and(|error| error.is_damage()));
     assert_eq!(database.index(), None);
 }
 
 #[test]
-fn a_snapshot_has_only_the_databases_that_its_recipient_lacks() {
+fn snapshot_omits_databases_that_the_recipient_has() {
     let mut leader = Leader::with(&["large", "changed", "deleted"]);
     leader.write("large", &insert(100));
     let mut follower = leader.feed(Replica::new());
@@ -240,14 +240,14 @@ fn a_snapshot_has_only_the_databases_that_its_recipient_lacks() {
 }
 
 #[test]
-fn a_snapshot_that_leaves_out_too_much_is_refused() {
+fn snapshot_that_omits_a_needed_database_is_rejected() {
     let leader = Leader::with(&["a"]);
     let snapshot = leader.snapshot(inventory(&leader.0.machine.shared.databases));
     assert!(send(snapshot, &mut Replica::new()).is_err());
 }
 
 #[test]
-fn the_log_goes_on_after_a_snapshot_whose_files_are_newer_or_deleted() {
+fn log_applies_after_a_snapshot_with_newer_or_deleted_files() {
     let mut leader = Leader::with(&["a", "b"]);
     // The snapshot also contains half of a staged change.
     let [first, last] = staged(leader.0.write(TABLE));
@@ -267,7 +267,7 @@ fn the_log_goes_on_after_a_snapshot_whose_files_are_newer_or_deleted() {
 }
 
 #[test]
-fn a_damaged_snapshot_changes_nothing() {
+fn corrupt_snapshot_changes_nothing() {
     let (leader, mut follower, mut bytes) = (Leader::with(&["a"]), Replica::new(), Vec::new());
     let (index, mut snapshot) = leader.snapshot(Inventory::new());
     snapshot.write_to(&mut bytes).expect("snapshot should be written");
@@ -278,7 +278,7 @@ fn a_damaged_snapshot_changes_nothing() {
 }
 
 #[test]
-fn a_receipt_counts_only_if_its_change_is_made() {
+fn receipt_is_recorded_only_if_its_change_applies() {
     let mut replica = Replica::new();
     let local = replica.machine.local.clone();
     let calls = [(); 3].map(|()| local.receipts.expect());

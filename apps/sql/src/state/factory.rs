@@ -34,7 +34,7 @@ impl Factory {
             false => io::Error::from(error).into(),
         })?;
         machine.local = Arc::clone(&self.local);
-        machine.shared.databases.look_after()?;
+        machine.shared.databases.start_maintenance()?;
         self.current.send_replace(Some(Arc::clone(&machine.shared)));
         Ok(machine)
     }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::files::databases::Databases;
-use crate::files::directory::{CATALOG, flush_file_system, write_whole};
+use crate::files::directory::{CATALOG, flush_file_system, write_atomically};
 use crate::files::pages::PagesError;
 use crate::files::turns::lock;
 use crate::state::catalog::Catalog;
@@ -63,7 +63,7 @@ impl Flushed {
     pub fn write(&self, directory: &Path) -> io::Result<()> {
         let mut bytes = postcard::to_stdvec(self).map_err(io::Error::other)?;
         bytes.extend(xxh3_64(&bytes).to_le_bytes());
-        write_whole(directory, CATALOG, &bytes)
+        write_atomically(directory, CATALOG, &bytes)
     }
 
     fn durable(&self) -> (Position, LibraryState) {

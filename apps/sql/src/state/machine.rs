@@ -117,7 +117,7 @@ impl Machine {
     }
 
     /// After an error, the same action can be applied again.
-    fn carry_out(&mut self, index: u64, now: u64, action: Action) -> Result<Outcome, PagesError> {
+    fn dispatch(&mut self, index: u64, now: u64, action: Action) -> Result<Outcome, PagesError> {
         Ok(match action {
             Action::Stage(progress, pages) => self.stage(now, progress, &pages)?,
             Action::Change(change) => self.change(index, &change)?,
@@ -129,7 +129,7 @@ impl Machine {
             Action::Delete(name) => self.delete(name),
             Action::Listen(replica, port) => {
                 lock(&self.shared.catalog).ports.insert(replica, port);
-                Outcome::Made
+                Outcome::Applied
             }
         })
     }
@@ -141,7 +141,7 @@ impl Machine {
         }
         self.staged.add(progress, pages)?;
         lock(&self.shared.catalog).staged_at = time;
-        Ok(Outcome::Made)
+        Ok(Outcome::Applied)
     }
 
     fn forget_staged(&mut self) {
@@ -186,7 +186,7 @@ impl Machine {
         database.change(pages, record.stamp)?;
         let name = change.name.clone();
         lock(&self.shared.catalog).databases.insert(name, record);
-        Ok(Outcome::Made)
+        Ok(Outcome::Applied)
     }
 
     fn fork(
@@ -225,7 +225,7 @@ impl Machine {
         }
         record.settings = record.settings.with(settings);
         lock(&self.shared.catalog).databases.insert(name, record);
-        Ok(Outcome::Made)
+        Ok(Outcome::Applied)
     }
 
     fn configure(&self, name: String, settings: NewSettings) -> Outcome {
@@ -234,7 +234,7 @@ impl Machine {
             return Outcome::Missing(name);
         };
         record.settings = record.settings.with(settings);
-        Outcome::Made
+        Outcome::Applied
     }
 
     fn delete(&mut self, name: String) -> Outcome {
@@ -242,7 +242,7 @@ impl Machine {
             return Outcome::Missing(name);
         }
         self.is_flush_due = true;
-        Outcome::Made
+        Outcome::Applied
     }
 
     fn snapshot_with(&self, inventory: Box<dyn Fn() -> Inventory + Send>) -> Snapshot {
@@ -306,8 +306,8 @@ impl RawStateMachine for Machine {
         if now.saturating_sub(lock(&self.shared.catalog).staged_at) > STAGED_FOR {
             self.forget_staged();
         }
-        let outcome = self.carry_out(context.index, now, command.action)?;
-        if outcome == Outcome::Made {
+        let outcome = self.dispatch(context.index, now, command.action)?;
+        if outcome == Outcome::Applied {
             self.local.receipts.note(command.receipts);
         }
         Ok(outcome)

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::files::directory::{STAGED, create, files_that_begin};
+use crate::files::directory::{STAGED, create, files_with_prefix};
 use crate::files::pages::{PAGE_BYTES, Page, PagesError};
 
 /// The size of a record in the file: page number, hash and content.
@@ -99,7 +99,7 @@ impl Staged {
     /// # Errors
     /// If the directory cannot be read.
     pub fn earlier_files(&self) -> io::Result<Vec<PathBuf>> {
-        let mut paths = files_that_begin(&self.directory, STAGED)?;
+        let mut paths = files_with_prefix(&self.directory, STAGED)?;
         paths.retain(|path| *path != self.path());
         Ok(paths)
     }

@@ -56,7 +56,7 @@ impl Replica {
         let outcome = self.try_apply(command);
         self.index += 1;
         let position = Position::new(self.index, 1);
-        let is_made = outcome.expect("command should apply") == Outcome::Made;
+        let is_made = outcome.expect("command should apply") == Outcome::Applied;
         let committed = self.machine.commit(position, &LibraryState::default());
         committed.expect("commit should succeed");
         is_made
@@ -218,7 +218,7 @@ const TRANSACTIONS: &[&str] = &[
 ];
 
 #[test]
-fn all_replicas_have_what_a_transaction_has_changed() {
+fn transaction_changes_reach_all_replicas() {
     let (mut here, mut there) = (Replica::new(), Replica::new());
     let plain = Connection::open_in_memory().expect("in-memory database should open");
     for statements in TRANSACTIONS {
@@ -237,7 +237,7 @@ fn all_replicas_have_what_a_transaction_has_changed() {
 }
 
 #[test]
-fn no_change_is_missed_when_the_log_begins_anew() {
+fn no_change_is_missed_after_a_wal_restart() {
     let mut replica = Replica::new();
     let tables = "CREATE TABLE a (x UNIQUE); CREATE TABLE b (x REFERENCES a (x) DEFERRABLE INITIALLY DEFERRED)";
     assert!(replica.apply(&small(replica.write(tables))));
@@ -257,7 +257,7 @@ fn no_change_is_missed_when_the_log_begins_anew() {
 }
 
 #[test]
-fn no_change_is_missed_in_a_log_of_many_pages() {
+fn no_change_is_missed_in_a_large_wal() {
     let mut replica = Replica::new();
     // Each block of the WAL index holds 4,096 page numbers.
     let fill = "CREATE TABLE a (x);
@@ -272,7 +272,7 @@ fn no_change_is_missed_in_a_log_of_many_pages() {
 }
 
 #[test]
-fn no_change_is_missed_after_another_program_has_opened_the_file() {
+fn no_change_is_missed_after_an_external_connection() {
     let mut replica = Replica::new();
     let create = small(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&create));
@@ -288,7 +288,7 @@ fn no_change_is_missed_after_another_program_has_opened_the_file() {
 }
 
 #[test]
-fn a_transaction_whose_changes_cannot_be_found_is_not_taken_for_an_empty_one() {
+fn undetectable_changes_are_not_treated_as_empty() {
     let (mut replica, other) = (Replica::new(), Replica::new());
     assert!(replica.apply(&small(
         replica.write("CREATE TABLE a (x); INSERT INTO a VALUES (1)")
@@ -300,7 +300,7 @@ fn a_transaction_whose_changes_cannot_be_found_is_not_taken_for_an_empty_one() {
 }
 
 #[test]
-fn of_two_changes_to_the_same_state_one_is_made() {
+fn only_one_of_two_conflicting_changes_applies() {
     let mut replica = Replica::new();
     let create = small(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&create));
@@ -313,7 +313,7 @@ fn of_two_changes_to_the_same_state_one_is_made() {
 }
 
 #[test]
-fn a_replica_never_waits_for_a_client() {
+fn apply_rolls_back_a_client_transaction() {
     let mut replica = Replica::new();
     let change = small(replica.write("CREATE TABLE a (x)"));
     let client = Arc::new(std::sync::Mutex::new(replica.client()));
@@ -332,7 +332,7 @@ fn a_replica_never_waits_for_a_client() {
 }
 
 #[test]
-fn who_has_lost_its_turn_at_the_end_proposes_nothing() {
+fn preempted_writer_proposes_nothing() {
     let mut replica = Replica::new();
     let change = small(replica.write("CREATE TABLE a (x)"));
     let client = Arc::new(std::sync::Mutex::new(replica.client()));
@@ -354,7 +354,7 @@ fn who_has_lost_its_turn_at_the_end_proposes_nothing() {
 }
 
 #[test]
-fn databases_without_a_whole_catalog_are_damage() {
+fn corrupt_or_missing_catalog_is_reported_as_corruption() {
     let mut replica = Replica::new();
     assert!(replica.apply(&small(replica.write("CREATE TABLE a (x)"))));
     let (directory, catalog) = (replica.dir.path(), replica.dir.path().join("catalog"));
@@ -410,7 +410,7 @@ fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
 }
 
 #[test]
-fn an_invalid_command_is_refused_also_after_a_restart() {
+fn invalid_command_is_rejected_before_and_after_restart() {
     let mut replica = Replica::new();
     let create = small(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&create));
@@ -432,7 +432,7 @@ fn an_invalid_command_is_refused_also_after_a_restart() {
 }
 
 #[test]
-fn pages_that_sqlite_cannot_parse_stop_no_replica() {
+fn unparsable_pages_do_not_stop_a_replica() {
     let mut replica = Replica::new();
     let right = replica.write("CREATE TABLE a (x)");
     let mut garbage = right.clone();
@@ -453,7 +453,7 @@ fn pages_that_sqlite_cannot_parse_stop_no_replica() {
 }
 
 #[test]
-fn a_replica_with_damaged_staged_pages_stops_instead_of_refusing() {
+fn corrupt_staged_pages_stop_the_replica() {
     let mut replica = Replica::new();
     let [first, last] = staged(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&first));
@@ -521,7 +521,7 @@ fn fork_can_be_retried_after_an_io_error() {
 }
 
 #[test]
-fn only_the_owner_can_read_the_files() {
+fn files_are_private() {
     let files = |directory: &Path| {
         let folders = [directory.to_owned(), directory.join("databases")];
         let files = folders.map(|folder| fs::read_dir(folder).expect("directory should be readable"));

@@ -12,7 +12,7 @@ use crate::state::receipts::Receipt;
 use crate::statements::client::Caller;
 use crate::statements::hrana::{Statements, answer, batch};
 use crate::statements::value;
-use crate::statements::words::Verb;
+use crate::statements::keywords::Verb;
 
 /// One HTTP request to a Hrana endpoint.
 pub struct Call {
@@ -51,7 +51,7 @@ pub enum Requests {
 /// The execution path for a call, guessed from its keywords. It only affects performance, because
 /// every path handles every call correctly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum ExecutionPath {
     /// The call only reads, and leaves no transaction open.
     Reader,
     /// The call writes, and leaves no transaction open.
@@ -78,7 +78,7 @@ impl Requests {
     }
 
     /// Returns the preferred execution path.
-    pub fn way(&self) -> Way {
+    pub fn way(&self) -> ExecutionPath {
         let verbs = match self {
             Self::Pipeline(body) => body.requests.iter().flat_map(verbs).collect(),
             Self::Cursor(body) => verbs_of_batch(&body.batch),
@@ -86,15 +86,15 @@ impl Requests {
         let has = |verb| verbs.contains(&verb);
         let stays_open = has(Verb::Begin) && !has(Verb::Commit);
         match () {
-            () if self.baton().is_some() || stays_open => Way::Session,
-            () if has(Verb::Write) || has(Verb::Define) => Way::Writer,
-            () if has(Verb::Other) => Way::Session,
-            () => Way::Reader,
+            () if self.baton().is_some() || stays_open => ExecutionPath::Session,
+            () if has(Verb::Write) || has(Verb::Define) => ExecutionPath::Writer,
+            () if has(Verb::Other) => ExecutionPath::Session,
+            () => ExecutionPath::Reader,
         }
     }
 
     /// Executes all requests.
-    pub fn carry_out(&self, session: &mut impl Statements) -> Results {
+    pub fn dispatch(&self, session: &mut impl Statements) -> Results {
         match self {
             Self::Pipeline(body) => {
                 let results = body.requests.iter().map(|request| answer(session, request));

@@ -17,7 +17,7 @@ use crate::files::turns::lock;
 use crate::statements::change::roll_back;
 use crate::statements::counters::Counters;
 use crate::statements::sandbox::{self, is_refused_call, refusal};
-use crate::statements::words::{Verb, is_read_only_begin};
+use crate::statements::keywords::{Verb, is_read_only_begin};
 
 /// The maximum size of a string, blob or row. No request or response could carry a larger one.
 const VALUE_BYTES_MAX: i32 = 64 << 20;
@@ -57,7 +57,7 @@ pub enum Kind {
 
 /// The properties of a statement, as reported by SQLite's authorizer during preparation.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct StatementInfo {
     /// The effect on the transaction.
     pub kind: Kind,
     /// Whether it may write to the database.
@@ -81,9 +81,9 @@ pub struct Prepared<'a> {
     /// The connection on which it will run.
     pub connection: &'a Connection,
     /// The statement.
-    pub statement: Held<'a>,
+    pub statement: StatementHandle<'a>,
     /// The statement's properties.
-    pub seen: Seen,
+    pub seen: StatementInfo,
 }
 
 /// Disables or enables writes. Only a connection that holds a turn may write, because the state
@@ -108,14 +108,14 @@ pub fn end_snapshot(connection: &Connection) {
 }
 
 /// A prepared statement.
-pub enum Held<'a> {
+pub enum StatementHandle<'a> {
     /// A statement that is finalized after use.
     Once(Statement<'a>),
     /// A statement from the connection's cache.
     Kept(CachedStatement<'a>),
 }
 
-impl<'a> Deref for Held<'a> {
+impl<'a> Deref for StatementHandle<'a> {
     type Target = Statement<'a>;
 
     fn deref(&self) -> &Statement<'a> {
@@ -126,7 +126,7 @@ impl<'a> Deref for Held<'a> {
     }
 }
 
-impl DerefMut for Held<'_> {
+impl DerefMut for StatementHandle<'_> {
     fn deref_mut(&mut self) -> &mut Self::Target {
         match self {
             Self::Once(statement) => statement,
@@ -155,7 +155,7 @@ pub struct Client {
 pub struct Watched(Mutex<Watch>);
 
 struct Watch {
-    seen: Seen,
+    seen: StatementInfo,
     is_client: bool,
     refuses_all: bool,
     statement_max: Duration,
@@ -166,7 +166,7 @@ struct Watch {
     is_aborted: bool,
     /// The properties of earlier statements, because the authorizer does not run for cached ones.
     /// They are valid for one schema version.
-    known: HashMap<String, Seen>,
+    known: HashMap<String, StatementInfo>,
     schema_version: u64,
     /// Whether the schema or a setting may have changed. If so, the connection caches no statements
     /// and is not reused.
@@ -192,7 +192,7 @@ impl Client {
         // Block local commits, because changes take effect only through the Raft log.
         connection.commit_hook(Some(|| true))?;
         let watched = Arc::new(Watched(Mutex::new(Watch {
-            seen: Seen::default(),
+            seen: StatementInfo::default(),
             is_client: false,
             refuses_all: false,
             statement_max: Duration::ZERO,
@@ -261,8 +261,8 @@ impl Watched {
     }
 
     /// Returns whether the client has disconnected.
-    pub fn has_caller_left(&self) -> bool {
-        lock(&self.0).has_caller_left()
+    pub fn is_canceled(&self) -> bool {
+        lock(&self.0).is_canceled()
     }
 
     /// Returns whether the connection is at this schema version, and no statement has changed the
@@ -325,7 +325,7 @@ impl Watched {
         let mut prepared = match known {
             Some(seen) => Prepared {
                 connection,
-                statement: Held::Kept(self.for_client(|| connection.prepare_cached(sql))?),
+                statement: StatementHandle::Kept(self.for_client(|| connection.prepare_cached(sql))?),
                 seen,
             },
             None => {
@@ -377,7 +377,7 @@ impl Watched {
         connection: &'a Connection,
         prepare: impl FnOnce() -> rusqlite::Result<Option<Statement<'a>>>,
     ) -> Result<Option<Prepared<'a>>, Failure> {
-        lock(&self.0).seen = Seen::default();
+        lock(&self.0).seen = StatementInfo::default();
         let statement = self.for_client(prepare);
         let mut seen = lock(&self.0).seen.clone();
         if let Some(refusal) = seen.refusal {
@@ -388,7 +388,7 @@ impl Watched {
         };
         if statement.is_explain() != 0 {
             // The authorizer reported the explained statement, which does not run.
-            seen = Seen::default();
+            seen = StatementInfo::default();
         } else {
             seen.writes |= !statement.readonly();
         }
@@ -397,28 +397,28 @@ impl Watched {
         seen.inserts &= seen.changes;
         Ok(Some(Prepared {
             connection,
-            statement: Held::Once(statement),
+            statement: StatementHandle::Once(statement),
             seen,
         }))
     }
 }
 
 impl Watch {
-    fn has_caller_left(&self) -> bool {
+    fn is_canceled(&self) -> bool {
         self.caller
             .as_ref()
             .is_some_and(|caller| caller.strong_count() == 0)
     }
 
     fn is_over(&self) -> bool {
-        self.until < Instant::now() || self.has_caller_left()
+        self.until < Instant::now() || self.is_canceled()
     }
 
     fn must_end(&self) -> bool {
         self.is_client && (self.is_aborted || self.is_over())
     }
 
-    fn learn(&mut self, sql: &str, seen: &Seen) {
+    fn learn(&mut self, sql: &str, seen: &StatementInfo) {
         if self.known.len() >= 2 * KEPT.0 {
             self.known.clear();
         }

@@ -24,7 +24,7 @@ pub mod streams;
 pub mod value;
 #[cfg(test)]
 mod value_tests;
-mod words;
+mod keywords;
 pub mod writer;
 #[cfg(test)]
 mod writer_tests;
@@ -47,7 +47,7 @@ const THREADS: usize = 256;
 const BACKUPS: usize = 4;
 
 /// The queues and statistics that the clients of one database share.
-pub struct Traffic {
+pub struct ClientQueues {
     /// The calls that are waiting for the writer.
     pub writes: writer::Queue,
     /// One permit per concurrent reader.
@@ -61,7 +61,7 @@ pub struct Traffic {
     pub statistics: Arc<statistics::Statistics>,
 }
 
-impl Default for Traffic {
+impl Default for ClientQueues {
     fn default() -> Self {
         Self {
             writes: writer::Queue::default(),
@@ -75,7 +75,7 @@ impl Default for Traffic {
     }
 }
 
-impl Traffic {
+impl ClientQueues {
     /// Waits until this database may use another thread. The thread must hold the permit.
     pub async fn wait_for_thread(&self) -> OwnedSemaphorePermit {
         let permit = Arc::clone(&self.threads).acquire_owned().await;

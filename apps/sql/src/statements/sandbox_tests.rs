@@ -20,7 +20,7 @@ impl Database {
 }
 
 #[test]
-fn no_statement_reads_or_sets_an_address_in_memory() {
+fn statements_cannot_access_function_pointers() {
     let database = Database::new();
     for (sql, text) in [
         ("SELECT fts3_tokenizer(?)", "simple"),
@@ -37,7 +37,7 @@ fn no_statement_reads_or_sets_an_address_in_memory() {
 
 /// A new SQLite version may add more such functions.
 #[test]
-fn all_functions_that_sqlite_marks_as_dangerous_are_refused() {
+fn direct_only_functions_are_denied() {
     const DIRECT_ONLY: u32 = 0x8_0000;
     let plain = Connection::open_in_memory().expect("in-memory database should open");
     let list = "SELECT name, abs(narg) FROM pragma_function_list WHERE flags & ?";
@@ -56,7 +56,7 @@ fn all_functions_that_sqlite_marks_as_dangerous_are_refused() {
 }
 
 #[test]
-fn no_statement_opens_another_file() {
+fn statements_cannot_open_other_files() {
     let (database, dir) = (Database::new(), tempfile::tempdir().expect("temp dir should be created"));
     let file = format!("file:{}/other?mode=rwc", dir.path().display());
     for sql in ["ATTACH ? AS other", "ATTACH ? || '' AS other", "DETACH ?"] {
@@ -67,7 +67,7 @@ fn no_statement_opens_another_file() {
 }
 
 #[test]
-fn no_statement_writes_a_page_or_the_schema_directly() {
+fn statements_cannot_write_pages_or_the_schema_directly() {
     let database = Database::new();
     for sql in [
         "UPDATE sqlite_dbpage SET data = zeroblob(4096) WHERE pgno = 2",
@@ -80,7 +80,7 @@ fn no_statement_writes_a_page_or_the_schema_directly() {
 }
 
 #[test]
-fn a_view_that_checks_itself_does_not_overflow_the_stack() {
+fn recursive_rtreecheck_does_not_overflow_the_stack() {
     let database = Database::new();
     let mut client = database.session();
     let views = "CREATE TABLE r_rowid (a, b); CREATE VIEW r AS SELECT rtreecheck('r'), 1, 2;
@@ -90,7 +90,7 @@ fn a_view_that_checks_itself_does_not_overflow_the_stack() {
 }
 
 #[test]
-fn a_pattern_with_many_wildcards_does_not_overflow_the_stack() {
+fn long_wildcard_pattern_does_not_overflow_the_stack() {
     let database = Database::new();
     let mut client = database.session();
     for (operator, part) in [("LIKE", "%a"), ("GLOB", "*a")] {
@@ -107,7 +107,7 @@ fn a_pattern_with_many_wildcards_does_not_overflow_the_stack() {
 }
 
 #[test]
-fn searches_work_also_in_views_and_triggers() {
+fn full_text_search_works_in_views_and_triggers() {
     let database = Database::new();
     let mut client = database.session();
     for module in ["fts4", "FTS5"] {
@@ -127,7 +127,7 @@ fn searches_work_also_in_views_and_triggers() {
 }
 
 #[test]
-fn only_the_first_statement_of_a_text_is_prepared() {
+fn only_the_first_statement_is_prepared() {
     let database = Database::new();
     database.call(&["CREATE TABLE c (x CHECK (x > 0))"]);
     for sql in [
@@ -142,7 +142,7 @@ fn only_the_first_statement_of_a_text_is_prepared() {
 
 /// Such a lock would block the state machine, and with it all other databases.
 #[test]
-fn no_statement_takes_the_lock_for_writes_without_a_turn() {
+fn write_lock_requires_a_turn() {
     let database = Database::new();
     let mut client = database.session();
     let fill = "CREATE VIRTUAL TABLE f USING fts4(x); INSERT INTO f VALUES ('a'); INSERT INTO f VALUES ('b');

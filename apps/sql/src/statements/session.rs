@@ -14,7 +14,7 @@ use crate::statements::change::{self, roll_back, take};
 use crate::statements::client::{Caller, Client, Kind, Prepared, has_snapshot, set_read_only};
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::pool::Role;
-use crate::statements::words::is_deletion;
+use crate::statements::keywords::is_deletion;
 
 /// A client's connection and transaction state.
 pub struct Session {
@@ -105,8 +105,8 @@ impl Session {
     }
 
     /// Returns whether the client of the current call has disconnected.
-    pub fn has_caller_left(&self) -> bool {
-        self.client.watched.has_caller_left()
+    pub fn is_canceled(&self) -> bool {
+        self.client.watched.is_canceled()
     }
 
     /// Returns whether the session has no state worth keeping: no transaction, stored SQL or
@@ -122,7 +122,7 @@ impl Session {
     }
 
     /// Rolls back the open transaction, if any. The client's next statement then fails.
-    pub fn give_up(&mut self) {
+    pub fn abort_transaction(&mut self) {
         roll_back(&lock(&self.client.connection));
         if let Some(transaction) = &mut self.transaction {
             transaction.writes = None;
@@ -140,7 +140,7 @@ impl Session {
         connection: &'a Connection,
         prepare: impl FnOnce() -> Result<Option<Prepared<'a>>, Failure>,
     ) -> Result<Option<Prepared<'a>>, Failure> {
-        if self.has_caller_left() {
+        if self.is_canceled() {
             return Err(Failure::new("SQLITE_INTERRUPT", "client disconnected"));
         }
         self.client.watched.complete_abort(connection);
@@ -196,7 +196,7 @@ impl Session {
     /// Executes a statement, and refines its error if it fails.
     fn run<T: Default>(&mut self, prepared: Prepared<'_>, run: Run<'_, T>) -> Result<T, Failure> {
         self.admit(&prepared)?;
-        let result = self.carry_out(prepared, run);
+        let result = self.dispatch(prepared, run);
         let failure = |failure| self.client.watched.explain(failure).suspect(&self.file);
         result.map_err(failure)
     }
@@ -213,7 +213,7 @@ impl Session {
         }
     }
 
-    fn carry_out<T: Default>(
+    fn dispatch<T: Default>(
         &mut self,
         mut prepared: Prepared<'_>,
         run: Run<'_, T>,
@@ -413,7 +413,7 @@ impl Statements for Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.give_up();
+        self.abort_transaction();
         if !self.has_written && self.client.watched.is_usual_at(self.file.schema_version()) {
             self.file.pool.put(self.client.clone(), Role::Reader);
         }

@@ -21,7 +21,7 @@ use crate::address::free_address;
 use crate::failure::Failure;
 use crate::files::database;
 use crate::files::open::OpenFile;
-use crate::http::{Site, SiteOptions};
+use crate::http::{Api, ApiOptions};
 use crate::service::Service;
 use crate::state::catalog::DEFAULT;
 use crate::state::command::Command;
@@ -54,17 +54,17 @@ pub fn parse<T: Args + FromArgMatches>(flags: &[&str]) -> T {
 
 impl Database {
     pub fn new() -> Self {
-        Self::with(SiteOptions::default())
+        Self::with(ApiOptions::default())
     }
 
-    pub fn with(site: SiteOptions) -> Self {
+    pub fn with(api: ApiOptions) -> Self {
         let dir = tempfile::tempdir().expect("temp dir should be created");
         let runtime = Runtime::new().expect("runtime should start");
         let options = options_in(dir.path());
         let started = runtime.block_on(async { Service::start(&options) });
         let service = started.expect("replica should start");
         let database = Self {
-            pages: runtime.block_on(async { Site::new(Arc::clone(&service), site).pages() }),
+            pages: runtime.block_on(async { Api::new(Arc::clone(&service), api).pages() }),
             service,
             runtime,
             _dir: dir,
@@ -167,13 +167,13 @@ pub fn code(session: &mut Session, sql: &str) -> Option<&'static str> {
 }
 
 #[test]
-fn a_transaction_that_was_taken_back_does_not_go_on_without_its_beginning() {
+fn rolled_back_transaction_does_not_continue() {
     let database = Database::new();
     let mut client = database.session();
     for sql in ["BEGIN", "INSERT INTO t VALUES (1)"] {
         assert_eq!(code(&mut client, sql), None);
     }
-    client.give_up();
+    client.abort_transaction();
     for sql in ["INSERT INTO t VALUES (2)", "SELECT x FROM t", "COMMIT"] {
         assert_eq!(code(&mut client, sql), Some("SQLITE_BUSY"), "{sql}");
     }
@@ -184,7 +184,7 @@ fn a_transaction_that_was_taken_back_does_not_go_on_without_its_beginning() {
 }
 
 #[test]
-fn who_has_read_an_old_state_commits_nothing() {
+fn write_after_an_outdated_read_is_rejected() {
     let database = Database::new();
     let mut client = database.session();
     assert_eq!(code(&mut client, "BEGIN"), None);
@@ -199,7 +199,7 @@ fn who_has_read_an_old_state_commits_nothing() {
 }
 
 #[test]
-fn rows_that_others_refer_to_are_looked_for_at_the_end() {
+fn deferred_foreign_keys_are_checked_at_commit() {
     let database = Database::new();
     let mut client = database.session();
     let create = "CREATE TABLE r (t REFERENCES k (id) DEFERRABLE INITIALLY DEFERRED)";
@@ -229,7 +229,7 @@ fn rows_that_others_refer_to_are_looked_for_at_the_end() {
 }
 
 #[test]
-fn a_statement_without_a_transaction_is_one() {
+fn autocommit_statement_is_atomic() {
     let database = Database::new();
     let mut client = database.session();
     // This fails at the third row.
@@ -241,7 +241,7 @@ fn a_statement_without_a_transaction_is_one() {
 }
 
 #[test]
-fn a_request_for_stale_reads_writes_nothing() {
+fn stale_read_request_cannot_write() {
     let database = Database::new();
     let mut client = database.session_with(Freshness::Stale);
     assert_eq!(ask(&mut client, "SELECT count(*) FROM t"), Ok(vec![0]));
@@ -251,7 +251,7 @@ fn a_request_for_stale_reads_writes_nothing() {
 }
 
 #[test]
-fn each_statement_of_a_migration_sees_the_schema_of_the_one_before() {
+fn each_migration_statement_sees_the_previous_schema() {
     let database = Database::new();
     let mut client = database.session();
     for migration in [
@@ -266,7 +266,7 @@ fn each_statement_of_a_migration_sees_the_schema_of_the_one_before() {
 }
 
 #[test]
-fn answers_have_the_columns_and_indexes_of_the_newest_schema() {
+fn results_use_the_latest_schema() {
     let results = Database::new().call(&[
         "ALTER TABLE t ADD COLUMN y",
         "SELECT * FROM t",
@@ -278,7 +278,7 @@ fn answers_have_the_columns_and_indexes_of_the_newest_schema() {
 }
 
 #[test]
-fn a_transaction_sees_the_schema_that_others_have_made_before_its_first_read() {
+fn transaction_sees_schema_changes_before_its_first_read() {
     let database = Database::new();
     let (mut client, mut other) = (database.session(), database.session());
     assert_eq!(client.execute_all("SELECT * FROM t; BEGIN"), Ok(()));
@@ -292,7 +292,7 @@ fn a_transaction_sees_the_schema_that_others_have_made_before_its_first_read() {
 }
 
 #[test]
-fn a_committed_table_is_found_before_the_replica_has_applied_it() {
+fn read_waits_for_a_committed_but_unapplied_table() {
     let database = Database::new();
     let service = &database.service;
     // A leader passes one read barrier before its first request.
@@ -327,7 +327,7 @@ fn a_committed_table_is_found_before_the_replica_has_applied_it() {
 }
 
 #[test]
-fn a_failed_statement_keeps_the_rows_that_sqlite_keeps() {
+fn failed_statement_keeps_the_same_rows_as_sqlite() {
     let database = Database::new();
     let plain = Connection::open_in_memory().expect("in-memory database should open");
     let mut client = database.session();
@@ -353,17 +353,17 @@ fn a_failed_statement_keeps_the_rows_that_sqlite_keeps() {
 }
 
 #[test]
-fn a_transaction_that_was_taken_back_does_not_blame_its_missing_table() {
+fn rolled_back_transaction_reports_busy_instead_of_a_missing_table() {
     let database = Database::new();
     let mut client = database.session();
     assert_eq!(client.execute_all("BEGIN; CREATE TABLE n (x)"), Ok(()));
-    client.give_up();
+    client.abort_transaction();
     let inserted = code(&mut client, "INSERT INTO n VALUES (1)");
     assert_eq!(inserted, Some("SQLITE_BUSY"));
 }
 
 #[test]
-fn only_a_statement_that_changes_rows_counts_them() {
+fn only_row_changes_are_counted() {
     let database = Database::new();
     database.call(&[
         "CREATE TABLE n (x)",
@@ -383,7 +383,7 @@ fn only_a_statement_that_changes_rows_counts_them() {
 }
 
 #[test]
-fn nothing_temporary_is_accepted() {
+fn temporary_objects_are_denied() {
     let database = Database::new();
     for sql in [
         "CREATE TEMP TABLE n (x)",
@@ -401,7 +401,7 @@ fn nothing_temporary_is_accepted() {
 }
 
 #[test]
-fn an_explained_statement_is_not_carried_out() {
+fn explained_statement_is_not_executed() {
     let database = Database::new();
     let results = database.call(&[
         "EXPLAIN BEGIN IMMEDIATE",
@@ -423,7 +423,7 @@ fn an_explained_statement_is_not_carried_out() {
 }
 
 #[test]
-fn a_page_that_rots_while_the_replica_runs_is_no_fault_of_the_statement() {
+fn runtime_corruption_is_reported_as_database_damaged() {
     let database = Database::new();
     let path = &database.file().stored.path;
     let other = Connection::open(path).expect("connection should open");

@@ -17,7 +17,7 @@ use crate::statements::change;
 use crate::statements::client::{Kind, Prepared, Watched};
 use crate::statements::ffi::{has_broken_foreign_keys, set_last_insert_rowid};
 use crate::statements::hrana::{Run, Statements, Stream};
-use crate::statements::words::Verb;
+use crate::statements::keywords::Verb;
 
 /// The time limit for a statement while other calls are waiting for their commit.
 const BUDGET: Duration = Duration::from_millis(50);
@@ -55,7 +55,7 @@ pub struct Answer {
 }
 
 /// The state of a running call.
-struct Guest<'a> {
+struct GroupMember<'a> {
     shared: SharedTransaction<'a>,
     stream: Stream,
     /// Whether the client has begun a transaction. `is_read_only` applies to that transaction.
@@ -80,7 +80,7 @@ impl SharedTransaction<'_> {
             false => (None, self.statement_max.min(BUDGET)),
         };
         self.watched.work_for(caller, time);
-        let mut guest = Guest {
+        let mut guest = GroupMember {
             shared: self,
             stream: Stream::new(self.database),
             in_transaction: false,
@@ -91,7 +91,7 @@ impl SharedTransaction<'_> {
         };
         guest.own("SAVEPOINT call");
         set_last_insert_rowid(self.connection, 0);
-        let results = call.requests.carry_out(&mut guest);
+        let results = call.requests.dispatch(&mut guest);
         guest.finish()?;
         Ok(Answer {
             body: results.into_bytes(None),
@@ -100,7 +100,7 @@ impl SharedTransaction<'_> {
     }
 }
 
-impl Guest<'_> {
+impl GroupMember<'_> {
     /// Runs a savepoint statement. If it fails, the transaction's contents are unknown, so it is
     /// rolled back.
     fn own(&mut self, sql: &str) {
@@ -130,7 +130,7 @@ impl Guest<'_> {
         self.exit.map_or(Ok(()), Err)
     }
 
-    fn carry_out<T: Default>(
+    fn dispatch<T: Default>(
         &mut self,
         mut prepared: Prepared<'_>,
         run: Run<'_, T>,
@@ -159,10 +159,10 @@ impl Guest<'_> {
 
     fn after_statement(&mut self, failure: Option<&Failure>) {
         let is_interrupted = failure.is_some_and(|failure| failure.code == "SQLITE_INTERRUPT");
-        let is_taken_back = self.shared.connection.is_autocommit();
+        let is_rolled_back = self.shared.connection.is_autocommit();
         if is_interrupted && !self.shared.is_alone {
             self.leave(Exit::Alone);
-        } else if is_taken_back && !is_interrupted || failure.is_some_and(Failure::is_corrupt) {
+        } else if is_rolled_back && !is_interrupted || failure.is_some_and(Failure::is_corrupt) {
             // `OR ROLLBACK` rolls back the whole transaction, and so may a full database.
             self.leave(Exit::Session);
         } else if !self.in_transaction {
@@ -191,7 +191,7 @@ impl Guest<'_> {
     }
 }
 
-impl Statements for Guest<'_> {
+impl Statements for GroupMember<'_> {
     fn execute<T: Default>(&mut self, sql: &str, run: Run<'_, T>) -> Result<T, Failure> {
         let SharedTransaction {
             connection,
@@ -201,7 +201,7 @@ impl Statements for Guest<'_> {
         if let Some(exit) = self.exit {
             return Err(self.leave(exit));
         }
-        if connection.is_autocommit() || watched.has_caller_left() {
+        if connection.is_autocommit() || watched.is_canceled() {
             self.roll_back();
             let text = "an earlier statement of this request was interrupted, or the client disconnected";
             return Err(Failure::new("SQLITE_INTERRUPT", text));
@@ -215,7 +215,7 @@ impl Statements for Guest<'_> {
             Err(failure) if failure.code == "SQLITE_INTERRUPT" && !self.shared.is_alone => {
                 Err(self.leave(Exit::Alone))
             }
-            prepared => self.carry_out(prepared?, run),
+            prepared => self.dispatch(prepared?, run),
         }
     }
 

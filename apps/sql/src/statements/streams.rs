@@ -14,7 +14,7 @@ use crate::statements::session::Session;
 /// writers.
 const TURN: Duration = Duration::from_secs(2);
 /// The idle timeout for a session.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between timeout checks.
 const INTERVAL: Duration = Duration::from_millis(100);
 
@@ -52,9 +52,9 @@ impl Streams {
             ticks.tick().await;
             lock(&self.waiting).retain(|_, stream| {
                 if stream.since.elapsed() > TURN && stream.session.writes() {
-                    stream.session.give_up();
+                    stream.session.abort_transaction();
                 }
-                stream.since.elapsed() < PATIENCE && stream.is_current()
+                stream.since.elapsed() < TIMEOUT && stream.is_current()
             });
         }
     }
@@ -84,7 +84,7 @@ impl Streams {
     /// its client has disconnected.
     pub fn put(&self, mut session: Session) -> Option<String> {
         session.end_call();
-        if session.has_caller_left() || session.is_like_new() {
+        if session.is_canceled() || session.is_like_new() {
             return None;
         }
         let baton = format!("{:032x}", rand::random::<u128>());

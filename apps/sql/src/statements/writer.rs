@@ -136,7 +136,7 @@ enum Ending {
     /// The index of the base state and the written pages, which are empty if no call wrote.
     Written(u64, Vec<Page>),
     /// A call that exited has rolled back the whole transaction.
-    TakenBack,
+    RolledBack,
     /// The written pages could not be read.
     Failed(Failure),
 }
@@ -168,10 +168,10 @@ impl Writer {
         // If the state machine has taken the turn, any statement may have been interrupted.
         let ending = match turn.end_writing() {
             true => ending?,
-            false => Ending::Failed(Failure::overtaken()),
+            false => Ending::Failed(Failure::outdated()),
         };
         file.pool.put(client, Role::Writer);
-        self.send_away(group.left);
+        self.reroute(group.left);
         self.end(&file, ending, group.stayed);
         Ok(())
     }
@@ -182,7 +182,7 @@ impl Writer {
                 let outcome = self.commit(file, base, pages, &calls);
                 self.answer(calls, &outcome);
             }
-            Ending::TakenBack => self.run_again(calls, |_| {}),
+            Ending::RolledBack => self.run_again(calls, |_| {}),
             // One of the calls may be the cause, so retry each one alone.
             Ending::Failed(_) if calls.len() > 1 => self.run_again(calls, |queued| queued.is_alone = true),
             Ending::Failed(failure) => self.answer(calls, &Err(failure)),
@@ -211,7 +211,7 @@ impl Writer {
         };
         self.run_calls(shared, group);
         if connection.is_autocommit() && !group.left.is_empty() {
-            return Ok(Ending::TakenBack);
+            return Ok(Ending::RolledBack);
         }
         if group.stayed.iter().all(|(_, answer)| !answer.has_written) {
             return Ok(Ending::Written(base, Vec::new()));
@@ -260,12 +260,12 @@ impl Writer {
         self.service.catch_up()?;
         match self.service.record(&self.database)?.stamp.index <= base {
             true => Ok(()),
-            false => Err(PagesError::Overtaken.into()),
+            false => Err(PagesError::Outdated.into()),
         }
     }
 
     fn answer(&self, calls: Vec<(Waiting, Answer)>, outcome: &Result<(), Failure>) {
-        let is_overtaken = *outcome == Err(Failure::overtaken());
+        let is_overtaken = *outcome == Err(Failure::outdated());
         let may_repeat = |entry: &(Waiting, Answer)| is_overtaken && entry.0.conflicts < CONFLICTS_MAX;
         let (again, ended): (Vec<_>, _) = calls.into_iter().partition(may_repeat);
         self.run_again(again, |call| call.conflicts += 1);
@@ -280,7 +280,7 @@ impl Writer {
         self.database.traffic.writes.put_back(calls.into_iter());
     }
 
-    fn send_away(&self, calls: Vec<(Waiting, Exit)>) {
+    fn reroute(&self, calls: Vec<(Waiting, Exit)>) {
         for (mut call, exit) in calls.into_iter().rev() {
             call.is_alone = true;
             match exit {

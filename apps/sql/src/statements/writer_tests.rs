@@ -51,7 +51,7 @@ fn codes(calls: &[Vec<Value>]) -> Vec<Option<&str>> {
 }
 
 #[test]
-fn waiting_statements_and_transactions_share_an_entry() {
+fn queued_calls_share_an_entry() {
     let database = Database::new();
     database.call(&["CREATE UNIQUE INDEX i ON t (x)"]);
     let (results, entries) = database.together(&[
@@ -73,7 +73,7 @@ fn waiting_statements_and_transactions_share_an_entry() {
 }
 
 #[test]
-fn a_transaction_that_is_taken_back_leaves_the_others() {
+fn rollback_does_not_affect_other_calls() {
     let database = Database::new();
     database.call(&["CREATE TABLE s (x INTEGER) STRICT"]);
     let (results, _) = database.together(&[
@@ -101,7 +101,7 @@ fn a_transaction_that_is_taken_back_leaves_the_others() {
 }
 
 #[test]
-fn no_client_supplies_the_parent_row_of_another() {
+fn foreign_key_is_not_satisfied_by_another_client() {
     let database = Database::new();
     database.call(&[
         "CREATE TABLE parent (id INTEGER PRIMARY KEY)",
@@ -128,7 +128,7 @@ fn no_client_supplies_the_parent_row_of_another() {
 }
 
 #[test]
-fn who_takes_back_the_whole_transaction_loses_only_its_own_rows() {
+fn full_rollback_loses_only_its_own_rows() {
     let database = Database::new();
     database.call(&[
         "CREATE UNIQUE INDEX i ON t (x)",
@@ -147,7 +147,7 @@ fn who_takes_back_the_whole_transaction_loses_only_its_own_rows() {
 }
 
 #[test]
-fn no_client_sees_the_row_id_or_the_count_of_another() {
+fn row_ids_and_change_counts_are_isolated() {
     let database = Database::new();
     database.call(&["CREATE UNIQUE INDEX i ON t (x)"]);
     let (results, _) = database.together(&[
@@ -164,7 +164,7 @@ fn no_client_sees_the_row_id_or_the_count_of_another() {
 }
 
 #[test]
-fn no_client_gets_the_settings_of_another() {
+fn connection_settings_are_isolated() {
     let database = Database::new();
     let like = "INSERT INTO t VALUES ('a' LIKE 'A')";
     database.together(&[&[like], &["PRAGMA case_sensitive_like = ON", like], &[like]]);
@@ -174,7 +174,7 @@ fn no_client_gets_the_settings_of_another() {
 }
 
 #[test]
-fn a_slow_statement_goes_on_alone_and_ends_at_the_limit_of_its_database() {
+fn slow_statement_runs_alone_until_its_timeout() {
     let database = Database::new();
     let config = json!({ "statement_timeout_ms": 1_000 }).to_string();
     assert_eq!(
@@ -201,7 +201,7 @@ fn a_slow_statement_goes_on_alone_and_ends_at_the_limit_of_its_database() {
 }
 
 #[test]
-fn what_was_learned_about_a_statement_ends_with_the_schema() {
+fn statement_cache_is_invalidated_by_schema_changes() {
     let database = Database::new();
     let insert: &[&str] = &["INSERT INTO t (x) VALUES (0)"];
     database.together(&[insert, insert, insert]);
@@ -221,7 +221,7 @@ fn what_was_learned_about_a_statement_ends_with_the_schema() {
 }
 
 #[test]
-fn a_call_that_changes_nothing_has_seen_the_newest_state() {
+fn no_op_write_sees_the_latest_state() {
     let database = Database::new();
     let service = &database.service;
     // A leader passes one read barrier before its first request.

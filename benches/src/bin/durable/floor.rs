@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use little_raft_benches::median;
 
-const ASKED: &str = "be-floor";
+const SUBCOMMAND: &str = "be-floor";
 const PROCESSES: usize = 3;
 const TRIP_BYTES: usize = 64;
 const WRITE_BYTES: usize = 4096;
@@ -80,7 +80,7 @@ impl Probe {
     fn start(dir: &Path, at: usize) -> Self {
         let program = std::env::current_exe().expect("current executable should have a path");
         let mut process = Command::new(program)
-            .arg(ASKED)
+            .arg(SUBCOMMAND)
             .arg(dir.join(at.to_string()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -115,10 +115,10 @@ impl Probe {
 
 /// If this process was started as a probe, runs the probe until stdin is closed and then exits.
 /// Otherwise, returns immediately.
-pub fn be_probe_if_asked() {
+pub fn run_probe_if_child() {
     let words: Vec<String> = std::env::args().skip(1).collect();
     if let [asked, path] = &words[..]
-        && asked == ASKED
+        && asked == SUBCOMMAND
     {
         probe(Path::new(path)).expect("probe failed");
         std::process::exit(0);

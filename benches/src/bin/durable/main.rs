@@ -10,15 +10,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use floor::Floor;
-use little_raft_benches::{Bound, Group, Options, Pace, Report, Spread, be_replica_if_asked};
+use little_raft_benches::{Bound, Group, Options, WriteStats, Report, Spread, run_replica_if_child};
 
 const BAR: f64 = 2.5;
 /// The numbers of concurrent clients. Each has one write in flight.
 const CLIENTS: [u64; 3] = [1, 64, 256];
 
 fn main() -> ExitCode {
-    be_replica_if_asked();
-    floor::be_probe_if_asked();
+    run_replica_if_child();
+    floor::run_probe_if_child();
     let options = Options::from_command_line();
     let rounds: usize = options.or("--rounds", 35);
     // The rounds are short, so that the write and the lower bound are measured under the same conditions.
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     report.finish()
 }
 
-fn tell(report: &mut Report, floors: &[floor::Round], paces: &[Vec<Pace>]) {
+fn tell(report: &mut Report, floors: &[floor::Round], paces: &[Vec<WriteStats>]) {
     let of = |pick: fn(&floor::Round) -> f64| floors.iter().map(pick).collect::<Vec<f64>>();
     let floor = of(|round| round.both_us);
     report.figure(
@@ -56,7 +56,7 @@ fn tell(report: &mut Report, floors: &[floor::Round], paces: &[Vec<Pace>]) {
     );
     report.figure("floor: both", "us", Spread::of(&floor));
     for (clients, paces) in CLIENTS.iter().zip(paces) {
-        let of = |pick: fn(&Pace) -> f64| paces.iter().map(pick).collect::<Vec<f64>>();
+        let of = |pick: fn(&WriteStats) -> f64| paces.iter().map(pick).collect::<Vec<f64>>();
         let name = |what: &str| format!("{clients} clients: {what}");
         report.figure(
             &name("acknowledged"),

@@ -7,13 +7,13 @@ use ring::digest::{SHA256, digest};
 use crate::Archive;
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
-use crate::history::{Branch, Origin};
-use crate::names::{HISTORIES, HistoryId};
+use crate::timeline::{Branch, Origin};
+use crate::names::{TIMELINES_DIR, TimelineId};
 
 impl Archive {
     /// Allows restores without write access, by not recording the new cluster's timeline.
     ///
-    /// Restore every member to the same [`Moment`](crate::Moment). The cluster id is derived from
+    /// Restore every member to the same [`RecoveryTarget`](crate::RecoveryTarget). The cluster id is derived from
     /// the restored state, so members with different states reject each other.
     pub fn read_only(mut self) -> Self {
         self.bucket.is_read_only = true;
@@ -38,7 +38,7 @@ impl Archive {
         if bucket.is_read_only || bucket.folders("")?.is_empty() {
             return Ok(());
         }
-        let name = format!("{HISTORIES}/write-check");
+        let name = format!("{TIMELINES_DIR}/write-check");
         let written = bucket.write(&name, &[], PutMode::Create);
         written.map_err(|error| ArchiveError::NotWritable(error.into()))?;
         // A restore does not need permission to delete, and readers ignore the object.
@@ -53,12 +53,12 @@ impl Bucket {
     /// Returns the same branch for all members that are restored to the same state.
     pub fn derive_branch(&self, origin: &Origin, revision: u64, headroom: u64) -> Result<Branch> {
         // Ignore the ends of the timelines, because they may advance between two restores.
-        let starts = self.histories()?.into_iter().map(|history| history.revision);
+        let starts = self.timelines()?.into_iter().map(|timeline| timeline.revision);
         let revision = starts.fold(revision, u64::max).saturating_add(headroom);
-        let state = vec![origin.history.0, origin.index, origin.members, revision];
+        let state = vec![origin.timeline.0, origin.index, origin.members, revision];
         let mut id = [0; 8];
         id.copy_from_slice(&digest(&SHA256, &state.to_bytes()).as_ref()[..8]);
-        let id = HistoryId(u64::from_le_bytes(id));
+        let id = TimelineId(u64::from_le_bytes(id));
         Ok(Branch { id, revision })
     }
 }

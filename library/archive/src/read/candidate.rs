@@ -2,13 +2,13 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::Moment;
+use super::RecoveryTarget;
 use crate::clock::{Translation, WallClock};
 use crate::error::{ArchiveError, Result};
-use crate::history::History;
-use crate::names::{HistoryId, SnapshotName};
-use crate::segment::End;
-use crate::time::{moment, nanos};
+use crate::timeline::Timeline;
+use crate::names::{TimelineId, SnapshotName};
+use crate::segment::ChainEnd;
+use crate::time::{system_time, nanos};
 
 /// The longest wait for the next segment of an idle cluster.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -16,10 +16,10 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 /// A timeline that has at least one segment.
 #[derive(Clone)]
 pub(super) struct Candidate {
-    pub id: HistoryId,
+    pub id: TimelineId,
     /// The snapshots, oldest first.
     pub snapshots: Vec<SnapshotName>,
-    pub end: End,
+    pub end: ChainEnd,
     pub clock: WallClock,
 }
 
@@ -28,32 +28,32 @@ pub(super) struct Choice {
     pub from: Candidate,
     pub snapshot: SnapshotName,
     /// The timeline whose starting point was requested.
-    pub begun: Option<History>,
+    pub begun: Option<Timeline>,
     /// The cluster time at which the replay ends, if the target is a time.
     pub time: Option<u64>,
 }
 
 impl Candidate {
     /// Returns whether this timeline covers the target. Gaps are detected only during the replay.
-    pub fn has<M>(&self, wanted: &Moment<M>, all: &[Self], now: SystemTime) -> bool {
+    pub fn has<M>(&self, wanted: &RecoveryTarget<M>, all: &[Self], now: SystemTime) -> bool {
         let Some(first) = self.snapshots.first() else {
             return false;
         };
         match *wanted {
-            Moment::Newest => !all.iter().any(|other| other.supersedes(self, now)),
-            Moment::Revision(wanted, _) => (first.revision..=self.end.revision).contains(&wanted),
+            RecoveryTarget::Newest => !all.iter().any(|other| other.supersedes(self, now)),
+            RecoveryTarget::Revision(wanted, _) => (first.revision..=self.end.revision).contains(&wanted),
             _ => self.translate(wanted) != Translation::Outside,
         }
     }
 
     /// Translates a target that is a time to cluster time.
-    fn translate<M>(&self, wanted: &Moment<M>) -> Translation {
+    fn translate<M>(&self, wanted: &RecoveryTarget<M>) -> Translation {
         let (Some(first), last) = (self.snapshots.first(), self.end.until) else {
             return Translation::Outside;
         };
         match *wanted {
-            Moment::At(time) => self.clock.find(time, first.time, last),
-            Moment::ClusterTime(time) if (first.time..=last).contains(&nanos(time)) => {
+            RecoveryTarget::At(time) => self.clock.find(time, first.time, last),
+            RecoveryTarget::ClusterTime(time) if (first.time..=last).contains(&nanos(time)) => {
                 Translation::Unique(nanos(time))
             }
             _ => Translation::Outside,
@@ -61,24 +61,24 @@ impl Candidate {
     }
 
     /// Returns the start of the replay for a target that this timeline [covers](Self::has).
-    pub fn start<M>(&self, wanted: &Moment<M>, since: Option<SystemTime>) -> Result<Choice> {
+    pub fn start<M>(&self, wanted: &RecoveryTarget<M>, since: Option<SystemTime>) -> Result<Choice> {
         let time = match self.translate(wanted) {
             Translation::Outside => None,
             Translation::Unique(time) => Some(time),
             Translation::Ambiguous(times) => {
                 return Err(ArchiveError::AmbiguousTime {
-                    history: self.id,
-                    cluster_times: times.into_iter().map(moment).collect(),
+                    timeline: self.id,
+                    cluster_times: times.into_iter().map(system_time).collect(),
                 });
             }
         };
         let mut snapshots = self.snapshots.iter().copied();
         let snapshot = match (*wanted, time) {
             (_, Some(time)) => snapshots.rfind(|snapshot| snapshot.time <= time),
-            (Moment::Revision(wanted, _), _) => snapshots.rfind(|snapshot| snapshot.revision <= wanted),
+            (RecoveryTarget::Revision(wanted, _), _) => snapshots.rfind(|snapshot| snapshot.revision <= wanted),
             _ => Some(self.newest_snapshot(since)),
         };
-        let missing = || ArchiveError::NoSuchMoment("no snapshot precedes it".into());
+        let missing = || ArchiveError::TargetNotFound("no snapshot precedes it".into());
         Ok(Choice {
             from: self.clone(),
             snapshot: snapshot.ok_or_else(missing)?,
@@ -108,8 +108,8 @@ impl Candidate {
     /// Returns whether this timeline continues `other`, which means that it was restored from the
     /// last entry of `other` and that `other` has not run since.
     fn supersedes(&self, other: &Self, now: SystemTime) -> bool {
-        let origin = self.end.history.origin.as_ref();
-        origin.is_some_and(|source| source.history == other.id && source.index >= other.end.last.0.index)
+        let origin = self.end.timeline.origin.as_ref();
+        origin.is_some_and(|source| source.timeline == other.id && source.index >= other.end.last.0.index)
             && self.was_restored_after(other, now)
             && !self.snapshots.is_empty()
     }
@@ -117,9 +117,9 @@ impl Candidate {
     /// Returns whether this timeline was created by a restore after `other` had ended. An idle
     /// cluster counts as ended only once its next segment is overdue.
     pub fn was_restored_after(&self, other: &Self, now: SystemTime) -> bool {
-        let history = &self.end.history;
-        history.origin.is_some()
-            && moment(history.opened) >= other.ended()
+        let timeline = &self.end.timeline;
+        timeline.origin.is_some()
+            && system_time(timeline.opened) >= other.ended()
             && other.overdue_at() <= now
     }
 
@@ -130,8 +130,8 @@ impl Candidate {
 
     /// Returns whether a segment that covers a recent time is expected soon. Only that segment can
     /// prove that the cluster was idle, rather than unable to archive its writes.
-    pub fn will_reach<M>(&self, wanted: &Moment<M>, now: SystemTime) -> bool {
-        matches!(*wanted, Moment::At(time) if self.ended() < time && time <= now)
+    pub fn will_reach<M>(&self, wanted: &RecoveryTarget<M>, now: SystemTime) -> bool {
+        matches!(*wanted, RecoveryTarget::At(time) if self.ended() < time && time <= now)
             && (now..now + WAIT_MAX).contains(&self.overdue_at())
     }
 }

@@ -5,42 +5,42 @@
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use super::Moment;
+use super::RecoveryTarget;
 use super::candidate::WAIT_MAX;
 pub(super) use super::candidate::{Candidate, Choice};
 use crate::Archive;
 use crate::clock::WallClock;
 use crate::error::{ArchiveError, Result};
-use crate::history::History;
-use crate::names::HistoryId;
-use crate::time::{Utc, moment, nanos};
+use crate::timeline::Timeline;
+use crate::names::TimelineId;
+use crate::time::{Utc, system_time, nanos};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Archive {
-    /// Returns the wall clock of the timeline that contains the [newest](Moment::Newest) state.
+    /// Returns the wall clock of the timeline that contains the [newest](RecoveryTarget::Newest) state.
     ///
     /// # Errors
     /// Returns an error if a request to the store fails, or unless exactly one timeline matches.
     pub fn wall_clock(&self) -> Result<WallClock> {
-        Ok(self.choose(&Moment::<()>::Newest)?.from.clock)
+        Ok(self.choose(&RecoveryTarget::<()>::Newest)?.from.clock)
     }
 
-    pub(super) fn choose<M>(&self, wanted: &Moment<M>) -> Result<Choice> {
-        let histories = self.bucket.histories()?;
-        if let Moment::BeginOf(id) = *wanted {
-            return self.origin(find(&histories, id)?);
+    pub(super) fn choose<M>(&self, wanted: &RecoveryTarget<M>) -> Result<Choice> {
+        let timelines = self.bucket.timelines()?;
+        if let RecoveryTarget::BeginOf(id) = *wanted {
+            return self.origin(find(&timelines, id)?);
         }
         loop {
             // Read the time first, so that the listing proves inactivity up to that time.
             let now = (self.wall)();
-            let all = self.candidates(&histories, wanted)?;
-            match self.meant(&all, wanted, now)[..] {
+            let all = self.candidates(&timelines, wanted)?;
+            match self.matching(&all, wanted, now)[..] {
                 [one] => return one.start(wanted, self.since),
                 [] if all.iter().any(|candidate| candidate.will_reach(wanted, now)) => {}
-                [] => return Err(self.no_such_moment(&all, wanted)),
+                [] => return Err(self.target_not_found(&all, wanted)),
                 // Only one will match if the others stay inactive a little longer.
-                _ if self.meant(&all, wanted, now + WAIT_MAX).len() == 1 => {}
+                _ if self.matching(&all, wanted, now + WAIT_MAX).len() == 1 => {}
                 ref several => return Err(self.ambiguous(several)),
             }
             thread::sleep(POLL_INTERVAL);
@@ -48,18 +48,18 @@ impl Archive {
     }
 
     /// Returns the timelines that match, assuming that none of them adds a segment before `now`.
-    fn meant<'a, M>(
+    fn matching<'a, M>(
         &self,
         all: &'a [Candidate],
-        wanted: &Moment<M>,
+        wanted: &RecoveryTarget<M>,
         now: SystemTime,
     ) -> Vec<&'a Candidate> {
         let having = Vec::from_iter(all.iter().filter(|candidate| candidate.has(wanted, all, now)));
         let [one] = having[..] else {
             return having;
         };
-        let is_meant = |candidate: &&Candidate| candidate.id == one.id || self.rivals(candidate, one, wanted, now);
-        all.iter().filter(is_meant).collect()
+        let is_match = |candidate: &&Candidate| candidate.id == one.id || self.rivals(candidate, one, wanted, now);
+        all.iter().filter(is_match).collect()
     }
 
     /// Returns whether the user may intend `other`, although only `chosen` contains the target. For
@@ -68,29 +68,29 @@ impl Archive {
         &self,
         other: &Candidate,
         chosen: &Candidate,
-        wanted: &Moment<M>,
+        wanted: &RecoveryTarget<M>,
         now: SystemTime,
     ) -> bool {
         let is_restorable = !other.snapshots.is_empty();
         match *wanted {
-            Moment::Newest => !is_restorable && other.ended() > chosen.ended(),
+            RecoveryTarget::Newest => !is_restorable && other.ended() > chosen.ended(),
             _ if !is_restorable || self.cluster.is_some() => false,
-            Moment::At(time) => other.ended() < time && !chosen.was_restored_after(other, now),
-            Moment::ClusterTime(time) => {
+            RecoveryTarget::At(time) => other.ended() < time && !chosen.was_restored_after(other, now),
+            RecoveryTarget::ClusterTime(time) => {
                 other.end.until < nanos(time) && !chosen.was_restored_after(other, now)
             }
             _ => false,
         }
     }
 
-    fn origin(&self, begun: &History) -> Result<Choice> {
+    fn origin(&self, begun: &Timeline) -> Result<Choice> {
         let origin = begun
             .origin
             .as_ref()
             .ok_or(ArchiveError::NotRestored(begun.id))?;
-        let from = self.candidate(origin.history)?;
+        let from = self.candidate(origin.timeline)?;
         let from = from.filter(|candidate| candidate.snapshots.contains(&origin.snapshot));
-        let gone = || ArchiveError::NoSuchMoment("the timeline's origin has been deleted by retention".into());
+        let gone = || ArchiveError::TargetNotFound("the timeline's origin has been deleted by retention".into());
         Ok(Choice {
             from: from.ok_or_else(gone)?,
             snapshot: origin.snapshot,
@@ -99,19 +99,19 @@ impl Archive {
         })
     }
 
-    fn candidates<M>(&self, histories: &[History], wanted: &Moment<M>) -> Result<Vec<Candidate>> {
-        let only = self.only.map(|id| find(histories, id)).transpose()?;
-        let cluster = self.cluster.map(|id| ancestor(histories, id, wanted));
+    fn candidates<M>(&self, timelines: &[Timeline], wanted: &RecoveryTarget<M>) -> Result<Vec<Candidate>> {
+        let only = self.only.map(|id| find(timelines, id)).transpose()?;
+        let cluster = self.cluster.map(|id| ancestor(timelines, id, wanted));
         let mut candidates = Vec::new();
-        for history in only.map_or(histories, std::slice::from_ref) {
-            if cluster.is_none_or(|id| id == history.cluster) {
-                candidates.extend(self.candidate(history.id)?);
+        for timeline in only.map_or(timelines, std::slice::from_ref) {
+            if cluster.is_none_or(|id| id == timeline.cluster) {
+                candidates.extend(self.candidate(timeline.id)?);
             }
         }
         Ok(candidates)
     }
 
-    fn candidate(&self, id: HistoryId) -> Result<Option<Candidate>> {
+    fn candidate(&self, id: TimelineId) -> Result<Option<Candidate>> {
         // List the snapshots first, so that the end cannot precede a snapshot while the cluster is
         // writing.
         let mut snapshots = self.bucket.snapshots(id)?;
@@ -128,18 +128,18 @@ impl Archive {
     }
 
     fn ambiguous(&self, candidates: &[&Candidate]) -> ArchiveError {
-        let histories = candidates.iter().map(|candidate| &candidate.end.history);
-        match self.overviews(histories) {
+        let timelines = candidates.iter().map(|candidate| &candidate.end.timeline);
+        match self.overviews(timelines) {
             Ok(contents) => ArchiveError::Ambiguous(contents),
             Err(error) => error,
         }
     }
 
     /// Returns an error that explains why no timeline contains the target.
-    fn no_such_moment<M>(&self, all: &[Candidate], wanted: &Moment<M>) -> ArchiveError {
-        let in_cluster_time = matches!(wanted, Moment::ClusterTime(_));
+    fn target_not_found<M>(&self, all: &[Candidate], wanted: &RecoveryTarget<M>) -> ArchiveError {
+        let in_cluster_time = matches!(wanted, RecoveryTarget::ClusterTime(_));
         let shown = |of: &Candidate, time| match in_cluster_time {
-            true => moment(time),
+            true => system_time(time),
             false => of.clock.at(time),
         };
         let spans = all.iter().filter_map(|candidate| {
@@ -149,11 +149,11 @@ impl Archive {
         let Some((first, last)) = spans.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) else {
             return ArchiveError::Empty(self.bucket.url.to_string());
         };
-        let (Moment::At(time) | Moment::ClusterTime(time)) = *wanted else {
-            return ArchiveError::NoSuchMoment("no timeline contains this revision".into());
+        let (RecoveryTarget::At(time) | RecoveryTarget::ClusterTime(time)) = *wanted else {
+            return ArchiveError::TargetNotFound("no timeline contains this revision".into());
         };
         let (shown, oldest, newest) = (Utc(time), Utc::after(first), Utc(last));
-        ArchiveError::NoSuchMoment(if time < first {
+        ArchiveError::TargetNotFound(if time < first {
             format!("'{shown}' is before the oldest restorable time, '{oldest}'")
         } else if time > last {
             let now = (self.wall)();
@@ -174,21 +174,21 @@ impl Archive {
     }
 }
 
-fn find(histories: &[History], id: HistoryId) -> Result<&History> {
-    let found = histories.iter().find(|history| history.id == id);
-    found.ok_or(ArchiveError::NoSuchHistory(id))
+fn find(timelines: &[Timeline], id: TimelineId) -> Result<&Timeline> {
+    let found = timelines.iter().find(|timeline| timeline.id == id);
+    found.ok_or(ArchiveError::TimelineNotFound(id))
 }
 
 /// Returns the cluster that covers the target: the given one, or the ancestor from which it was
 /// later restored.
-fn ancestor<M>(histories: &[History], mut cluster: u64, wanted: &Moment<M>) -> u64 {
-    let is_later = |history: &&History| match *wanted {
-        Moment::At(time) | Moment::ClusterTime(time) => nanos(time) < history.opened,
+fn ancestor<M>(timelines: &[Timeline], mut cluster: u64, wanted: &RecoveryTarget<M>) -> u64 {
+    let is_later = |timeline: &&Timeline| match *wanted {
+        RecoveryTarget::At(time) | RecoveryTarget::ClusterTime(time) => nanos(time) < timeline.opened,
         _ => false,
     };
-    for history in histories.iter().rev().filter(is_later) {
-        let origin = (history.origin.as_ref()).filter(|_| history.cluster == cluster);
-        let origin = origin.and_then(|source| histories.iter().find(|other| other.id == source.history));
+    for timeline in timelines.iter().rev().filter(is_later) {
+        let origin = (timeline.origin.as_ref()).filter(|_| timeline.cluster == cluster);
+        let origin = origin.and_then(|source| timelines.iter().find(|other| other.id == source.timeline));
         cluster = origin.map_or(cluster, |source| source.cluster);
     }
     cluster

@@ -5,29 +5,29 @@ use std::ops::RangeInclusive;
 use std::time::SystemTime;
 
 use crate::Archive;
-use crate::clock::{Sample, WallClock};
+use crate::clock::{ClockSample, WallClock};
 use crate::error::{ArchiveError, Result};
-use crate::history::History;
-use crate::names::{HistoryId, SegmentName, SnapshotName};
-use crate::time::{Utc, moment};
+use crate::timeline::Timeline;
+use crate::names::{TimelineId, SegmentName, SnapshotName};
+use crate::time::{Utc, system_time};
 
 /// The number of hourly directories that are listed concurrently. A busy hour has 7,200 objects.
 const LISTED_MAX: usize = 16;
 
 /// All timelines of an archive, oldest first. Its `Display` output is a human-readable listing.
 #[derive(Clone, Debug)]
-pub struct Contents(pub Vec<Overview>);
+pub struct Contents(pub Vec<TimelineSummary>);
 
 /// A summary of one timeline.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Overview {
+pub struct TimelineSummary {
     /// The id of the timeline.
-    pub id: HistoryId,
+    pub id: TimelineId,
     /// The id of the cluster that writes the timeline.
     pub cluster: u64,
     /// The timeline and point in time from which this timeline was restored, if any.
-    pub origin: Option<(HistoryId, SystemTime)>,
+    pub origin: Option<(TimelineId, SystemTime)>,
     /// The restorable time ranges, oldest first. Consecutive ranges are separated by a gap.
     pub spans: Vec<Span>,
     /// Whether the last range is also followed by a gap.
@@ -45,7 +45,7 @@ pub struct Overview {
 #[non_exhaustive]
 pub struct Span {
     /// The first and last restorable times, according to the leader's wall clock.
-    pub moments: RangeInclusive<SystemTime>,
+    pub time_range: RangeInclusive<SystemTime>,
     /// The revisions at these times. They are 0 for a state machine without revisions.
     pub revisions: RangeInclusive<u64>,
 }
@@ -57,28 +57,28 @@ impl Archive {
     /// # Errors
     /// Returns an error if a request to the store fails, the key is wrong, or the archive is empty.
     pub fn contents(&self) -> Result<Contents> {
-        let histories = self.bucket.histories()?;
-        if histories.is_empty() {
+        let timelines = self.bucket.timelines()?;
+        if timelines.is_empty() {
             return Err(ArchiveError::Empty(self.bucket.url.to_string()));
         }
-        self.overviews(histories.iter())
+        self.overviews(timelines.iter())
     }
 
     pub(super) fn overviews<'a>(
         &self,
-        histories: impl Iterator<Item = &'a History>,
+        timelines: impl Iterator<Item = &'a Timeline>,
     ) -> Result<Contents> {
-        let overviews = histories.map(|history| self.overview(history));
+        let overviews = timelines.map(|timeline| self.overview(timeline));
         overviews.collect::<Result<_>>().map(Contents)
     }
 
-    fn overview(&self, history: &History) -> Result<Overview> {
-        let (id, snapshots) = (history.id, self.bucket.snapshots(history.id)?);
+    fn overview(&self, timeline: &Timeline) -> Result<TimelineSummary> {
+        let (id, snapshots) = (timeline.id, self.bucket.snapshots(timeline.id)?);
         let (runs, log_bytes) = self.runs(id)?;
         let latest = self
             .bucket
             .end(id)?
-            .map_or_else(Sample::default, |end| end.clock);
+            .map_or_else(ClockSample::default, |end| end.clock);
         let clock = WallClock::new(self.bucket.samples(id)?, latest);
         let (mut spans, mut ends_with_gap) = (Vec::new(), false);
         for run in runs {
@@ -87,13 +87,13 @@ impl Archive {
             spans.extend(span.map(|(span, _)| span));
         }
         let parts = self.bucket.list(&id.parts())?;
-        Ok(Overview {
+        Ok(TimelineSummary {
             id,
-            cluster: history.cluster,
-            origin: history
+            cluster: timeline.cluster,
+            origin: timeline
                 .origin
                 .as_ref()
-                .map(|origin| (origin.history, moment(origin.time))),
+                .map(|origin| (origin.timeline, system_time(origin.time))),
             ends_with_gap: ends_with_gap && !spans.is_empty(),
             spans,
             clock_jumps: clock.jumps(),
@@ -103,11 +103,11 @@ impl Archive {
     }
 
     /// Returns the runs of consecutively numbered segments, and the total size of all segments.
-    fn runs(&self, history: HistoryId) -> Result<(Vec<RangeInclusive<SegmentName>>, u64)> {
+    fn runs(&self, timeline: TimelineId) -> Result<(Vec<RangeInclusive<SegmentName>>, u64)> {
         let (mut runs, mut bytes) = (Vec::<RangeInclusive<SegmentName>>::new(), 0);
         for hours in self
             .bucket
-            .hours(history, SegmentName::BEGIN)?
+            .hours(timeline, SegmentName::BEGIN)?
             .chunks(LISTED_MAX)
         {
             let objects = self.bucket.list_all(hours)?.concat();
@@ -124,7 +124,7 @@ impl Archive {
     /// segment is unusable.
     fn span(
         &self,
-        history: HistoryId,
+        timeline: TimelineId,
         run: &RangeInclusive<SegmentName>,
         snapshots: &[SnapshotName],
         clock: &WallClock,
@@ -133,14 +133,14 @@ impl Archive {
         let Some(first) = snapshots.iter().find(|snapshot| numbers.contains(&snapshot.segment)) else {
             return Ok(None);
         };
-        let whole = |segment| match self.bucket.end_of(history, segment) {
+        let whole = |segment| match self.bucket.end_of(timeline, segment) {
             Err(ArchiveError::Damaged { .. }) => Ok(None),
             end => end.map(|end| Some(end).filter(|last| !last.is_gap())),
         };
         let (end, is_cut) = match whole(*run.end())? {
             Some(end) => (Some(end), false),
             None => (
-                self.before(history, *run.end())?
+                self.before(timeline, *run.end())?
                     .map(whole)
                     .transpose()?
                     .flatten(),
@@ -148,19 +148,19 @@ impl Archive {
             ),
         };
         let span = end.filter(|end| end.until >= first.time).map(|end| Span {
-            moments: clock.at(first.time)..=clock.at(end.until),
+            time_range: clock.at(first.time)..=clock.at(end.until),
             revisions: first.revision..=end.revision,
         });
         Ok(span.map(|span| (span, is_cut)))
     }
 
     /// Returns the segment that precedes `segment`.
-    fn before(&self, history: HistoryId, segment: SegmentName) -> Result<Option<SegmentName>> {
-        let hours = self.bucket.hours(history, SegmentName::BEGIN)?;
+    fn before(&self, timeline: TimelineId, segment: SegmentName) -> Result<Option<SegmentName>> {
+        let hours = self.bucket.hours(timeline, SegmentName::BEGIN)?;
         for hour in hours
             .iter()
             .rev()
-            .filter(|folder| **folder <= segment.folder(history))
+            .filter(|folder| **folder <= segment.folder(timeline))
         {
             if let Some(before) = self
                 .bucket
@@ -181,7 +181,7 @@ impl fmt::Display for Contents {
     }
 }
 
-impl fmt::Display for Overview {
+impl fmt::Display for TimelineSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             id,
@@ -197,8 +197,8 @@ impl fmt::Display for Overview {
             f,
             "timeline {id} of cluster {cluster:x}: {snapshots} snapshot{s}, {size:.3} MB"
         )?;
-        if let Some((history, time)) = self.origin {
-            writeln!(f, "  restored from timeline {history} at {}", Utc(time))?;
+        if let Some((timeline, time)) = self.origin {
+            writeln!(f, "  restored from timeline {timeline} at {}", Utc(time))?;
         }
         if self.spans.is_empty() {
             writeln!(
@@ -206,12 +206,12 @@ impl fmt::Display for Overview {
                 "  nothing to restore: no snapshot has been archived yet, or all have expired"
             )?;
         }
-        for (at, Span { moments, revisions }) in self.spans.iter().enumerate() {
+        for (at, Span { time_range, revisions }) in self.spans.iter().enumerate() {
             write!(
                 f,
                 "  from {} to {}",
-                Utc(Utc::after(*moments.start()).0.min(*moments.end())),
-                Utc(*moments.end())
+                Utc(Utc::after(*time_range.start()).0.min(*time_range.end())),
+                Utc(*time_range.end())
             )?;
             match (revisions.start(), revisions.end()) {
                 (_, 0) => writeln!(f)?,

@@ -8,7 +8,7 @@ use little_raft_tools::replay::Replay;
 use super::choose::Candidate;
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
-use crate::names::{HistoryId, SegmentName, SnapshotName};
+use crate::names::{TimelineId, SegmentName, SnapshotName};
 use crate::snapshot::{Manifest, Parts};
 
 impl Bucket {
@@ -38,12 +38,12 @@ impl Bucket {
     fn load<M: RawStateMachine>(
         &self,
         machine: M,
-        history: HistoryId,
+        timeline: TimelineId,
         snapshot: SnapshotName,
     ) -> Result<(Replay<M>, SegmentName)> {
-        let object = snapshot.path(history);
+        let object = snapshot.path(timeline);
         let manifest: Manifest = self.read(&object)?;
-        let stream = Parts::new(self.clone(), history, manifest.begun).download(manifest.parts);
+        let stream = Parts::new(self.clone(), timeline, manifest.begun).download(manifest.parts);
         let replay = Replay::begin(machine, manifest.position, stream).map_err(|error| {
             // Return download errors unchanged.
             let download = error.downcast();

@@ -11,14 +11,14 @@ mod replay;
 
 use std::time::SystemTime;
 
-pub use self::contents::{Contents, Overview, Span};
-pub use self::past::Past;
-use crate::HistoryId;
+pub use self::contents::{Contents, TimelineSummary, Span};
+pub use self::past::PastState;
+use crate::TimelineId;
 
 /// A recovery target, which identifies a past state of the state machine `M`.
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum Moment<M> {
+pub enum RecoveryTarget<M> {
     /// The end of the only timeline that is not superseded by another.
     Newest,
     /// A time on the leader's wall clock. The state includes every command that was acknowledged
@@ -38,13 +38,13 @@ pub enum Moment<M> {
     Revision(u64, fn(&M) -> u64),
     /// The starting point of a timeline that a restore has created. Use it to restore the remaining
     /// members of that cluster.
-    BeginOf(HistoryId),
+    BeginOf(TimelineId),
 }
 
 // Deriving these traits would require `M: Copy`.
-impl<M> Copy for Moment<M> {}
+impl<M> Copy for RecoveryTarget<M> {}
 
-impl<M> Clone for Moment<M> {
+impl<M> Clone for RecoveryTarget<M> {
     fn clone(&self) -> Self {
         *self
     }

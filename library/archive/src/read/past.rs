@@ -11,25 +11,25 @@ use little_raft_tools::restore::Restoration;
 use crate::bucket::Bucket;
 use crate::clock::WallClock;
 use crate::error::{ArchiveError, Result};
-use crate::history::{Branch, History, Origin};
-use crate::names::{HistoryId, SnapshotName};
+use crate::timeline::{Branch, Timeline, Origin};
+use crate::names::{TimelineId, SnapshotName};
 use crate::time::nanos;
 
 /// A state machine that has been replayed to a point in time.
-pub struct Past<M> {
+pub struct PastState<M> {
     /// The timeline that was replayed.
-    pub history: HistoryId,
+    pub timeline: TimelineId,
     /// The point in time, according to the leader's wall clock.
     pub time: SystemTime,
     pub(super) replay: Replay<M>,
     pub(crate) snapshot: SnapshotName,
     pub(super) clock: WallClock,
     /// The timeline that starts at this point, if the target was its starting point.
-    pub(super) begun: Option<History>,
+    pub(super) begun: Option<Timeline>,
     pub(super) bucket: Bucket,
 }
 
-impl<M: RawStateMachine> Past<M> {
+impl<M: RawStateMachine> PastState<M> {
     /// Returns the state machine.
     pub fn machine(&self) -> &M {
         self.replay.machine()
@@ -45,7 +45,7 @@ impl<M: RawStateMachine> Past<M> {
     /// Afterward, start the replica as you would in any new cluster.
     ///
     /// Restoring the first member creates a timeline, whose id is returned. For each other member,
-    /// replay [`Moment::BeginOf`](crate::Moment::BeginOf) with that id. `new` is the empty state
+    /// replay [`RecoveryTarget::BeginOf`](crate::RecoveryTarget::BeginOf) with that id. `new` is the empty state
     /// machine with which the replica will be started.
     ///
     /// # Errors
@@ -56,7 +56,7 @@ impl<M: RawStateMachine> Past<M> {
         dir: impl AsRef<Path>,
         member: Restoration,
         new: &M,
-    ) -> Result<HistoryId> {
+    ) -> Result<TimelineId> {
         // Check these first, so that no timeline is created for a restore that cannot succeed.
         let (dir, replica) = (dir.as_ref().to_path_buf(), member.replica());
         if dir.exists() {
@@ -99,7 +99,7 @@ impl<M: RawStateMachine> Past<M> {
             Some(begun) => Err(ArchiveError::OtherMembers(begun.id)),
             None => {
                 let origin = Origin {
-                    history: self.history,
+                    timeline: self.timeline,
                     snapshot: self.snapshot,
                     index: self.replay.position().index,
                     time: nanos(self.time),
@@ -108,7 +108,7 @@ impl<M: RawStateMachine> Past<M> {
                 };
                 match self.bucket.is_read_only {
                     true => self.bucket.derive_branch(&origin, revision, headroom),
-                    false => self.bucket.open_history(Some(origin), revision, headroom),
+                    false => self.bucket.create_timeline(Some(origin), revision, headroom),
                 }
             }
         }

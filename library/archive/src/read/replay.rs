@@ -9,13 +9,13 @@ use little_raft::storage::Entry;
 use little_raft_tools::replay::Replay;
 
 use super::choose::{Candidate, Choice};
-use super::{Moment, Past};
+use super::{RecoveryTarget, PastState};
 use crate::Archive;
 use crate::bucket::{Bucket, decode};
 use crate::error::{ArchiveError, Result};
-use crate::names::{HistoryId, SegmentName};
-use crate::segment::{End, Segment};
-use crate::time::moment;
+use crate::names::{TimelineId, SegmentName};
+use crate::segment::{ChainEnd, Segment};
+use crate::time::system_time;
 
 /// The number of segments that are fetched concurrently.
 const FETCHED_MAX: usize = 32;
@@ -26,7 +26,7 @@ const UNCOMMITTED_MAX: u64 = 10_000_000_000;
 /// The point at which a replay ends.
 enum Goal<M> {
     /// The end of the chain.
-    End,
+    ChainEnd,
     Time(u64),
     /// The first entry that increases the revision beyond this one, or else the end of the chain.
     Revision(u64, fn(&M) -> u64),
@@ -39,7 +39,7 @@ impl Archive {
     ///
     /// `new` creates the state machine. It is called again, after the previous one has been
     /// dropped, to fall back from a corrupt snapshot to an older one, and for a
-    /// [revision](Moment::Revision) target.
+    /// [revision](RecoveryTarget::Revision) target.
     ///
     /// # Errors
     /// Returns an error if the target is not in the archive or is ambiguous, if a request to the
@@ -48,20 +48,20 @@ impl Archive {
     pub fn replay<M: RawStateMachine>(
         &self,
         mut new: impl FnMut() -> io::Result<M>,
-        wanted: Moment<M>,
-    ) -> Result<Past<M>> {
+        wanted: RecoveryTarget<M>,
+    ) -> Result<PastState<M>> {
         let Choice {
             from,
             snapshot,
             begun,
             time,
         } = self.choose(&wanted)?;
-        let origin = begun.as_ref().and_then(|history| history.origin.as_ref());
+        let origin = begun.as_ref().and_then(|timeline| timeline.origin.as_ref());
         let goal = match (wanted, origin, time) {
             (_, Some(origin), _) => Goal::Index(origin.index),
             (_, _, Some(time)) => Goal::Time(time),
-            (Moment::Revision(revision, read), ..) => Goal::Revision(revision, read),
-            _ => Goal::End,
+            (RecoveryTarget::Revision(revision, read), ..) => Goal::Revision(revision, read),
+            _ => Goal::ChainEnd,
         };
         let mut pass = |goal: &Goal<M>| -> Result<_> {
             let (mut replay, first, snapshot) =
@@ -82,18 +82,18 @@ impl Archive {
             if read(replay.machine()) != wanted {
                 let why = "a single entry increased the revision past it, or it has not been \
                      archived yet";
-                return Err(ArchiveError::NoSuchMoment(why.into()));
+                return Err(ArchiveError::TargetNotFound(why.into()));
             }
         }
         let time = match (wanted, origin, goal) {
-            (Moment::At(time), ..) => time,
-            (_, Some(origin), _) => moment(origin.time),
+            (RecoveryTarget::At(time), ..) => time,
+            (_, Some(origin), _) => system_time(origin.time),
             (.., Goal::Time(time)) => from.clock.at(time),
-            (.., Goal::End) => from.clock.at(until),
+            (.., Goal::ChainEnd) => from.clock.at(until),
             _ => from.clock.at(replay.time()),
         };
-        Ok(Past {
-            history: from.id,
+        Ok(PastState {
+            timeline: from.id,
             time,
             replay,
             snapshot,
@@ -109,7 +109,7 @@ fn follow<M: RawStateMachine>(
     replay: &mut Replay<M>,
     mut segments: Segments<'_>,
     goal: &Goal<M>,
-    history: &Candidate,
+    timeline: &Candidate,
 ) -> Result<u64> {
     loop {
         let until = segments.expected.from;
@@ -119,15 +119,15 @@ fn follow<M: RawStateMachine>(
             {
                 return Ok(until);
             }
-            Ok(None) if goal.ends_before(segments.expected, &history.end) => {
+            Ok(None) if goal.ends_before(segments.expected, &timeline.end) => {
                 return Ok(until);
             }
             Ok(None) => {
-                let cause = gap(history, segments.expected);
-                return Err(goal.interrupted_by(cause, replay, history.id, until));
+                let cause = gap(timeline, segments.expected);
+                return Err(goal.interrupted_by(cause, replay, timeline.id, until));
             }
             Err(cause @ ArchiveError::Damaged { .. }) => {
-                return Err(goal.interrupted_by(cause, replay, history.id, until));
+                return Err(goal.interrupted_by(cause, replay, timeline.id, until));
             }
             Err(error) => return Err(error),
         };
@@ -147,23 +147,23 @@ fn follow<M: RawStateMachine>(
     }
 }
 
-fn gap(history: &Candidate, missing: SegmentName) -> ArchiveError {
-    let next = history
+fn gap(timeline: &Candidate, missing: SegmentName) -> ArchiveError {
+    let next = timeline
         .snapshots
         .iter()
         .find(|snapshot| snapshot.segment > missing.number);
     ArchiveError::Gap {
-        history: history.id,
-        after: history.clock.at(missing.from),
-        until: next.map(|snapshot| history.clock.at(snapshot.time)),
+        timeline: timeline.id,
+        after: timeline.clock.at(missing.from),
+        until: next.map(|snapshot| timeline.clock.at(snapshot.time)),
     }
 }
 
 impl<M: RawStateMachine> Goal<M> {
     /// Returns whether the goal is reached because the missing segment lies beyond the end of the
     /// chain.
-    fn ends_before(&self, missing: SegmentName, end: &End) -> bool {
-        matches!(self, Self::End | Self::Revision(..)) && end.name.number < missing.number
+    fn ends_before(&self, missing: SegmentName, end: &ChainEnd) -> bool {
+        matches!(self, Self::ChainEnd | Self::Revision(..)) && end.name.number < missing.number
     }
 
     /// Returns the error for a chain that is broken at the cluster time `until`.
@@ -171,15 +171,15 @@ impl<M: RawStateMachine> Goal<M> {
         &self,
         cause: ArchiveError,
         replay: &Replay<M>,
-        history: HistoryId,
+        timeline: TimelineId,
         until: u64,
     ) -> ArchiveError {
         match *self {
             Self::Revision(revision, read) if read(replay.machine()) == revision => {
                 ArchiveError::IncompleteRevision {
                     revision,
-                    history,
-                    cluster_time: moment(until),
+                    timeline,
+                    cluster_time: system_time(until),
                     cause: cause.into(),
                 }
             }
@@ -194,7 +194,7 @@ impl<M: RawStateMachine> Goal<M> {
         }
     }
 
-    fn is_within(&self, end: &End, replay: &Replay<M>) -> bool {
+    fn is_within(&self, end: &ChainEnd, replay: &Replay<M>) -> bool {
         match *self {
             Self::Time(time) => end.until >= time.saturating_add(UNCOMMITTED_MAX),
             _ => self.is_met_by(replay),
@@ -205,7 +205,7 @@ impl<M: RawStateMachine> Goal<M> {
         match *self {
             Self::Revision(revision, read) => read(replay.machine()) > revision,
             Self::Index(index) => replay.position().index >= index,
-            Self::End | Self::Time(_) => false,
+            Self::ChainEnd | Self::Time(_) => false,
         }
     }
 }
@@ -213,7 +213,7 @@ impl<M: RawStateMachine> Goal<M> {
 /// The segments of a timeline in order, up to the first gap.
 struct Segments<'a> {
     bucket: &'a Bucket,
-    history: HistoryId,
+    timeline: TimelineId,
     expected: SegmentName,
     /// The hours that have not been listed yet. The next two queues hold the segments that have not
     /// been fetched or consumed yet.
@@ -223,12 +223,12 @@ struct Segments<'a> {
 }
 
 impl<'a> Segments<'a> {
-    fn from(bucket: &'a Bucket, history: HistoryId, first: SegmentName) -> Result<Self> {
+    fn from(bucket: &'a Bucket, timeline: TimelineId, first: SegmentName) -> Result<Self> {
         Ok(Self {
             bucket,
-            history,
+            timeline,
             expected: first,
-            hours: bucket.hours(history, first)?.into(),
+            hours: bucket.hours(timeline, first)?.into(),
             listed: VecDeque::new(),
             fetched: VecDeque::new(),
         })
@@ -252,7 +252,7 @@ impl<'a> Segments<'a> {
             self.listed.retain(|name| *name >= self.expected);
         }
         let some = self.listed.drain(..self.listed.len().min(FETCHED_MAX));
-        let names: Vec<String> = some.map(|name| name.path(self.history)).collect();
+        let names: Vec<String> = some.map(|name| name.path(self.timeline)).collect();
         let contents = names.iter().zip(self.bucket.get_all(&names)?);
         self.fetched = contents
             .map(|(name, content)| decode(name, content?))

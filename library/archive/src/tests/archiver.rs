@@ -59,7 +59,7 @@ fn stop_archives_the_last_write_without_a_quorum() {
     let all = leader.list();
     follower.stop().wait().expect("stop");
     leader.stop();
-    assert_eq!(replay(&archive, Moment::Newest).expect("replay"), all);
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).expect("replay"), all);
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn stop_retries_until_the_store_recovers() {
         });
         store.fail(Fault::None);
     });
-    assert_eq!(replay(&archive, Moment::Newest).expect("replay"), all);
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).expect("replay"), all);
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn former_leader_archives_its_last_write_when_it_stops() {
     });
     successor.stop().wait().expect("stop");
     old.stop();
-    assert_eq!(replay(&archive, Moment::Newest).expect("replay"), all);
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).expect("replay"), all);
 }
 
 #[test]
@@ -142,5 +142,5 @@ fn new_leader_without_a_quorum_continues_the_history_when_it_stops() {
     follower.stop().wait().expect("stop");
     store.fail(Fault::None);
     new.stop();
-    assert_eq!(replay(&archive, Moment::Newest).expect("replay"), all);
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).expect("replay"), all);
 }

@@ -5,21 +5,21 @@ use object_store::ObjectStoreExt;
 use tempfile::TempDir;
 
 use super::*;
-use crate::HistoryId;
+use crate::TimelineId;
 
-fn ids(archive: &Archive) -> Vec<HistoryId> {
+fn ids(archive: &Archive) -> Vec<TimelineId> {
     Vec::from_iter(archive.contents().unwrap().0.iter().map(|overview| overview.id))
 }
 
 /// Returns the timelines that a replay reports as ambiguous.
-fn choices(archive: &Archive, moment: Moment<List>) -> Vec<HistoryId> {
+fn choices(archive: &Archive, moment: RecoveryTarget<List>) -> Vec<TimelineId> {
     match replay(archive, moment) {
         Err(ArchiveError::Ambiguous(listed)) => listed.0.iter().map(|overview| overview.id).collect(),
         other => panic!("{other:?}"),
     }
 }
 
-fn restore(archive: &Archive, moment: Moment<List>) -> (Member, TempDir) {
+fn restore(archive: &Archive, moment: RecoveryTarget<List>) -> (Member, TempDir) {
     let (temporary, member) = (TempDir::new().unwrap(), Restoration::new(1, [(1, "")], ""));
     let dir = temporary.path().join("data");
     let past = archive.replay(|| Ok(List::default()), moment).unwrap();
@@ -32,7 +32,7 @@ fn restore(archive: &Archive, moment: Moment<List>) -> (Member, TempDir) {
 fn end(member: Member, archive: &Archive) {
     member.stop();
     let last = spans(archive).concat().pop().unwrap();
-    until("the end", || last.moments.end().elapsed().is_ok());
+    until("the end", || last.time_range.end().elapsed().is_ok());
 }
 
 #[test]
@@ -44,22 +44,22 @@ fn cluster_restarted_with_empty_disks_is_not_chosen_silently() {
     let after = Member::alone(&archive).archive("almost empty");
 
     let both = ids(&archive);
-    assert_eq!(choices(&archive, Moment::Newest), both);
-    assert_eq!(choices(&archive, Moment::At(after)), both);
-    assert_eq!(replay(&archive, Moment::At(before)).unwrap(), data);
-    let chosen = archive.in_history(both[0]);
-    assert_eq!(replay(&chosen, Moment::Newest).unwrap(), data);
+    assert_eq!(choices(&archive, RecoveryTarget::Newest), both);
+    assert_eq!(choices(&archive, RecoveryTarget::At(after)), both);
+    assert_eq!(replay(&archive, RecoveryTarget::At(before)).unwrap(), data);
+    let chosen = archive.in_timeline(both[0]);
+    assert_eq!(replay(&chosen, RecoveryTarget::Newest).unwrap(), data);
 }
 
 #[test]
-fn restored_history_supersedes_origin_without_later_writes() {
+fn restored_timeline_supersedes_origin_without_later_writes() {
     let (_, archive) = archive();
     let old = Member::alone(&archive);
     old.archive("old");
     end(old, &archive);
-    let (new, _dir) = restore(&archive, Moment::Newest);
+    let (new, _dir) = restore(&archive, RecoveryTarget::Newest);
     new.archive("new");
-    assert_eq!(replay(&archive, Moment::Newest).unwrap(), new.list());
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), new.list());
 }
 
 #[test]
@@ -69,10 +69,10 @@ fn origin_with_later_writes_is_not_superseded() {
     let early = old.archive("early");
     old.archive("late");
     end(old, &archive);
-    let (new, _dir) = restore(&archive, Moment::At(early));
+    let (new, _dir) = restore(&archive, RecoveryTarget::At(early));
     let time = new.archive("new");
-    assert_eq!(choices(&archive, Moment::Newest), ids(&archive));
-    assert_eq!(replay(&archive, Moment::At(time)).unwrap(), new.list());
+    assert_eq!(choices(&archive, RecoveryTarget::Newest), ids(&archive));
+    assert_eq!(replay(&archive, RecoveryTarget::At(time)).unwrap(), new.list());
 }
 
 #[test]
@@ -80,15 +80,15 @@ fn copy_does_not_supersede_origin_that_kept_running() {
     let (_, archive) = archive();
     let original = Member::alone(&archive);
     original.archive("data");
-    let (copy, _dir) = restore(&archive, Moment::Newest);
+    let (copy, _dir) = restore(&archive, RecoveryTarget::Newest);
     original.flushed().stop();
     let time = copy.archive("experiment");
-    assert_eq!(choices(&archive, Moment::Newest), ids(&archive));
-    assert_eq!(choices(&archive, Moment::At(time)), ids(&archive));
+    assert_eq!(choices(&archive, RecoveryTarget::Newest), ids(&archive));
+    assert_eq!(choices(&archive, RecoveryTarget::At(time)), ids(&archive));
 }
 
 #[test]
-fn history_survives_loss_or_corruption_of_its_record() {
+fn timeline_survives_loss_or_corruption_of_its_record() {
     const RECORD: &str = "histories/000001";
     let (store, archive) = archive();
     let member = Member::alone(&archive);
@@ -99,15 +99,15 @@ fn history_survives_loss_or_corruption_of_its_record() {
 
     let corrupt = async move { store.put(&RECORD.into(), "garbage".into()).await };
     archive.bucket.wait(corrupt).unwrap().unwrap();
-    assert_eq!(replay(&archive, Moment::Newest).unwrap(), data);
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), data);
     archive.bucket.delete([RECORD.into()]).unwrap();
-    assert_eq!(replay(&archive, Moment::Newest).unwrap(), data);
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), data);
     assert_eq!(ids(&archive), before);
-    assert_eq!(archive.open_history(0, 100).unwrap().revision, 101);
+    assert_eq!(archive.create_timeline(0, 100).unwrap().revision, 101);
 }
 
 #[test]
-fn writer_replaces_lost_record_and_continues_its_history() {
+fn writer_replaces_lost_record_and_continues_its_timeline() {
     const RECORD: &str = "histories/000001";
     let (_, archive) = archive();
     let member = Member::alone(&archive);
@@ -118,7 +118,7 @@ fn writer_replaces_lost_record_and_continues_its_history() {
         archive.bucket.find(RECORD).unwrap().is_some()
     });
     assert_eq!(ids(&archive), before);
-    let past = replay(&archive, Moment::At(time)).unwrap();
+    let past = replay(&archive, RecoveryTarget::At(time)).unwrap();
     assert_eq!(past, member.list().at(time));
 }
 
@@ -128,10 +128,10 @@ fn copy_does_not_supersede_origin_that_may_be_idle() {
     let original = Member::start(alone().storage(MemoryStorage::new()), &archive, LAZY).flushed();
     original.archive("data");
     end(original, &archive);
-    let (copy, _dir) = restore(&archive, Moment::Newest);
+    let (copy, _dir) = restore(&archive, RecoveryTarget::Newest);
     let time = copy.archive("experiment");
-    assert_eq!(choices(&archive, Moment::Newest), ids(&archive));
-    assert_eq!(choices(&archive, Moment::At(time)), ids(&archive));
+    assert_eq!(choices(&archive, RecoveryTarget::Newest), ids(&archive));
+    assert_eq!(choices(&archive, RecoveryTarget::At(time)), ids(&archive));
     archive.wall = || SystemTime::now() + 2 * LAZY.max_lag;
-    assert_eq!(replay(&archive, Moment::Newest).unwrap(), copy.list());
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), copy.list());
 }

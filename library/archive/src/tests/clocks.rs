@@ -31,8 +31,8 @@ fn time_is_translated_after_wall_clock_jumps_forward() {
     });
     member.archive("mistake");
     let time = written + margin + HOUR;
-    assert_eq!(replay(&archive, Moment::At(time)).unwrap(), expected);
-    assert!(spans(&archive)[0][0].moments.contains(&time));
+    assert_eq!(replay(&archive, RecoveryTarget::At(time)).unwrap(), expected);
+    assert!(spans(&archive)[0][0].time_range.contains(&time));
 }
 
 #[test]
@@ -46,12 +46,12 @@ fn skipped_time_requires_a_cluster_time() {
     await_jumps(&archive, 1);
     member.archive("later");
 
-    let skipped = replay(&archive, Moment::At(written + HOUR / 2));
+    let skipped = replay(&archive, RecoveryTarget::At(written + HOUR / 2));
     assert!(
         matches!(skipped, Err(ArchiveError::AmbiguousTime { .. })),
         "{skipped:?}"
     );
-    let past = replay(&archive, Moment::ClusterTime(written));
+    let past = replay(&archive, RecoveryTarget::ClusterTime(written));
     assert_eq!(past.unwrap(), expected);
 }
 

@@ -7,7 +7,7 @@ use super::*;
 
 /// Writes to the cluster during a store fault. Checks that the status reports the fault, and that
 /// the archive catches up afterward.
-fn goes_on_after(fault: Fault, error: Option<&str>) {
+fn assert_recovers_from(fault: Fault, error: Option<&str>) {
     let (store, archive) = archive();
     let member = Member::alone(&archive);
     let before = member.archive("before");
@@ -22,48 +22,48 @@ fn goes_on_after(fault: Fault, error: Option<&str>) {
     store.fail(Fault::None);
     let all = member.list();
     until("the archive to catch up", || {
-        replay(&archive, Moment::Newest).is_ok_and(|list| list == all)
+        replay(&archive, RecoveryTarget::Newest).is_ok_and(|list| list == all)
     });
     until("the status to recover", || {
         member.archiver.status().behind_since.is_none()
     });
     assert_eq!(spans(&archive).concat().len(), 1, "there should be no gap");
     assert_eq!(
-        replay(&archive, Moment::At(during)).expect("replay should succeed"),
+        replay(&archive, RecoveryTarget::At(during)).expect("replay should succeed"),
         all.at(during)
     );
 }
 
 #[test]
-fn a_store_that_is_offline_costs_no_write() {
-    goes_on_after(Fault::Offline, Some("connection refused"));
+fn offline_store_does_not_block_writes() {
+    assert_recovers_from(Fault::Offline, Some("connection refused"));
 }
 
 #[test]
-fn a_slow_store_costs_no_write() {
-    goes_on_after(Fault::Slow, None);
+fn slow_store_does_not_block_writes() {
+    assert_recovers_from(Fault::Slow, None);
 }
 
 #[test]
-fn a_full_store_costs_no_write() {
-    goes_on_after(Fault::Full, Some("no storage space"));
+fn full_store_does_not_block_writes() {
+    assert_recovers_from(Fault::Full, Some("no storage space"));
 }
 
 #[test]
-fn wrong_credentials_cost_no_write() {
-    goes_on_after(
+fn wrong_credentials_do_not_block_writes() {
+    assert_recovers_from(
         Fault::WrongCredentials,
         Some("check that the credentials are set and valid"),
     );
 }
 
 #[test]
-fn lost_answers_of_the_store_double_no_entry() {
-    goes_on_after(Fault::LostAnswers, Some("timed out"));
+fn lost_store_responses_do_not_duplicate_entries() {
+    assert_recovers_from(Fault::LostAnswers, Some("timed out"));
 }
 
 #[test]
-fn a_long_upload_outlasts_the_failures_of_segments() {
+fn long_upload_survives_segment_failures() {
     let (store, archive) = archive();
     let member = Member::alone(&archive);
     member.archive(&"ten parts ".repeat(1_000));
@@ -83,7 +83,7 @@ fn a_long_upload_outlasts_the_failures_of_segments() {
 }
 
 #[test]
-fn a_store_without_conditional_writes_is_refused() {
+fn store_without_conditional_writes_is_rejected() {
     let (store, archive) = archive();
     store.fail(Fault::Unconditional);
     let member = Member::start(alone().storage(MemoryStorage::new()), &archive, QUICK);
@@ -95,7 +95,7 @@ fn a_store_without_conditional_writes_is_refused() {
 }
 
 #[test]
-fn a_store_that_hangs_holds_no_stop_up() {
+fn hanging_store_does_not_block_stop() {
     let (store, archive) = archive();
     let mut member = Member::alone(&archive);
     member.archiver.drain_timeout = Duration::ZERO;
@@ -107,14 +107,14 @@ fn a_store_that_hangs_holds_no_stop_up() {
 }
 
 #[test]
-fn a_store_that_is_offline_for_long_keeps_no_log_and_its_gap_is_told() {
+fn long_outage_allows_compaction_and_reports_gap() {
     let (store, archive) = archive();
     let member = Member::alone(&archive);
     let before = member.archive("before");
     store.fail(Fault::Offline);
     until("the upload to fail", || member.archiver.status().error.is_some());
     let lost = member.write("lost");
-    cut_log(&member.replica);
+    compact_log(&member.replica);
     store.fail(Fault::None);
     member.flush();
     let (after, all) = (member.archive("after"), member.list());
@@ -122,8 +122,8 @@ fn a_store_that_is_offline_for_long_keeps_no_log_and_its_gap_is_told() {
     let [one, other] = &spans(&archive)[0][..] else {
         panic!("{:?}", spans(&archive));
     };
-    assert!(one.moments.contains(&before) && other.moments.contains(&after));
-    assert!(!one.moments.contains(&lost) && !other.moments.contains(&lost));
+    assert!(one.time_range.contains(&before) && other.time_range.contains(&after));
+    assert!(!one.time_range.contains(&lost) && !other.time_range.contains(&lost));
     assert!(
         archive
             .contents()
@@ -131,25 +131,25 @@ fn a_store_that_is_offline_for_long_keeps_no_log_and_its_gap_is_told() {
             .to_string()
             .contains("GAP")
     );
-    match replay(&archive, Moment::At(lost)) {
+    match replay(&archive, RecoveryTarget::At(lost)) {
         Err(ArchiveError::Gap { after, until, .. }) => {
             assert_eq!(
                 (after, until),
-                (*one.moments.end(), Some(*other.moments.start()))
+                (*one.time_range.end(), Some(*other.time_range.start()))
             );
         }
         other => panic!("{other:?}"),
     }
-    for time in [before, *one.moments.end(), *other.moments.start(), after] {
+    for time in [before, *one.time_range.end(), *other.time_range.start(), after] {
         assert_eq!(
-            replay(&archive, Moment::At(time)).expect("replay should succeed"),
+            replay(&archive, RecoveryTarget::At(time)).expect("replay should succeed"),
             all.at(time)
         );
     }
 }
 
 #[test]
-fn a_bucket_that_disappears_costs_no_write_and_is_filled_again() {
+fn deleted_bucket_is_refilled_without_blocking_writes() {
     // Some stores recreate a missing bucket, so that no write fails.
     for fault in [Fault::NoBucket, Fault::None] {
         let (store, archive) = archive();
@@ -168,13 +168,13 @@ fn a_bucket_that_disappears_costs_no_write_and_is_filled_again() {
         store.fail(Fault::None);
         let all = member.list();
         until("the archive to catch up", || {
-            replay(&archive, Moment::Newest).is_ok_and(|list| list == all)
+            replay(&archive, RecoveryTarget::Newest).is_ok_and(|list| list == all)
         });
     }
 }
 
 #[test]
-fn a_lost_segment_is_a_gap() {
+fn lost_segment_is_a_gap() {
     let (_, archive) = archive();
     let member = Member::alone(&archive);
     let before = member.archive("before");
@@ -188,15 +188,15 @@ fn a_lost_segment_is_a_gap() {
 
     assert!(archive.contents().expect("listing should succeed").0[0].ends_with_gap);
     assert_eq!(
-        replay(&archive, Moment::At(before))
+        replay(&archive, RecoveryTarget::At(before))
             .expect("replay should succeed")
             .revision(),
         1
     );
     for moment in [
-        Moment::At(lost),
-        Moment::Revision(3, List::revision),
-        Moment::Newest,
+        RecoveryTarget::At(lost),
+        RecoveryTarget::Revision(3, List::revision),
+        RecoveryTarget::Newest,
     ] {
         let refused = replay(&archive, moment);
         assert!(
@@ -207,7 +207,7 @@ fn a_lost_segment_is_a_gap() {
 }
 
 #[test]
-fn a_damaged_last_segment_is_told_and_stops_neither_restores_nor_the_next_writer() {
+fn corrupt_last_segment_blocks_neither_restores_nor_next_writer() {
     let (store, archive) = archive();
     let Member { replica, archiver } = {
         let member = Member::alone(&archive);
@@ -227,14 +227,14 @@ fn a_damaged_last_segment_is_told_and_stops_neither_restores_nor_the_next_writer
         .expect("put should succeed");
 
     assert!(archive.contents().expect("listing should succeed").0[0].ends_with_gap);
-    let refused = replay(&archive, Moment::Newest);
+    let refused = replay(&archive, RecoveryTarget::Newest);
     assert!(
         matches!(refused, Err(ArchiveError::Damaged { .. })),
         "{refused:?}"
     );
-    let end = *spans(&archive)[0][0].moments.end();
+    let end = *spans(&archive)[0][0].time_range.end();
     assert_eq!(
-        replay(&archive, Moment::At(end))
+        replay(&archive, RecoveryTarget::At(end))
             .expect("replay should succeed")
             .revision(),
         1
@@ -244,7 +244,7 @@ fn a_damaged_last_segment_is_told_and_stops_neither_restores_nor_the_next_writer
         .archive("after");
     let continued = archive.contents().expect("listing should succeed").0[1].id;
     assert_eq!(
-        replay(&archive.in_history(continued), Moment::Newest)
+        replay(&archive.in_timeline(continued), RecoveryTarget::Newest)
             .expect("replay should succeed")
             .revision(),
         2

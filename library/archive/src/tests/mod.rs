@@ -4,9 +4,9 @@ mod archiver;
 mod choice;
 mod clocks;
 mod failures;
-mod histories;
+mod timelines;
 mod http;
-mod moments;
+mod point_in_time;
 mod restores;
 mod retention;
 mod store;
@@ -22,8 +22,8 @@ use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Context, Replica};
 
 use self::store::FaultyStore;
-use crate::time::moment;
-use crate::{Archive, ArchiveError, Archiver, Moment, Settings, Span};
+use crate::time::system_time;
+use crate::{Archive, ArchiveError, Archiver, RecoveryTarget, Settings, Span};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const QUICK: Settings = Settings {
@@ -78,7 +78,7 @@ impl List {
     }
 
     fn at(&self, time: SystemTime) -> Self {
-        let earlier = self.0.iter().take_while(|(at, _)| moment(*at) <= time);
+        let earlier = self.0.iter().take_while(|(at, _)| system_time(*at) <= time);
         Self(earlier.cloned().collect())
     }
 }
@@ -117,7 +117,7 @@ impl Member {
     /// Writes a command, and returns its time.
     fn write(&self, command: &str) -> SystemTime {
         let proposed = self.replica.propose(command.to_owned().into());
-        moment(proposed.wait().expect("the store should not block writes"))
+        system_time(proposed.wait().expect("the store should not block writes"))
     }
 
     /// Writes a command, and returns its time once it is archived.
@@ -151,7 +151,7 @@ fn archive() -> (Arc<FaultyStore>, Archive) {
     (store.clone(), Archive::in_store(store).expect("archive should open"))
 }
 
-fn replay(archive: &Archive, moment: Moment<List>) -> Result<List, ArchiveError> {
+fn replay(archive: &Archive, moment: RecoveryTarget<List>) -> Result<List, ArchiveError> {
     Ok(archive
         .replay(|| Ok(List::default()), moment)?
         .machine()
@@ -160,8 +160,8 @@ fn replay(archive: &Archive, moment: Moment<List>) -> Result<List, ArchiveError>
 
 /// Returns the restorable ranges of each timeline.
 fn spans(archive: &Archive) -> Vec<Vec<Span>> {
-    let histories = archive.contents().expect("listing should succeed").0;
-    histories.into_iter().map(|overview| overview.spans).collect()
+    let timelines = archive.contents().expect("listing should succeed").0;
+    timelines.into_iter().map(|overview| overview.spans).collect()
 }
 
 /// Returns the names of the segments, oldest first.
@@ -172,7 +172,7 @@ fn segments(archive: &Archive) -> Vec<String> {
 }
 
 /// Compacts all current entries out of a replica's log.
-fn cut_log(replica: &Replica<List>) {
+fn compact_log(replica: &Replica<List>) {
     let last = replica.status().applied + 1;
     until("the log to be compacted", || {
         replica

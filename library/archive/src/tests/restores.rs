@@ -40,7 +40,7 @@ fn store_failure_is_not_reported_as_corruption() {
         attempts += 1;
         Ok(List::default())
     };
-    let error = archive.replay(new, Moment::Newest).err();
+    let error = archive.replay(new, RecoveryTarget::Newest).err();
     assert!(
         matches!(error, Some(ArchiveError::Store { .. })),
         "{error:?}"
@@ -49,7 +49,7 @@ fn store_failure_is_not_reported_as_corruption() {
 }
 
 #[test]
-fn object_that_was_not_read_is_not_advised_for_removal() {
+fn unread_object_is_not_suggested_for_removal() {
     let (store, archive) = archive();
     Member::alone(&archive).stop();
     store.fail(Fault::NotFound);
@@ -58,7 +58,7 @@ fn object_that_was_not_read_is_not_advised_for_removal() {
 }
 
 #[test]
-fn corrupted_snapshot_falls_back_to_an_older_one() {
+fn corrupt_snapshot_falls_back_to_an_older_one() {
     let (store, archive, all) = with_snapshots();
     let second_parts = objects(&archive).into_iter();
     for name in second_parts.filter(|name| name.contains("/parts/") && name.ends_with("/000002")) {
@@ -66,7 +66,7 @@ fn corrupted_snapshot_falls_back_to_an_older_one() {
         let corrupt = async move { store.put(&name.into(), "garbage".into()).await };
         archive.bucket.wait(corrupt).expect("run").expect("put");
     }
-    let past = archive.replay(|| Ok(List::default()), Moment::Newest);
+    let past = archive.replay(|| Ok(List::default()), RecoveryTarget::Newest);
     assert_eq!(*past.expect("replay").machine(), all);
 }
 
@@ -78,7 +78,7 @@ fn read_only_restore_gives_equal_states_the_same_cluster() {
     let branch = |id: u64, time| {
         let archive = archive.clone().read_only();
         archive.check_writable().expect("a read-only archive should skip the check");
-        let past = archive.replay(|| Ok(List::default()), Moment::At(time));
+        let past = archive.replay(|| Ok(List::default()), RecoveryTarget::At(time));
         let member = Restoration::new(id, [(1, "1"), (2, "2")], "");
         past.expect("replay")
             .branch(&member, 1, 100)
@@ -102,12 +102,12 @@ fn dry_run_detects_a_conflict_and_changes_nothing() {
     Member::alone(&archive).stop();
     let branch = |archive: &Archive, id: u64| {
         archive.check_writable()?;
-        let past = archive.replay(|| Ok(List::default()), Moment::Newest)?;
+        let past = archive.replay(|| Ok(List::default()), RecoveryTarget::Newest)?;
         past.branch(&Restoration::new(id, [(1, "1"), (2, "2")], ""), 0, 0)
     };
     let (dry, before) = (archive.clone().dry_run(), objects(&archive));
     branch(&dry, 1).expect("dry run");
     assert_eq!(objects(&archive), before);
     branch(&archive, 1).expect("restore");
-    assert!(matches!(branch(&dry, 2), Err(ArchiveError::Opened(..))));
+    assert!(matches!(branch(&dry, 2), Err(ArchiveError::AlreadyRestored(..))));
 }

@@ -14,7 +14,7 @@ fn start(archive: &Archive, settings: Settings) -> Member {
 }
 
 #[test]
-fn old_objects_go_and_each_kept_moment_stays() {
+fn pruning_keeps_every_retained_time_restorable() {
     let (_, archive) = archive();
     let member = start(&archive, SHORT);
     let names = |folder: &str| {
@@ -25,9 +25,9 @@ fn old_objects_go_and_each_kept_moment_stays() {
             .into_iter()
             .map(|object| object.location)
     };
-    let history = archive.contents().expect("listing should succeed").0[0].id;
+    let timeline = archive.contents().expect("listing should succeed").0[0].id;
     let first = member.archive("first");
-    let old: Vec<_> = names(&history.to_string())
+    let old: Vec<_> = names(&timeline.to_string())
         .filter(|path| path.filename() != Some("begin"))
         .collect();
     until("the old objects to be deleted", || {
@@ -38,30 +38,30 @@ fn old_objects_go_and_each_kept_moment_stays() {
     member.flushed().stop();
 
     assert!(matches!(
-        replay(&archive, Moment::At(first)),
-        Err(ArchiveError::NoSuchMoment(_))
+        replay(&archive, RecoveryTarget::At(first)),
+        Err(ArchiveError::TargetNotFound(_))
     ));
     let newest = archive
         .bucket
-        .snapshots(history)
+        .snapshots(timeline)
         .expect("listing should succeed")
         .pop();
-    let oldest = moment(newest.expect("a snapshot should exist").time) - SHORT.retention;
+    let oldest = system_time(newest.expect("a snapshot should exist").time) - SHORT.retention;
     let times = all
         .0
         .iter()
-        .map(|entry| moment(entry.0))
+        .map(|entry| system_time(entry.0))
         .filter(|time| *time >= oldest);
     for time in times.chain([oldest]) {
         assert_eq!(
-            replay(&archive, Moment::At(time)).expect("retained time should be restorable"),
+            replay(&archive, RecoveryTarget::At(time)).expect("retained time should be restorable"),
             all.at(time)
         );
     }
 }
 
 #[test]
-fn a_dead_history_goes_only_when_its_successor_is_as_old_as_its_retention() {
+fn old_timeline_is_pruned_only_once_successor_outlives_retention() {
     let (_, archive) = archive();
     let retention = Duration::from_secs(1);
     let dead = start(&archive, Settings { retention, ..QUICK });
@@ -74,23 +74,23 @@ fn a_dead_history_goes_only_when_its_successor_is_as_old_as_its_retention() {
 
     let begun = Instant::now();
     let _successor = start(&archive, SHORT);
-    until("the timeline to be pruned", || replay(&archive, Moment::At(died)).is_err());
+    until("the timeline to be pruned", || replay(&archive, RecoveryTarget::At(died)).is_err());
     assert!(begun.elapsed() >= retention, "{:?}", begun.elapsed());
-    let history = archive.contents().expect("listing should succeed").0[0]
+    let timeline = archive.contents().expect("listing should succeed").0[0]
         .id
         .to_string();
-    let objects = || archive.bucket.list(&history).expect("listing should succeed").len();
+    let objects = || archive.bucket.list(&timeline).expect("listing should succeed").len();
     until("only the first and last segments to remain", || {
         objects() == 2
     });
     assert_eq!(
-        archive.open_history(0, 100).expect("timeline should be created").revision,
+        archive.create_timeline(0, 100).expect("timeline should be created").revision,
         101
     );
 }
 
 #[test]
-fn a_shorter_retention_makes_room_in_a_full_store() {
+fn shorter_retention_frees_space_in_full_store() {
     let (store, archive) = archive();
     let Member { replica, archiver } = start(
         &archive,
@@ -119,17 +119,17 @@ fn pruning_keeps_the_last_clock_sample_before_the_oldest_segment() {
     let (_, archive) = archive();
     let Member { replica, archiver } = start(&archive, QUICK);
     drop(archiver);
-    let (history, now) = (
+    let (timeline, now) = (
         archive.contents().unwrap().0[0].id,
         crate::time::cluster_time(&replica),
     );
-    let samples = [now - 2, now - 1, now * 2].map(crate::clock::Sample::in_sync);
-    let put = |at: usize| archive.bucket.put(&samples[at].path(history), &[]).unwrap();
+    let samples = [now - 2, now - 1, now * 2].map(crate::clock::ClockSample::in_sync);
+    let put = |at: usize| archive.bucket.put(&samples[at].path(timeline), &[]).unwrap();
     put(0);
     put(1);
     let member = Member::of(replica, &archive, SHORT).flushed();
     put(2);
-    let kept = || archive.bucket.samples(history).unwrap();
+    let kept = || archive.bucket.samples(timeline).unwrap();
     until("the oldest sample to be pruned", || {
         !kept().contains(&samples[0])
     });

@@ -35,11 +35,11 @@ impl<M: RawStateMachine> Job<M> {
     fn try_drain(&self, applied: u64) -> Result<()> {
         // If there is no such timeline, another member has archived more, or a new snapshot is
         // needed.
-        let Some((history, end)) = self.find_continuable()? else {
+        let Some((timeline, end)) = self.find_continuable()? else {
             return Ok(());
         };
         let is_behind = end.last.0.index < applied;
-        let mut writer = Writer::resume(self, history, end, &mut None)?;
+        let mut writer = Writer::resume(self, timeline, end, &mut None)?;
         if is_behind { writer.drain() } else { Ok(()) }
     }
 }

@@ -29,7 +29,7 @@ use self::task::Task;
 use self::writer::Writer;
 use crate::Archive;
 use crate::bucket::Bucket;
-use crate::clock::Sample;
+use crate::clock::ClockSample;
 use crate::error::{ArchiveError, Result};
 use crate::time::cluster_time;
 
@@ -38,7 +38,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How much longer a stopping archiver waits for the store.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The interval for polling leadership and the progress of a flush.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The maximum interval between two clock readings. At ten seconds, the gradual correction of
 /// cluster time would look like a jump.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
@@ -111,7 +111,7 @@ impl Archive {
     /// counter.
     ///
     /// `revision` returns the counter, which must never decrease. This makes it possible to restore
-    /// a specific [revision](crate::Moment::Revision), and lets a restored cluster continue above
+    /// a specific [revision](crate::RecoveryTarget::Revision), and lets a restored cluster continue above
     /// all revisions in the archive.
     ///
     /// # Errors
@@ -156,7 +156,7 @@ impl Archive {
 impl<M: RawStateMachine> Archiver<M> {
     /// Returns the status of the archive, as observed by this replica.
     pub fn status(&self) -> Status {
-        let Sample { cluster, wall } = Sample::read(|| cluster_time(&self.replica), self.wall);
+        let ClockSample { cluster, wall } = ClockSample::read(|| cluster_time(&self.replica), self.wall);
         Status {
             clock_offset: Duration::from_nanos(wall.abs_diff(cluster)),
             ..self.progress.status()
@@ -175,7 +175,7 @@ impl<M: RawStateMachine> Archiver<M> {
             }
             self.progress.wake_up();
             self.task.wake();
-            thread::sleep(LOOK / 5);
+            thread::sleep(POLL_INTERVAL / 5);
         }
         true
     }
@@ -193,7 +193,7 @@ impl<M: RawStateMachine> Archiver<M> {
         self.task.wake();
         let begun = Instant::now();
         while !self.task.is_finished() && begun.elapsed() < self.drain_timeout {
-            thread::sleep(LOOK / 5);
+            thread::sleep(POLL_INTERVAL / 5);
         }
         if !self.task.is_finished() || (led && !self.progress.has(0, applied)) {
             let error = self.progress.status().error;
@@ -227,7 +227,7 @@ impl<M: RawStateMachine> Job<M> {
         let _monitor = Monitor::start(self)
             .inspect_err(|error| tracing::warn!("cannot monitor the archive: {error}"));
         while self.is_running() && !leads(&self.replica) {
-            thread::park_timeout(LOOK);
+            thread::park_timeout(POLL_INTERVAL);
         }
     }
 
@@ -295,7 +295,7 @@ impl<M: RawStateMachine> Job<M> {
     fn sleep(&self, duration: Duration, is_over: impl Fn() -> bool) {
         let begun = Instant::now();
         while begun.elapsed() < duration && self.is_writing() && !is_over() {
-            thread::park_timeout(duration.saturating_sub(begun.elapsed()).min(LOOK));
+            thread::park_timeout(duration.saturating_sub(begun.elapsed()).min(POLL_INTERVAL));
         }
     }
 
@@ -315,7 +315,7 @@ impl<M: RawStateMachine> Job<M> {
         self.is_running() && leads(&self.replica)
     }
 
-    fn lags(&self, count: u32) -> Duration {
+    fn lag_multiple(&self, count: u32) -> Duration {
         self.settings.max_lag.saturating_mul(count)
     }
 

@@ -13,15 +13,15 @@ use little_raft::raw::RawStateMachine;
 
 use super::Job;
 use super::backoff::Backoff;
-use super::status::{PATIENCE, Progress, REMINDER};
+use super::status::{LAG_TOLERANCE, Progress, WARNING_INTERVAL};
 use super::task::Task;
 use crate::bucket::Bucket;
 use crate::catalog::parsed;
 use crate::error::Result;
-use crate::names::{HistoryId, SegmentName};
-use crate::segment::End;
+use crate::names::{TimelineId, SegmentName};
+use crate::segment::ChainEnd;
 use crate::time::cluster_time;
-use crate::time::{Utc, moment};
+use crate::time::{Utc, system_time};
 
 /// The interval at which an idle follower reads the store, to detect expired credentials.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -34,7 +34,7 @@ pub(super) struct Monitor<M: RawStateMachine> {
     progress: Arc<Progress>,
     interval: Duration,
     /// The cluster's timeline and its last known segment.
-    known: Option<(HistoryId, End)>,
+    known: Option<(TimelineId, ChainEnd)>,
     /// The time of the last search, the delay until the next one, and the error if it failed.
     searched: Option<(Instant, Duration, Option<String>)>,
     backoff: Backoff,
@@ -43,7 +43,7 @@ pub(super) struct Monitor<M: RawStateMachine> {
 impl<M: RawStateMachine> Monitor<M> {
     pub fn start(job: &Job<M>) -> io::Result<Task<()>> {
         let (replica, progress) = (job.replica.clone(), job.progress.clone());
-        let interval = job.lags(PATIENCE).max(Duration::from_millis(50));
+        let interval = job.lag_multiple(LAG_TOLERANCE).max(Duration::from_millis(50));
         Task::start("archive-monitor", &job.bucket, move |bucket| {
             let monitor = Self {
                 bucket,
@@ -79,8 +79,8 @@ impl<M: RawStateMachine> Monitor<M> {
             let until = self.known.as_ref().map(|(_, end)| end.restorable_until());
             let since = until.filter(|nanos| *nanos > 0);
             let since = since.unwrap_or(*first_missed.get_or_insert(time));
-            if warned.is_none_or(|at| at.elapsed() >= REMINDER) {
-                let (url, since) = (&self.bucket.url, Utc(moment(since)));
+            if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                let (url, since) = (&self.bucket.url, Utc(system_time(since)));
                 tracing::warn!("the archive {url} may be missing writes since {since}: {reason}");
                 warned = Some(Instant::now());
             }
@@ -134,14 +134,14 @@ impl<M: RawStateMachine> Monitor<M> {
     /// Follows the known timeline up to `index`. This takes three requests, or one if the timeline
     /// has not advanced.
     fn advance(&mut self, index: u64) -> Result<()> {
-        while let Some((history, end)) = &mut self.known
+        while let Some((timeline, end)) = &mut self.known
             && end.last.0.index < index
-            && self.bucket.find(&end.next().path(*history))?.is_some()
+            && self.bucket.find(&end.next().path(*timeline))?.is_some()
         {
-            let (folder, next) = (end.next().folder(*history), end.next().path(*history));
+            let (folder, next) = (end.next().folder(*timeline), end.next().path(*timeline));
             let later = parsed(&self.bucket.list_after(&folder, &next)?, SegmentName::parse);
             let newest = later.into_iter().fold(end.next(), SegmentName::max);
-            *end = self.bucket.end_of(*history, newest)?;
+            *end = self.bucket.end_of(*timeline, newest)?;
         }
         Ok(())
     }
@@ -153,15 +153,15 @@ impl<M: RawStateMachine> Monitor<M> {
             self.replica.status().members,
             self.replica.status().cluster_id,
         );
-        let is_related = |end: &End| {
+        let is_related = |end: &ChainEnd| {
             let mut directories = members.iter().filter_map(|member| member.directory_id);
             directories.any(|id| end.directories.contains(&id))
         };
         let mut ends = Vec::new();
-        for history in self.bucket.histories()? {
-            if history.cluster == cluster {
-                let end = self.bucket.end(history.id)?.filter(is_related);
-                ends.extend(end.map(|end| (history.id, end)));
+        for timeline in self.bucket.timelines()? {
+            if timeline.cluster == cluster {
+                let end = self.bucket.end(timeline.id)?.filter(is_related);
+                ends.extend(end.map(|end| (timeline.id, end)));
             }
         }
         self.known = ends.into_iter().max_by_key(|(_, end)| end.until);

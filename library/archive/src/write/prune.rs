@@ -3,15 +3,15 @@
 
 use crate::bucket::Bucket;
 use crate::error::Result;
-use crate::history::History;
-use crate::names::{HistoryId, SegmentName, SnapshotName};
+use crate::timeline::Timeline;
+use crate::names::{TimelineId, SegmentName, SnapshotName};
 use crate::snapshot::Manifest;
 
 /// Prunes all timelines. `newest` is the newest snapshot of `own`, and `retention` is in
 /// nanoseconds.
 pub(super) fn prune(
     bucket: &Bucket,
-    own: &History,
+    own: &Timeline,
     newest: SnapshotName,
     retention: u64,
 ) -> Result<()> {
@@ -23,7 +23,7 @@ pub(super) fn prune(
     let stored_at = stored.last_modified.timestamp_nanos_opt();
     let now = newest.time.min(stored_at.map_or(0, |nanos| nanos.max(0) as u64));
     keep_from(bucket, own.id, now.saturating_sub(retention))?;
-    for other in bucket.histories()?.iter().filter(|history| history.id != own.id) {
+    for other in bucket.timelines()?.iter().filter(|timeline| timeline.id != own.id) {
         let Some(end) = bucket.end(other.id)? else {
             continue;
         };
@@ -44,39 +44,39 @@ pub(super) fn prune(
 }
 
 /// Deletes everything before the newest snapshot from which the time `oldest` can be restored.
-fn keep_from(bucket: &Bucket, history: HistoryId, oldest: u64) -> Result<()> {
-    let mut old = bucket.snapshots(history)?;
+fn keep_from(bucket: &Bucket, timeline: TimelineId, oldest: u64) -> Result<()> {
+    let mut old = bucket.snapshots(timeline)?;
     old.retain(|snapshot| snapshot.time <= oldest);
     let Some(kept) = old.pop() else {
         return Ok(());
     };
-    let kept: Manifest = bucket.read(&kept.path(history))?;
-    bucket.delete(old.iter().map(|snapshot| snapshot.path(history)))?;
-    remove_before(bucket, history, kept.begun, kept.first)
+    let kept: Manifest = bucket.read(&kept.path(timeline))?;
+    bucket.delete(old.iter().map(|snapshot| snapshot.path(timeline)))?;
+    remove_before(bucket, timeline, kept.begun, kept.first)
 }
 
 /// Deletes the parts of snapshots that were started before `begun`, and the segments and clock
 /// samples before `first`.
 fn remove_before(
     bucket: &Bucket,
-    history: HistoryId,
+    timeline: TimelineId,
     begun: u64,
     first: SegmentName,
 ) -> Result<()> {
-    let folders = bucket.folders(&history.parts())?;
-    for folder in folders.iter().filter(|name| **name < history.parts_of(begun)) {
+    let folders = bucket.folders(&timeline.parts())?;
+    for folder in folders.iter().filter(|name| **name < timeline.parts_of(begun)) {
         bucket.delete_folder(folder)?;
     }
     // Keep the last sample before the first segment, because it has the offset at the segment's
     // start.
-    let mut samples = bucket.samples(history)?;
+    let mut samples = bucket.samples(timeline)?;
     samples.retain(|sample| sample.cluster <= first.from);
     samples.pop();
-    bucket.delete(samples.iter().map(|sample| sample.path(history)))?;
-    let hours = bucket.hours(history, SegmentName::BEGIN)?;
-    for hour in hours.iter().filter(|name| **name <= first.folder(history)) {
+    bucket.delete(samples.iter().map(|sample| sample.path(timeline)))?;
+    let hours = bucket.hours(timeline, SegmentName::BEGIN)?;
+    for hour in hours.iter().filter(|name| **name <= first.folder(timeline)) {
         let old = bucket.segments(hour)?.into_iter().filter(|segment| *segment < first);
-        bucket.delete(old.map(|segment| segment.path(history)))?;
+        bucket.delete(old.map(|segment| segment.path(timeline)))?;
     }
     Ok(())
 }

@@ -7,13 +7,13 @@ use little_raft::raw::{Position, RawStateMachine};
 use little_raft::storage::Entry;
 
 use super::Job;
-use crate::clock::Sample;
+use crate::clock::ClockSample;
 use crate::error::{ArchiveError, Result};
-use crate::history::History;
+use crate::timeline::Timeline;
 use crate::names::SegmentName;
-use crate::segment::{End, Segment};
+use crate::segment::{ChainEnd, Segment};
 use crate::time::cluster_time;
-use crate::time::length;
+use crate::time::duration_nanos;
 
 /// The idle interval as a multiple of `max_lag`, and its upper limit, which applies unless
 /// `max_lag` is even longer.
@@ -24,7 +24,7 @@ impl<M: RawStateMachine> Job<M> {
     /// Returns the interval at which an idle cluster writes an empty segment, as proof that it is
     /// running and nothing has changed. Restores may have to wait for that segment.
     pub(super) fn idle_interval(&self) -> Duration {
-        self.lags(IDLE).min(IDLE_MAX).max(self.settings.max_lag)
+        self.lag_multiple(IDLE).min(IDLE_MAX).max(self.settings.max_lag)
     }
 
     pub(super) fn entries(&self, first: u64, bytes_max: usize) -> Result<Vec<Entry>> {
@@ -35,12 +35,12 @@ impl<M: RawStateMachine> Job<M> {
 
     /// Writes the first segment of a timeline, after checking that the store supports conditional
     /// writes.
-    pub(super) fn begin(&self, history: &History) -> Result<End> {
-        match self.bucket.create(&history.path(), history)? {
+    pub(super) fn begin(&self, timeline: &Timeline) -> Result<ChainEnd> {
+        match self.bucket.create(&timeline.path(), timeline)? {
             true => Err(ArchiveError::Unconditional(self.bucket.url.to_string())),
             false => {
-                let clock = Sample::in_sync(cluster_time(&self.replica));
-                self.mark_gap(history, SegmentName::BEGIN, clock)
+                let clock = ClockSample::in_sync(cluster_time(&self.replica));
+                self.mark_gap(timeline, SegmentName::BEGIN, clock)
             }
         }
     }
@@ -49,10 +49,10 @@ impl<M: RawStateMachine> Job<M> {
     /// index.
     pub(super) fn mark_gap(
         &self,
-        history: &History,
+        timeline: &Timeline,
         name: SegmentName,
-        clock: Sample,
-    ) -> Result<End> {
+        clock: ClockSample,
+    ) -> Result<ChainEnd> {
         let now = cluster_time(&self.replica);
         self.barrier()?;
         let status = self.replica.status();
@@ -66,7 +66,7 @@ impl<M: RawStateMachine> Job<M> {
         };
         let last = last.ok_or(ArchiveError::Interrupted("the log has not been synced yet"))?;
         let end = self.end(
-            history,
+            timeline,
             name,
             name.number + 2,
             now.max(name.from),
@@ -74,36 +74,36 @@ impl<M: RawStateMachine> Job<M> {
             clock,
         )?;
         let entries = Vec::new();
-        self.create(history, Segment { end, entries })
+        self.create(timeline, Segment { end, entries })
     }
 
     pub(super) fn end(
         &self,
-        history: &History,
+        timeline: &Timeline,
         name: SegmentName,
         run: u64,
         until: u64,
         last: (Position, u64),
-        clock: Sample,
-    ) -> Result<End> {
-        Ok(End {
+        clock: ClockSample,
+    ) -> Result<ChainEnd> {
+        Ok(ChainEnd {
             name,
             run,
             until,
             last,
             directories: self.directories()?,
             revision: self.read_revision()?,
-            retention: length(self.settings.retention),
-            idle_interval: length(self.idle_interval()),
+            retention: duration_nanos(self.settings.retention),
+            idle_interval: duration_nanos(self.idle_interval()),
             clock,
-            history: history.clone(),
+            timeline: timeline.clone(),
         })
     }
 
-    pub(super) fn create(&self, history: &History, segment: Segment) -> Result<End> {
+    pub(super) fn create(&self, timeline: &Timeline, segment: Segment) -> Result<ChainEnd> {
         match self
             .bucket
-            .create(&segment.end.name.path(history.id), &segment)?
+            .create(&segment.end.name.path(timeline.id), &segment)?
         {
             true => Ok(segment.end),
             false => Err(ArchiveError::Interrupted("another writer created the segment first")),

@@ -10,12 +10,12 @@ use super::Job;
 use super::prune::prune;
 use super::task::Task;
 use crate::error::{ArchiveError, Result};
-use crate::history::History;
-use crate::names::{HistoryId, SegmentName, SnapshotName};
-use crate::segment::End;
+use crate::timeline::Timeline;
+use crate::names::{TimelineId, SegmentName, SnapshotName};
+use crate::segment::ChainEnd;
 use crate::snapshot::{Manifest, Parts};
 use crate::time::cluster_time;
-use crate::time::length;
+use crate::time::duration_nanos;
 
 /// The initial and maximum backoff after a failed snapshot, as multiples of `max_lag`. Each failure
 /// doubles the backoff.
@@ -49,10 +49,10 @@ impl Snapshots {
     }
 
     /// Starts the next snapshot if it is due, and checks whether its upload has finished.
-    pub fn advance<M: RawStateMachine>(&mut self, job: &Job<M>, history: HistoryId, end: &End) {
+    pub fn advance<M: RawStateMachine>(&mut self, job: &Job<M>, timeline: TimelineId, end: &ChainEnd) {
         let is_due = self.is_due(job);
         let next = match &mut self.next {
-            Next::NotBegun if is_due => job.upload(history, end.next()),
+            Next::NotBegun if is_due => job.upload(timeline, end.next()),
             Next::Uploading(task) => match task.result() {
                 Some(manifest) => {
                     manifest.and_then(|done| job.uploaded(done).map_err(io::Error::other))
@@ -64,8 +64,8 @@ impl Snapshots {
         self.next = next.unwrap_or_else(|error| {
             let pause = self
                 .failed
-                .map_or(job.lags(RETRY), |(_, pause)| pause.saturating_mul(2));
-            self.failed = Some((Instant::now(), pause.min(job.lags(RETRY_MAX))));
+                .map_or(job.lag_multiple(RETRY), |(_, pause)| pause.saturating_mul(2));
+            self.failed = Some((Instant::now(), pause.min(job.lag_multiple(RETRY_MAX))));
             tracing::warn!("cannot archive a snapshot, retrying: {error}");
             job.progress.failed(&error);
             Next::NotBegun
@@ -76,7 +76,7 @@ impl Snapshots {
         let age = |snapshot: SnapshotName| cluster_time(&job.replica).saturating_sub(snapshot.time);
         let is_old = self
             .newest
-            .is_none_or(|snapshot| age(snapshot) >= length(job.settings.snapshot_interval));
+            .is_none_or(|snapshot| age(snapshot) >= duration_nanos(job.settings.snapshot_interval));
         is_old && self.failed.is_none_or(|(at, pause)| at.elapsed() >= pause)
     }
 
@@ -84,8 +84,8 @@ impl Snapshots {
     pub fn publish<M: RawStateMachine>(
         &mut self,
         job: &Job<M>,
-        history: HistoryId,
-        end: &End,
+        timeline: TimelineId,
+        end: &ChainEnd,
     ) -> Result<()> {
         if let Next::Uploaded(mut name, manifest, applied) = self.next
             && name.time <= end.until
@@ -94,7 +94,7 @@ impl Snapshots {
             // A new leader's clock may be slightly behind the timestamps of the entries.
             name.time = name.time.max(end.last.1);
             // If the object already exists, an earlier attempt has succeeded.
-            job.bucket.create(&name.path(history), &manifest)?;
+            job.bucket.create(&name.path(timeline), &manifest)?;
             (self.newest, self.next, self.failed) = (Some(name), Next::NotBegun, None);
         }
         Ok(())
@@ -102,7 +102,7 @@ impl Snapshots {
 
     /// Deletes expired objects after each snapshot and when a writer starts, so that a shorter
     /// retention period frees space in a full store.
-    pub fn prune<M: RawStateMachine>(&mut self, job: &Job<M>, history: &History) -> Result<()> {
+    pub fn prune<M: RawStateMachine>(&mut self, job: &Job<M>, timeline: &Timeline) -> Result<()> {
         let is_due = |newest: &SnapshotName| {
             let pruned = self.pruned.as_mut();
             pruned.is_none_or(|(after, task)| after != newest && task.result().is_some())
@@ -110,8 +110,8 @@ impl Snapshots {
         let Some(newest) = self.newest.filter(is_due) else {
             return Ok(());
         };
-        let (history, retention) = (history.clone(), length(job.settings.retention));
-        let prune = move |bucket| match prune(&bucket, &history, newest, retention) {
+        let (timeline, retention) = (timeline.clone(), duration_nanos(job.settings.retention));
+        let prune = move |bucket| match prune(&bucket, &timeline, newest, retention) {
             Ok(()) | Err(ArchiveError::Interrupted(_)) => {}
             Err(error) => {
                 tracing::warn!("cannot delete expired objects from the archive, retrying after the next \
@@ -125,14 +125,14 @@ impl Snapshots {
 
 impl<M: RawStateMachine> Job<M> {
     /// Starts uploading a snapshot. A replay from it continues with the segment `first`.
-    fn upload(&self, history: HistoryId, first: SegmentName) -> io::Result<Next> {
+    fn upload(&self, timeline: TimelineId, first: SegmentName) -> io::Result<Next> {
         let exported = self.bucket.wait(self.replica.export_snapshot());
         let snapshot = exported
             .map_err(io::Error::other)?
             .map_err(io::Error::other)?;
         let (position, begun) = (snapshot.position, cluster_time(&self.replica));
         let upload = move |bucket| {
-            let parts = Parts::new(bucket, history, begun).upload(snapshot)?;
+            let parts = Parts::new(bucket, timeline, begun).upload(snapshot)?;
             Ok(Manifest {
                 position,
                 first,

@@ -3,14 +3,14 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::segment::End;
-use crate::time::{Utc, moment};
+use crate::segment::ChainEnd;
+use crate::time::{Utc, system_time};
 
 /// The multiple of `max_lag` after which the archive counts as lagging, so that one slow request
 /// does not cause a warning.
-pub(super) const PATIENCE: u32 = 5;
+pub(super) const LAG_TOLERANCE: u32 = 5;
 /// The interval at which a warning is repeated.
-pub(super) const REMINDER: Duration = Duration::from_secs(300);
+pub(super) const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The status of an [`Archiver`](crate::Archiver). The leader writes the archive, and followers
 /// monitor it.
@@ -34,11 +34,11 @@ pub struct Status {
 /// The progress that the writer shares with other threads.
 pub(super) struct Progress {
     patience: Duration,
-    known: Mutex<Known>,
+    known: Mutex<ProgressState>,
 }
 
 #[derive(Default)]
-struct Known {
+struct ProgressState {
     /// When the archive was last up to date, or when this replica became the leader. It is `None`
     /// on a follower.
     fresh_at: Option<Instant>,
@@ -59,7 +59,7 @@ struct Known {
 impl Progress {
     pub fn new(max_lag: Duration) -> Arc<Self> {
         Arc::new(Self {
-            patience: max_lag.saturating_mul(PATIENCE),
+            patience: max_lag.saturating_mul(LAG_TOLERANCE),
             known: Mutex::default(),
         })
     }
@@ -72,15 +72,15 @@ impl Progress {
         let behind_since = is_behind.then_some(known.complete_until);
         Status {
             is_writer: known.fresh_at.is_some(),
-            behind_since: behind_since.or(known.missing_since).map(moment),
-            last_snapshot: known.last_snapshot.map(moment),
+            behind_since: behind_since.or(known.missing_since).map(system_time),
+            last_snapshot: known.last_snapshot.map(system_time),
             error: known.error.clone(),
             clock_offset: Duration::ZERO,
         }
     }
 
     pub fn follows(&self) {
-        *self.known() = Known::default();
+        *self.known() = ProgressState::default();
     }
 
     /// Records a follower's observation: the time since which the archive lags, and the reason.
@@ -98,7 +98,7 @@ impl Progress {
     }
 
     /// Records the end of the chain, and the time of the newest snapshot.
-    pub fn archived(&self, end: &End, snapshot: u64) {
+    pub fn archived(&self, end: &ChainEnd, snapshot: u64) {
         let mut known = self.known();
         known.restorable = (end.until, end.last.0.index);
         known.complete_until = end.until;
@@ -146,7 +146,7 @@ impl Progress {
     pub async fn warn(self: Arc<Self>) {
         let mut warned: Option<Instant> = None;
         loop {
-            tokio::time::sleep((self.patience / PATIENCE).max(Duration::from_millis(10))).await;
+            tokio::time::sleep((self.patience / LAG_TOLERANCE).max(Duration::from_millis(10))).await;
             let status = self.status();
             let Some(since) = status.behind_since.filter(|_| status.is_writer) else {
                 if warned.take().is_some() && status.is_writer {
@@ -154,7 +154,7 @@ impl Progress {
                 }
                 continue;
             };
-            if warned.is_none_or(|at| at.elapsed() >= REMINDER) {
+            if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
                 let slow = "the store is slow, or the first snapshot is still being uploaded";
                 let why = status.error.as_deref().unwrap_or(slow);
                 tracing::warn!(
@@ -167,7 +167,7 @@ impl Progress {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, ProgressState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -9,11 +9,11 @@ use little_raft::raw::RawStateMachine;
 
 use super::Job;
 use crate::error::{ArchiveError, Result};
-use crate::history::History;
-use crate::segment::End;
+use crate::timeline::Timeline;
+use crate::segment::ChainEnd;
 
 /// The result of comparing the last entry of a timeline with this replica's log.
-enum Kinship {
+enum LogMatch {
     /// The log contains the same entry.
     Same,
     /// The log has been compacted past that entry.
@@ -24,59 +24,59 @@ enum Kinship {
 
 impl<M: RawStateMachine> Job<M> {
     /// Returns the timeline to continue, and its end if it has one.
-    pub(super) fn find_history(&self) -> Result<(History, Option<End>)> {
-        let (histories, cluster) = (self.bucket.histories()?, self.replica.status().cluster_id);
+    pub(super) fn find_timeline(&self) -> Result<(Timeline, Option<ChainEnd>)> {
+        let (timelines, cluster) = (self.bucket.timelines()?, self.replica.status().cluster_id);
         let mut perhaps = None;
-        for history in histories.iter().rev().filter(|history| history.cluster == cluster) {
-            let end = self.bucket.end(history.id)?;
+        for timeline in timelines.iter().rev().filter(|timeline| timeline.cluster == cluster) {
+            let end = self.bucket.end(timeline.id)?;
             // After the barrier, this replica has applied everything that an earlier leader
             // archived.
             if end.is_some() {
                 self.barrier()?;
             }
-            let kinship = end.as_ref().map(|end| self.kinship(history, end));
-            match kinship.transpose()? {
-                Some(Kinship::Same) => return Ok((history.clone(), end)),
-                Some(Kinship::Unknown) | None => perhaps = perhaps.or(Some((history.clone(), end))),
-                Some(Kinship::Other) => {}
+            let log_match = end.as_ref().map(|end| self.log_match(timeline, end));
+            match log_match.transpose()? {
+                Some(LogMatch::Same) => return Ok((timeline.clone(), end)),
+                Some(LogMatch::Unknown) | None => perhaps = perhaps.or(Some((timeline.clone(), end))),
+                Some(LogMatch::Other) => {}
             }
         }
-        perhaps.map_or_else(|| Ok((self.open_history(&histories)?, None)), Ok)
+        perhaps.map_or_else(|| Ok((self.create_timeline(&timelines)?, None)), Ok)
     }
 
     /// Returns the newest timeline that provably ends with an applied entry. This requires no
     /// quorum.
-    pub(super) fn find_continuable(&self) -> Result<Option<(History, End)>> {
-        let (histories, cluster) = (self.bucket.histories()?, self.replica.status().cluster_id);
-        for history in histories
+    pub(super) fn find_continuable(&self) -> Result<Option<(Timeline, ChainEnd)>> {
+        let (timelines, cluster) = (self.bucket.timelines()?, self.replica.status().cluster_id);
+        for timeline in timelines
             .into_iter()
             .rev()
-            .filter(|history| history.cluster == cluster)
+            .filter(|timeline| timeline.cluster == cluster)
         {
-            if let Some(end) = self.bucket.end(history.id)?
-                && matches!(self.kinship(&history, &end)?, Kinship::Same)
+            if let Some(end) = self.bucket.end(timeline.id)?
+                && matches!(self.log_match(&timeline, &end)?, LogMatch::Same)
             {
-                return Ok(Some((history, end)));
+                return Ok(Some((timeline, end)));
             }
         }
         Ok(None)
     }
 
-    fn kinship(&self, history: &History, end: &End) -> Result<Kinship> {
+    fn log_match(&self, timeline: &Timeline, end: &ChainEnd) -> Result<LogMatch> {
         let (position, time) = end.last;
         let is_ahead = position.index > self.replica.status().applied;
         let is_related = self
             .directories()?
             .iter()
             .any(|id| end.directories.contains(id));
-        if is_ahead || !is_related || self.is_blocked(history, end)? {
-            return Ok(Kinship::Other);
+        if is_ahead || !is_related || self.is_blocked(timeline, end)? {
+            return Ok(LogMatch::Other);
         }
         match self.entries(position.index, 0) {
-            Err(ArchiveError::Read(ReadError::Compacted { .. })) => Ok(Kinship::Unknown),
+            Err(ArchiveError::Read(ReadError::Compacted { .. })) => Ok(LogMatch::Unknown),
             entries => match entries?.first() {
-                Some(own) if (own.position, own.time) == (position, time) => Ok(Kinship::Same),
-                Some(_) => Ok(Kinship::Other),
+                Some(own) if (own.position, own.time) == (position, time) => Ok(LogMatch::Same),
+                Some(_) => Ok(LogMatch::Other),
                 None => Err(ArchiveError::Interrupted("the log has not been synced yet")),
             },
         }
@@ -84,33 +84,33 @@ impl<M: RawStateMachine> Job<M> {
 
     /// Returns whether a corrupt object occupies the name of the next segment, which prevents any
     /// writer from continuing the timeline.
-    fn is_blocked(&self, history: &History, end: &End) -> Result<bool> {
-        if self.bucket.find(&end.next().path(history.id))?.is_none() {
+    fn is_blocked(&self, timeline: &Timeline, end: &ChainEnd) -> Result<bool> {
+        if self.bucket.find(&end.next().path(timeline.id))?.is_none() {
             return Ok(false);
         }
-        match self.bucket.end_of(history.id, end.next()) {
+        match self.bucket.end_of(timeline.id, end.next()) {
             Err(ArchiveError::Damaged { .. }) => Ok(true),
             // Another writer has created the segment, which the next write will detect.
             read => read.map(|_| false),
         }
     }
 
-    fn open_history(&self, others: &[History]) -> Result<History> {
-        let history = History {
+    fn create_timeline(&self, others: &[Timeline]) -> Result<Timeline> {
+        let timeline = Timeline {
             cluster: self.replica.status().cluster_id,
-            ..History::after(others)?
+            ..Timeline::after(others)?
         };
-        if !self.bucket.create(&history.path(), &history)? {
+        if !self.bucket.create(&timeline.path(), &timeline)? {
             return Err(ArchiveError::Interrupted(
                 "another writer created a timeline first",
             ));
         }
         tracing::info!(
             "started timeline {} in the archive {}",
-            history.id,
+            timeline.id,
             self.bucket.url
         );
-        Ok(history)
+        Ok(timeline)
     }
 
     /// Returns the ids of the members' data directories.

@@ -14,13 +14,13 @@ use little_raft::error::ReadError;
 use little_raft::raw::RawStateMachine;
 
 use super::snapshots::Snapshots;
-use super::{Job, LOOK};
-use crate::clock::{Recorder, Sample};
+use super::{Job, POLL_INTERVAL};
+use crate::clock::{SampleFilter, ClockSample};
 use crate::error::{ArchiveError, Result};
-use crate::history::History;
-use crate::segment::{End, Segment};
+use crate::timeline::Timeline;
+use crate::segment::{ChainEnd, Segment};
 use crate::time::cluster_time;
-use crate::time::{Utc, length, moment};
+use crate::time::{Utc, duration_nanos, system_time};
 
 /// The size limit of the entries in a segment, which a single entry may exceed.
 const SEGMENT_BYTES_MAX: usize = 4 << 20;
@@ -30,10 +30,10 @@ const CHECK: u32 = 10;
 
 pub(super) struct Writer<'a, M: RawStateMachine> {
     job: &'a Job<M>,
-    history: History,
-    end: End,
+    timeline: Timeline,
+    end: ChainEnd,
     snapshots: Snapshots,
-    clock: Recorder,
+    clock: SampleFilter,
     checked: Instant,
 }
 
@@ -42,43 +42,43 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
     /// run, its snapshot upload continues, because otherwise a large snapshot might never complete
     /// on an unreliable store.
     pub fn take_over(job: &'a Job<M>, former: &mut Option<Self>) -> Result<Self> {
-        let (history, end) = job.find_history()?;
+        let (timeline, end) = job.find_timeline()?;
         let end = match end {
             Some(end) => end,
-            None => job.begin(&history)?,
+            None => job.begin(&timeline)?,
         };
-        Self::resume(job, history, end, former)
+        Self::resume(job, timeline, end, former)
     }
 
     /// Continues a timeline after `end`.
     pub fn resume(
         job: &'a Job<M>,
-        history: History,
-        end: End,
+        timeline: Timeline,
+        end: ChainEnd,
         former: &mut Option<Self>,
     ) -> Result<Self> {
-        if job.bucket.find(&history.path())?.is_none() {
+        if job.bucket.find(&timeline.path())?.is_none() {
             // The parts of an unfinished snapshot may have disappeared along with the record.
             *former = None;
-            job.bucket.create(&history.path(), &history)?;
+            job.bucket.create(&timeline.path(), &timeline)?;
         }
-        let clock = Recorder::resume(job.bucket.samples(history.id)?.pop(), end.clock);
-        let newest = job.bucket.snapshots(history.id)?.pop();
-        let goes_on = |writer: &Self| {
-            (writer.history.id, writer.end.run) == (history.id, end.run) && writer.end.name <= end.name
+        let clock = SampleFilter::resume(job.bucket.samples(timeline.id)?.pop(), end.clock);
+        let newest = job.bucket.snapshots(timeline.id)?.pop();
+        let continues = |writer: &Self| {
+            (writer.timeline.id, writer.end.run) == (timeline.id, end.run) && writer.end.name <= end.name
         };
-        let former = former.take().filter(goes_on);
+        let former = former.take().filter(continues);
         let mut snapshots = former.map(|writer| writer.snapshots).unwrap_or_default();
         snapshots.newest = newest.filter(|name| name.segment >= end.run && name.time <= end.until);
         let writer = Self {
             job,
-            history,
+            timeline,
             end,
             snapshots,
             clock,
             checked: Instant::now(),
         };
-        writer.tell_progress();
+        writer.publish_progress();
         Ok(writer)
     }
 
@@ -86,11 +86,11 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
     pub fn step(&mut self) -> Result<bool> {
         let (job, now, begun) = (self.job, cluster_time(&self.job.replica), Instant::now());
         self.record_clock()?;
-        self.snapshots.prune(job, &self.history)?;
-        self.snapshots.advance(job, self.history.id, &self.end);
+        self.snapshots.prune(job, &self.timeline)?;
+        self.snapshots.advance(job, self.timeline.id, &self.end);
         let has_caught_up = !self.is_segment_due(now) || self.append()?;
-        self.snapshots.publish(job, self.history.id, &self.end)?;
-        self.tell_progress();
+        self.snapshots.publish(job, self.timeline.id, &self.end)?;
+        self.publish_progress();
         if has_caught_up && self.snapshots.newest.is_some() {
             job.progress.is_up_to_date(now, begun);
         }
@@ -99,14 +99,14 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
 
     /// Archives the offset between the wall clock and cluster time if it has changed.
     pub fn record_clock(&mut self) -> Result<()> {
-        let now = Sample::read(|| cluster_time(&self.job.replica), self.job.wall);
+        let now = ClockSample::read(|| cluster_time(&self.job.replica), self.job.wall);
         for sample in self.clock.observe(now).into_iter().flatten() {
-            self.job.bucket.put(&sample.path(self.history.id), &[])?;
+            self.job.bucket.put(&sample.path(self.timeline.id), &[])?;
         }
         Ok(())
     }
 
-    fn tell_progress(&self) {
+    fn publish_progress(&self) {
         if let Some(snapshot) = self.snapshots.newest {
             self.job.progress.archived(&self.end, snapshot.time);
         }
@@ -114,7 +114,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
 
     fn is_segment_due(&self, now: u64) -> bool {
         self.job.replica.status().applied > self.end.last.0.index
-            || now.saturating_sub(self.end.until) >= length(self.job.idle_interval())
+            || now.saturating_sub(self.end.until) >= duration_nanos(self.job.idle_interval())
             || self.job.progress.wanted() > self.end.until
             || self.snapshots.awaits_chain()
     }
@@ -154,14 +154,14 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
             last.1
         };
         let end = job.end(
-            &self.history,
+            &self.timeline,
             self.end.next(),
             self.end.run,
             until.max(self.end.until),
             last,
             self.clock.latest,
         )?;
-        self.end = job.create(&self.history, Segment { end, entries })?;
+        self.end = job.create(&self.timeline, Segment { end, entries })?;
         Ok(has_caught_up)
     }
 
@@ -174,19 +174,19 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
             self.append_applied(0)?;
             if self.end.name == before {
                 // The next entry is not yet durable on this replica.
-                thread::park_timeout(LOOK);
+                thread::park_timeout(POLL_INTERVAL);
             }
         }
-        self.tell_progress();
+        self.publish_progress();
         Ok(())
     }
 
     /// Records a gap, and resumes after the entries that were compacted.
     fn skip(&mut self) -> Result<()> {
-        let since = Utc(moment(self.end.restorable_until()));
+        let since = Utc(system_time(self.end.restorable_until()));
         self.end = self
             .job
-            .mark_gap(&self.history, self.end.next(), self.clock.latest)?;
+            .mark_gap(&self.timeline, self.end.next(), self.clock.latest)?;
         tracing::warn!(
             "the archive has a gap after {since}, because those entries have been compacted; \
              resuming with a snapshot"
@@ -198,11 +198,11 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
     /// Checks that the timeline still exists. An emptied or recreated bucket would accept further
     /// segments, but nothing could be restored from them.
     fn check(&mut self) -> Result<()> {
-        if self.checked.elapsed() < self.job.lags(CHECK) {
+        if self.checked.elapsed() < self.job.lag_multiple(CHECK) {
             return Ok(());
         }
-        let snapshot = self.snapshots.newest.map(|name| name.path(self.history.id));
-        for name in snapshot.into_iter().chain([self.history.path()]) {
+        let snapshot = self.snapshots.newest.map(|name| name.path(self.timeline.id));
+        for name in snapshot.into_iter().chain([self.timeline.path()]) {
             if self.job.bucket.find(&name)?.is_none() {
                 let url = &self.job.bucket.url;
                 tracing::warn!("object {name} has disappeared from {url} and will be replaced");

@@ -55,7 +55,7 @@ impl Common {
         let is_former = before.boot > 0 && is_later(before.boot, sender.boot);
         // Two replicas could otherwise wait for each other to take a new number.
         if is_former && !matches!(message.body, Body::LaterStart(_)) {
-            return Err(IgnoreReason::FormerBoot);
+            return Err(IgnoreReason::StaleIncarnation);
         }
         let is_news = known != Some(sender) && !is_former;
         if is_news && self.log.membership().member(message.from).is_some() {

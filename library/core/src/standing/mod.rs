@@ -121,7 +121,7 @@ impl Common {
     /// transfers leadership as soon as it is elected (`transfer.rs`).
     ///
     /// Until its removal is committed, it counts as a voter. It may be the only one with that entry (thesis, section 4.2.2).
-    pub(crate) fn is_able_to_lead(&self) -> bool {
+    pub(crate) fn is_eligible_to_lead(&self) -> bool {
         let (id, log) = (self.config.id, &self.log);
         let votes = log.membership().is_voter(id) || log.membership_at(self.committed).is_voter(id);
         votes && !self.config.witness && self.has_disk_space

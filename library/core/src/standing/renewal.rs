@@ -72,7 +72,7 @@ impl Leader {
         let now = common.now.monotonic;
         let heard = self.progress.get(&id).map_or(now, |peer| peer.last_contact);
         if now < heard + u64::from(RENEWAL_SILENCE) * common.config.timing.election_nanos() {
-            Err(ChangeError::StillAnswers(id))
+            Err(ChangeError::StillActive(id))
         } else if last > common.log.last() {
             // The group has lost entries. That member may have the last copy (rule 15).
             Err(ChangeError::NewerLog(id))

@@ -22,7 +22,7 @@ fn chunks_of(lengths: &[u64]) -> Chunks {
 }
 
 #[test]
-fn whole_chunks_are_shared_and_parts_copied() {
+fn complete_chunks_are_shared_and_partial_ones_copied() {
     let mut chunks = chunks_of(&[20, 20, 3, 20]);
     let mut share = |first: u64, last, count_max: usize| {
         let shared = chunks.share(first, last, count_max * Entry::OVERHEAD_BYTES);

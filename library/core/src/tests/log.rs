@@ -18,10 +18,10 @@ fn entry(index: u64, term: u64, bytes: usize) -> Entry {
     }
 }
 
-fn base_at(index: u64, term: u64) -> Base {
-    Base {
+fn base_at(index: u64, term: u64) -> SnapshotMeta {
+    SnapshotMeta {
         position: Position::new(index, term),
-        ..Base::default()
+        ..SnapshotMeta::default()
     }
 }
 
@@ -232,7 +232,7 @@ impl Pair {
 }
 
 #[test]
-fn a_log_behaves_like_its_model() {
+fn log_matches_reference_model() {
     for seed in 0..300 {
         let mut pair = Pair {
             log: empty(),
@@ -248,7 +248,7 @@ fn a_log_behaves_like_its_model() {
 }
 
 #[test]
-fn p15_a_flush_of_replaced_entries_makes_nothing_durable() {
+fn p15_sync_of_overwritten_entries_is_ignored() {
     let mut log = with(&[1, 1, 1]);
     log.take_unwritten(1);
     log.truncate(2);
@@ -265,7 +265,7 @@ fn p15_a_flush_of_replaced_entries_makes_nothing_durable() {
 }
 
 #[test]
-fn p42_a_base_of_another_term_clears_what_is_being_written() {
+fn p42_conflicting_snapshot_invalidates_pending_writes() {
     let mut log = with(&[1, 1, 1, 1]);
     log.take_unwritten(1);
     log.begin_after(&base_at(2, 3));
@@ -276,7 +276,7 @@ fn p42_a_base_of_another_term_clears_what_is_being_written() {
 }
 
 #[test]
-fn the_search_for_a_conflict_skips_whole_terms() {
+fn conflict_search_skips_entire_terms() {
     let log = with(&[1, 1, 1, 4, 4, 5, 5, 6, 6, 6]);
     let rows = [
         ("there", Position::new(10, 6), Position::new(10, 6)),
@@ -292,7 +292,7 @@ fn the_search_for_a_conflict_skips_whole_terms() {
 }
 
 #[test]
-fn cached_returns_at_least_one_entry_and_no_more_than_fit() {
+fn cache_respects_size_limit_but_returns_one_entry() {
     let mut log = empty();
     (1..=4).for_each(|index| log.append(entry(index, 1, 100)));
     let one = entry(1, 1, 100).bytes();
@@ -321,7 +321,7 @@ fn appending_with_a_gap_panics() {
 /// A new leader's clock may be behind, but timestamps must not decrease even after the entries have
 /// been evicted.
 #[test]
-fn p57_the_newest_time_outlives_its_entry() {
+fn p57_latest_timestamp_survives_eviction() {
     let mut log = empty();
     let time = 7;
     log.append(Entry {
@@ -337,9 +337,9 @@ fn p57_the_newest_time_outlives_its_entry() {
 }
 
 #[test]
-fn a_base_knows_its_last_terms_however_often_the_log_was_compacted() {
+fn snapshot_metadata_keeps_recent_terms_across_compactions() {
     let terms: Vec<u64> = (0..60).map(|place| 1 + place / 2).collect();
-    let (mut log, mut applied) = (with(&terms), Base::default());
+    let (mut log, mut applied) = (with(&terms), SnapshotMeta::default());
     for index in 1..=60 {
         applied.advance(log.position_at(index));
         assert_eq!(log.base_at(index), applied);
@@ -347,7 +347,7 @@ fn a_base_knows_its_last_terms_however_often_the_log_was_compacted() {
             log.begin_after(&applied);
         }
     }
-    assert_eq!(applied.terms.len(), Base::TERMS_MAX);
+    assert_eq!(applied.terms.len(), SnapshotMeta::TERMS_MAX);
     assert_eq!(applied.position_at(60), Some(Position::new(60, 30)));
     assert_eq!(applied.position_at(29), Some(Position::new(29, 15)));
     assert_eq!(applied.position_at(28), None, "the term is no longer recorded");
@@ -357,7 +357,7 @@ fn a_base_knows_its_last_terms_however_often_the_log_was_compacted() {
 /// A sync implies that all earlier writes are durable, so a late report of an earlier sync has no
 /// effect.
 #[test]
-fn p73_flushes_may_be_reported_in_any_order() {
+fn p73_syncs_can_be_reported_in_any_order() {
     let mut log = with(&[1]);
     log.take_unwritten(1);
     log.append(entry(2, 1, 0));
@@ -371,7 +371,7 @@ fn p73_flushes_may_be_reported_in_any_order() {
 }
 
 #[test]
-fn p71_memberships_that_are_cut_off_together_are_no_longer_in_force() {
+fn p71_truncation_reverts_several_memberships() {
     let version = |version| Membership {
         version,
         ..Membership::default()

@@ -9,7 +9,7 @@ fn simple(voters: u64) -> Membership {
 }
 
 /// Finds the highest value that a majority of the voters has reached, by brute force.
-fn slowly(voters: &[u64], values: &[u64]) -> u64 {
+fn brute_force(voters: &[u64], values: &[u64]) -> u64 {
     let value = |id: &u64| values[*id as usize];
     let is_reached =
         |least: u64| 2 * voters.iter().filter(|id| value(id) >= least).count() > voters.len();
@@ -35,7 +35,7 @@ fn joint(incoming: &[u64], outgoing: &[u64]) -> Membership {
 }
 
 #[test]
-fn p25_majorities_by_brute_force_up_to_eight_voters() {
+fn p25_majorities_match_brute_force() {
     for voters in 1..=8 {
         let membership = simple(voters);
         for values in all_values(voters as u32) {
@@ -43,7 +43,7 @@ fn p25_majorities_by_brute_force_up_to_eight_voters() {
             let reached = membership.reached_by_quorum(|id| values[id.0 as usize]);
             assert_eq!(
                 reached,
-                slowly(&(1..=voters).collect::<Vec<_>>(), &values),
+                brute_force(&(1..=voters).collect::<Vec<_>>(), &values),
                 "{voters}: {values:?}"
             );
         }
@@ -51,7 +51,7 @@ fn p25_majorities_by_brute_force_up_to_eight_voters() {
 }
 
 #[test]
-fn p25_a_joint_quorum_is_a_quorum_of_both_halves() {
+fn p25_joint_quorum_needs_both_majorities() {
     let halves = [
         vec![1, 2, 3],
         vec![3, 4],
@@ -64,7 +64,7 @@ fn p25_a_joint_quorum_is_a_quorum_of_both_halves() {
             let membership = joint(incoming, outgoing);
             for values in all_values(5) {
                 let values: Vec<u64> = [vec![0], values].concat();
-                let both = slowly(incoming, &values).min(slowly(outgoing, &values));
+                let both = brute_force(incoming, &values).min(brute_force(outgoing, &values));
                 assert_eq!(
                     membership.reached_by_quorum(|id| values[id.0 as usize]),
                     both
@@ -75,7 +75,7 @@ fn p25_a_joint_quorum_is_a_quorum_of_both_halves() {
 }
 
 #[test]
-fn p34_learners_are_never_asked() {
+fn p34_quorum_ignores_learners() {
     let mut membership = simple(3);
     membership.members.push(Member {
         role: Some(Role::Learner),
@@ -90,7 +90,7 @@ fn p34_learners_are_never_asked() {
 }
 
 #[test]
-fn values_of_enough_full_replicas_by_brute_force() {
+fn full_replica_threshold_matches_brute_force() {
     let enough = |voters: &[u64], values: &[u64]| {
         let full = voters.iter().filter(|id| **id != 5);
         let mut full: Vec<u64> = full.map(|id| values[*id as usize]).collect();

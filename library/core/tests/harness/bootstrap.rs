@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use little_raft_core::{
-    Base, Config, HardState, Identity, Input, Leases, Member, Membership, Position, ReplicaId,
+    SnapshotMeta, Config, HardState, Identity, Input, Leases, Member, Membership, Position, ReplicaId,
 };
 
 use super::machine::{Disk, Machine};
 use super::parse::{Words, log, number, time};
-use super::world::{Voice, World};
+use super::world::{Verbosity, World};
 
 impl World {
     pub(super) fn group(&mut self, words: &Words<'_>) {
@@ -47,10 +47,10 @@ impl World {
                 longest: time(longest),
                 drift: Duration::ZERO,
             });
-            let base = Base {
+            let base = SnapshotMeta {
                 position: Position::default(),
                 membership: Membership::initial(initial_members.clone()),
-                ..Base::default()
+                ..SnapshotMeta::default()
             };
             let mut disk = Disk {
                 base,
@@ -66,7 +66,7 @@ impl World {
                 disk.hard_state.committed = committed.min(disk.last().index);
             }
             self.machines.insert(id, Machine::new(config, disk));
-            self.in_voice(Voice::Nothing, |world| world.drain(id));
+            self.with_verbosity(Verbosity::Nothing, |world| world.drain(id));
         }
         // Replicas that have not restarted have no earlier lease promise to wait for.
         let is_restart = words.option("restarted").is_some();
@@ -77,7 +77,7 @@ impl World {
             .values_mut()
             .for_each(|machine| machine.clock += promised);
         if let Some(leader) = leader {
-            self.in_voice(Voice::Nothing, |world| {
+            self.with_verbosity(Verbosity::Nothing, |world| {
                 world.elect(leader, &ids);
                 world.settle();
                 let machine = world.machine(leader);
@@ -95,7 +95,7 @@ impl World {
         let starts = machine.starts;
         *machine = Machine::new(machine.config.clone(), disk);
         machine.starts += starts;
-        self.in_voice(Voice::Nothing, |world| world.drain(words.id(1)));
+        self.with_verbosity(Verbosity::Nothing, |world| world.drain(words.id(1)));
     }
 
     pub(super) fn join(&mut self, words: &Words<'_>) {
@@ -124,7 +124,7 @@ impl World {
         }
         let machine = Machine::new(config, disk);
         self.machines.insert(id, machine);
-        self.in_voice(Voice::Nothing, |world| world.drain(id));
+        self.with_verbosity(Verbosity::Nothing, |world| world.drain(id));
     }
 }
 

@@ -11,13 +11,13 @@ impl World {
     /// Checks that the membership in effect is the latest in the log, that each term has at most
     /// one leader, and that committed entries are durable on a majority and never change.
     pub fn check(&mut self, id: u64) {
-        if self.may_break_promises {
+        if self.skips_safety_checks {
             return;
         }
         let machine = &self.machines[&id];
         let raft: &Raft = machine.raft();
         raft.check_invariants();
-        let disk = machine.disk_to_be();
+        let disk = machine.disk_after_writes();
         let in_log = disk.entries.iter().rev().find_map(Entry::membership);
         let in_log = in_log.as_ref().unwrap_or(&disk.base.membership);
         assert_eq!(raft.membership(), in_log, "replica {id} does not use the latest membership in its log");
@@ -55,8 +55,8 @@ impl World {
     }
 
     /// Checks that the sender has persisted the state that a message reports.
-    pub fn check_promise(&self, message: &Message) {
-        if self.may_break_promises {
+    pub fn check_persisted(&self, message: &Message) {
+        if self.skips_safety_checks {
             return;
         }
         let disk = &self.machines[&message.from.0].disk;

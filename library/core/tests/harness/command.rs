@@ -69,11 +69,11 @@ use little_raft_core::message::Class;
 use little_raft_core::{Change, Input, Message, Position, Proposal, ReplicaId, State, Timing};
 
 use super::parse::{Words, altered, change, number, start, time};
-use super::words;
-use super::world::{Voice, World};
+use super::transcript;
+use super::world::{Verbosity, World};
 
 impl World {
-    pub fn obey(&mut self, line: &str) {
+    pub fn run_command(&mut self, line: &str) {
         let words = Words::of(line);
         let id = |place| words.id(place);
         match words.word(0) {
@@ -180,10 +180,10 @@ impl World {
             "pause" => self.machine(id(1)).clock += time(words.word(2)).as_nanos() as u64,
             "wake" => self.step(id(1), Input::Wake),
             "run" => self.run(time(words.word(1))),
-            "settle" => self.in_voice(Voice::Decisions, Self::settle),
+            "settle" => self.with_verbosity(Verbosity::Decisions, Self::settle),
             "crash" => {
                 self.machine(id(1)).crash();
-                self.film_deed(id(1), "crashes", "崩溃");
+                self.record_action(id(1), "crashes", "崩溃");
             }
             "restart" => {
                 let machine = self.machine(id(1));
@@ -191,12 +191,12 @@ impl World {
                 machine.config.boot = start.unwrap_or(machine.config.boot + 1);
                 machine.start();
                 self.quietly(|world| world.drain(id(1)));
-                self.film_deed(id(1), "restarts", "重新启动");
+                self.record_action(id(1), "restarts", "重新启动");
             }
             "status" => self.status(),
             "quietly" => {
                 let rest = line.strip_prefix("quietly ").expect("`quietly` should be followed by a command");
-                self.quietly(|world| world.obey(rest));
+                self.quietly(|world| world.run_command(rest));
             }
             other => panic!("unknown command {other:?}"),
         }
@@ -205,17 +205,17 @@ impl World {
     /// Runs `act` without adding to the transcript or the recording.
     fn quietly(&mut self, act: impl FnOnce(&mut Self)) {
         let film = self.film.take();
-        self.in_voice(Voice::Nothing, act);
+        self.with_verbosity(Verbosity::Nothing, act);
         self.film = film;
     }
 
-    pub(super) fn in_voice(&mut self, voice: Voice, act: impl FnOnce(&mut Self)) {
-        let before = self.voice;
-        if before == Voice::All {
-            self.voice = voice;
+    pub(super) fn with_verbosity(&mut self, verbosity: Verbosity, act: impl FnOnce(&mut Self)) {
+        let before = self.verbosity;
+        if before == Verbosity::All {
+            self.verbosity = verbosity;
         }
         act(self);
-        self.voice = before;
+        self.verbosity = before;
     }
 
     fn ticket(&mut self, what: &str) -> u64 {
@@ -229,7 +229,7 @@ impl World {
             Some(voters) if !voters.is_empty() => voters.iter().map(|id| number(id)).collect(),
             _ => self.machines.keys().copied().collect(),
         };
-        self.in_voice(Voice::Answers, |world| world.elect(id, &voters));
+        self.with_verbosity(Verbosity::Answers, |world| world.elect(id, &voters));
         let term = self.machine(id).raft().term();
         self.say(format!("{id} becomes leader, term {term}"));
     }
@@ -324,7 +324,7 @@ impl World {
 
     fn run(&mut self, time: Duration) {
         let ids: Vec<u64> = self.machines.keys().copied().collect();
-        self.in_voice(Voice::Decisions, |world| {
+        self.with_verbosity(Verbosity::Decisions, |world| {
             world.settle();
             world.pass(time.as_nanos() as u64, &ids, Self::settle);
         });
@@ -369,7 +369,7 @@ impl World {
             let first = raft.base().index.max(1);
             let log = (first..=raft.last().index)
                 .filter_map(|index| raft.term_at(index).map(|term| Position::new(index, term)));
-            let log = words::positions(log);
+            let log = transcript::positions(log);
             let (term, committed, durable) = (raft.term(), raft.committed(), raft.durable());
             let line = format!(
                 "{id} {part}, term {term}, log {log}, durable {durable}, committed {committed}"

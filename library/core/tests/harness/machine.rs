@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use little_raft_core::message::{Body, Content, InstallSnapshot};
 use little_raft_core::{
-    Base, Config, Entry, EntryKind, Follower, HardState, Input, Message, Now, Outputs, Position,
+    SnapshotMeta, Config, Entry, EntryKind, Follower, HardState, Input, Message, Now, Outputs, Position,
     Question, Raft, ReplicaId, Restored, Write,
 };
 
@@ -12,7 +12,7 @@ use little_raft_core::{
 #[derive(Clone, Default)]
 pub struct Disk {
     pub hard_state: HardState,
-    pub base: Base,
+    pub base: SnapshotMeta,
     pub entries: Vec<Entry>,
 }
 
@@ -35,7 +35,7 @@ impl Disk {
         }
     }
 
-    fn begin_at(&mut self, base: Base) {
+    fn begin_at(&mut self, base: SnapshotMeta) {
         let Position { index, term } = base.position;
         let is_there = |entry: &Entry| entry.position == Position::new(index, term);
         if self.entries.iter().any(is_there) {
@@ -192,7 +192,7 @@ impl Machine {
     }
 
     /// Returns the contents that the disk will have after all pending writes.
-    pub fn disk_to_be(&self) -> Disk {
+    pub fn disk_after_writes(&self) -> Disk {
         let mut disk = self.disk.clone();
         self.writes
             .iter()
@@ -240,7 +240,7 @@ impl Machine {
     fn snapshot(&self, index: u64) -> InstallSnapshot {
         let Disk {
             mut base, entries, ..
-        } = self.disk_to_be();
+        } = self.disk_after_writes();
         for covered in entries.iter().filter(|entry| entry.position.index <= index) {
             base.advance(covered.position);
             base.membership = covered.membership().unwrap_or(base.membership);

@@ -3,13 +3,13 @@
 mod bootstrap;
 mod checks;
 mod command;
-mod film;
+mod recorder;
 mod machine;
 mod parse;
 mod script;
-mod sentences;
-pub mod story;
-mod words;
+mod narration;
+pub mod recording;
+mod transcript;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -25,7 +25,7 @@ pub fn play(text: &str) -> String {
             played.push(line.to_owned());
             if !line.starts_with('#') {
                 commands += 1;
-                world.obey(line);
+                world.run_command(line);
             }
         }
     }

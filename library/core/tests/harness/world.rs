@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use little_raft_core::message::{Body, Class};
 use little_raft_core::{Apply, Input, Message, RaftEvent, State};
 
-use super::film::Film;
+use super::recorder::Recorder;
 use super::machine::Machine;
-use super::{sentences, words};
+use super::{narration, transcript};
 
 /// The level of detail of the transcript.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Voice {
+pub enum Verbosity {
     All,
     /// Everything except messages, writes, election timeouts and rejected votes.
     Decisions,
@@ -47,7 +47,7 @@ pub struct World {
     pub cut_bulk: BTreeSet<(u64, u64)>,
     /// Copies of messages for the `replay` command.
     pub kept: BTreeMap<String, Vec<Message>>,
-    pub voice: Voice,
+    pub verbosity: Verbosity,
     /// The description of each proposal or read, by ticket.
     pub tickets: Vec<String>,
     rounds: Rounds,
@@ -58,8 +58,8 @@ pub struct World {
     /// The replica that still has committed entries that all others have lost.
     pub(super) keeps_lost_entries: Option<u64>,
     /// Whether a mutant is being recorded, which disables the checks in `checks.rs`.
-    pub(super) may_break_promises: bool,
-    pub(super) film: Option<Film>,
+    pub(super) skips_safety_checks: bool,
+    pub(super) film: Option<Recorder>,
 }
 
 impl Default for World {
@@ -70,14 +70,14 @@ impl Default for World {
             cut: BTreeSet::new(),
             cut_bulk: BTreeSet::new(),
             kept: BTreeMap::new(),
-            voice: Voice::All,
+            verbosity: Verbosity::All,
             tickets: Vec::new(),
             rounds: Rounds::default(),
             transcript: Vec::new(),
             committed: BTreeMap::new(),
             leaders: BTreeMap::new(),
             keeps_lost_entries: None,
-            may_break_promises: false,
+            skips_safety_checks: false,
             film: None,
         }
     }
@@ -108,19 +108,19 @@ impl World {
     }
 
     pub fn say(&mut self, line: String) {
-        if matches!(self.voice, Voice::All | Voice::Decisions) {
+        if matches!(self.verbosity, Verbosity::All | Verbosity::Decisions) {
             self.transcript.push(line);
         }
     }
 
     fn say_answer(&mut self, line: String) {
-        if self.voice != Voice::Nothing {
+        if self.verbosity != Verbosity::Nothing {
             self.transcript.push(line);
         }
     }
 
     fn say_detail(&mut self, line: String) {
-        if self.voice == Voice::All {
+        if self.verbosity == Verbosity::All {
             self.transcript.push(line);
         }
     }
@@ -146,17 +146,17 @@ impl World {
         if let Some(reply) = self.machine(id).acknowledgement.take() {
             self.send(*reply);
         }
-        let before = self.machine(id).disk_to_be().hard_state;
+        let before = self.machine(id).disk_after_writes().hard_state;
         let outputs = self.machine(id).outputs();
         let mut inputs = Vec::new();
         // Omit `Matches`, which every new leader reports for every follower.
         let is_told = |event: &&RaftEvent| !matches!(event, RaftEvent::Matches(_));
         for event in outputs.events.iter().filter(is_told) {
-            let line = format!("{id} {}", words::event(event));
-            self.film_event(id, sentences::event(event));
+            let line = format!("{id} {}", transcript::event(event));
+            self.record_event(id, narration::event(event));
             match event {
                 RaftEvent::Matches(_) => {}
-                RaftEvent::Campaigns(_) | RaftEvent::VoteRefused(..) => self.say_detail(line),
+                RaftEvent::Campaigns(_) | RaftEvent::VoteRejected(..) => self.say_detail(line),
                 _ => self.say(line),
             }
         }
@@ -169,7 +169,7 @@ impl World {
                 .filter(|entry| entry.proposal >> 32 == prefix);
             proposed.extend(own.map(|entry| (entry.proposal, Ok(entry.position))));
             let known = (before.term, before.vote.map(|vote| vote.0));
-            self.say_detail(format!("{id} disk   {}", words::write(&write, known)));
+            self.say_detail(format!("{id} disk   {}", transcript::write(&write, known)));
             self.machine(id)
                 .writes
                 .push_back((write, outputs.acknowledgement));
@@ -181,22 +181,22 @@ impl World {
         proposed.extend(refused.map(|(number, refusal)| (number, Err(refusal))));
         for (number, answer) in proposed {
             let what = self.tickets[number as u32 as usize - 1].clone();
-            self.film_event(id, sentences::proposed(&what, &answer));
+            self.record_event(id, narration::proposed(&what, &answer));
             self.say_answer(match answer {
                 Ok(position) => format!("{id} proposed {what} at {position}"),
-                Err(refusal) => format!("{id} proposed {what}: {}", words::refusal(&refusal)),
+                Err(refusal) => format!("{id} proposed {what}: {}", transcript::refusal(&refusal)),
             });
         }
         for (ticket, answer) in outputs.reads {
             let what = self.tickets[ticket as usize].clone();
-            self.film_event(id, sentences::read(&answer));
+            self.record_event(id, narration::read(&answer));
             self.say_answer(match answer {
                 Ok(index) => format!("{id} reads {what} once {index} is applied"),
                 Err(refusal) => format!("{id} reads {what}: {refusal:?}"),
             });
         }
         for question in outputs.questions {
-            let (what, from) = (words::payload(&question.question), question.from);
+            let (what, from) = (transcript::payload(&question.question), question.from);
             let index = question.index;
             self.say_answer(format!(
                 "{id} handles query {what} from {from} once {index} is applied"
@@ -205,7 +205,7 @@ impl World {
         }
         for (ticket, answer) in outputs.answers {
             let what = self.tickets[ticket as usize].clone();
-            self.say_answer(format!("{id} gets the response to {what}: {}", words::payload(&answer)));
+            self.say_answer(format!("{id} gets the response to {what}: {}", transcript::payload(&answer)));
         }
         if let Some(base) = outputs.install {
             self.say(format!("{id} installs snapshot {}", base.position));
@@ -221,7 +221,7 @@ impl World {
             if !machine.is_disk_hung {
                 let entries = match machine.is_log_unreadable {
                     true => Vec::new(),
-                    false => machine.disk_to_be().read(first, last),
+                    false => machine.disk_after_writes().read(first, last),
                 };
                 inputs.push(Input::Fetched(to, entries));
             }
@@ -249,8 +249,8 @@ impl World {
             }
         };
         for entry in &entries {
-            self.film_event(id, sentences::applied(entry));
-            if let Some(applied) = words::applied(entry) {
+            self.record_event(id, narration::applied(entry));
+            if let Some(applied) = transcript::applied(entry) {
                 self.say(format!("{id} {applied}"));
             }
         }
@@ -264,18 +264,18 @@ impl World {
         if machine.shown_committed != committed {
             machine.shown_committed = committed;
             let is_leader = machine.raft().state() == State::Leader;
-            self.film_event(id, is_leader.then(|| sentences::committed(committed)));
+            self.record_event(id, is_leader.then(|| narration::committed(committed)));
             self.say(format!("{id} committed {committed}"));
         }
     }
 
     fn send(&mut self, message: Message) {
-        self.check_promise(&message);
+        self.check_persisted(&message);
         let link = (message.from.0, message.to.0);
-        let said = words::message(&message, &mut self.rounds);
+        let said = transcript::message(&message, &mut self.rounds);
         let is_bulk = message.class() == Class::Bulk && self.cut_bulk.contains(&link);
         let lost = self.cut.contains(&link) || is_bulk;
-        self.film_sent(&message, lost);
+        self.record_sent(&message, lost);
         if !lost {
             self.say_detail(format!("{} -> {}   {said}", link.0, link.1));
             self.links.entry(link).or_default().push_back(message);
@@ -284,7 +284,7 @@ impl World {
 
     pub fn deliver(&mut self, to: u64, message: Message) {
         if self.machines.contains_key(&to) {
-            self.film_arrival(&message);
+            self.record_arrival(&message);
             self.step(to, Input::Message(message.into()));
         }
     }
@@ -330,7 +330,7 @@ impl World {
             |m: &Message| matches!(m.body, Body::RequestVote(_) | Body::RequestVoteReply(_));
         let is_asked = |id| voters.contains(&id);
         let is_ballot = |m: &Message| is_vote(m) && (is_asked(m.from.0) || is_asked(m.to.0));
-        self.film_pre_votes(false);
+        self.record_pre_votes(false);
         for &voter in voters {
             let machine = self.machine(voter);
             machine.clock += machine.config.timing.election.as_nanos() as u64;
@@ -348,7 +348,7 @@ impl World {
                 break;
             }
         }
-        self.film_pre_votes(true);
+        self.record_pre_votes(true);
         let state = self.machines[&id].raft().state();
         assert_eq!(state, State::Leader, "{id} was not elected by {voters:?}");
         for link in self.links.values_mut() {

@@ -29,11 +29,11 @@ impl<M: RawStateMachine> Engine<M> {
         }
         let (for_commands, numbers) = Numbers::pair(engine.random);
         Ok(Self {
-            clock: GroupClock::new(now, newest),
+            clock: ClusterClock::new(now, newest),
             config: engine,
             proposals: Proposals::new(for_commands, engine.proposals_bytes_max),
             reads: Reads::new(),
-            questions: Questions::default(),
+            questions: LeaderQueries::default(),
             changes: Changes::default(),
             transfers: Vec::new(),
             deadlines: Deadlines::default(),

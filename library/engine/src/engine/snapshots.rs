@@ -3,22 +3,22 @@
 use std::sync::Arc;
 
 use little_raft_core::message::{Body, InstallSnapshotReply, SnapshotOutcome};
-use little_raft_core::{Base, Input, Now, ReplicaId};
+use little_raft_core::{SnapshotMeta, Input, Now, ReplicaId};
 
 use super::Engine;
 use crate::event::Event;
 use crate::machine::applier::ApplyWork;
 use crate::raw::RawStateMachine;
-use crate::snapshots::compaction::MovingFollower;
-use crate::snapshots::files::StoredPiece;
-use crate::snapshots::snapshot_sender::{Reading, Sending};
+use crate::snapshots::compaction::ActiveFollower;
+use crate::snapshots::files::StoredChunk;
+use crate::snapshots::snapshot_sender::{Reading, SenderAction};
 
 /// The time without progress after which the log is no longer retained for a follower, in
 /// nanoseconds.
-const STANDSTILL: u64 = 60_000_000_000;
+const PROGRESS_TIMEOUT: u64 = 60_000_000_000;
 
 impl<M: RawStateMachine> Engine<M> {
-    pub(super) fn snapshot_saved(&mut self, now: Now, base: Result<Base, Arc<str>>) {
+    pub(super) fn snapshot_saved(&mut self, now: Now, base: Result<SnapshotMeta, Arc<str>>) {
         self.outputs.apply.push(ApplyWork::Saved(base.clone()));
         if let Ok(base) = base {
             self.events.add(Event::SnapshotTaken(base.position));
@@ -32,8 +32,8 @@ impl<M: RawStateMachine> Engine<M> {
         let followers = self.raft.followers().filter_map(|follower| {
             let (snapshot_bytes, stored_at) = self.snapshot_sender.stored(follower.id);
             let moved_at = follower.progress_at.max(stored_at);
-            let moves = now.monotonic.saturating_sub(moved_at) < STANDSTILL;
-            moves.then_some(MovingFollower {
+            let moves = now.monotonic.saturating_sub(moved_at) < PROGRESS_TIMEOUT;
+            moves.then_some(ActiveFollower {
                 match_index: follower.match_index,
                 snapshot_bytes,
             })
@@ -44,8 +44,8 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     /// Acknowledges a stored chunk, and installs the snapshot after the last one.
-    pub(super) fn piece_stored(&mut self, now: Now, piece: StoredPiece) {
-        let StoredPiece { from, base, reply } = piece;
+    pub(super) fn piece_stored(&mut self, now: Now, piece: StoredChunk) {
+        let StoredChunk { from, base, reply } = piece;
         let is_whole = reply.outcome == SnapshotOutcome::Received;
         let reply = Body::InstallSnapshotReply(reply);
         self.outputs
@@ -80,8 +80,8 @@ impl<M: RawStateMachine> Engine<M> {
         }
         for sending in sender.run(now, election, self.raft.followers()) {
             match sending {
-                Sending::Find(wanted) => self.outputs.apply.push(ApplyWork::Source(wanted)),
-                Sending::Send(to, piece) => {
+                SenderAction::Find(wanted) => self.outputs.apply.push(ApplyWork::Source(wanted)),
+                SenderAction::Send(to, piece) => {
                     let message = self.raft.snapshot_message(to, Body::InstallSnapshot(piece));
                     self.outputs.messages.push(message);
                 }
@@ -89,7 +89,7 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    pub(super) fn install(&mut self, base: Base) {
+    pub(super) fn install(&mut self, base: SnapshotMeta) {
         self.proposals
             .covered_by_snapshot(base.position, &mut self.outputs.ended);
         self.applying = self.applying.max(base.position.index);

@@ -78,7 +78,7 @@ impl<M: RawStateMachine> Engine<M> {
         else {
             return;
         };
-        let is_eligible = reply.is_able_to_lead
+        let is_eligible = reply.is_eligible_to_lead
             && self.raft.membership().may_lead(from)
             && self.raft.followers().any(|follower| follower.id == from);
         if !is_eligible {

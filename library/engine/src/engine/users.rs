@@ -4,7 +4,7 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Input, Now, Refusal, State};
+use little_raft_core::{Input, Now, Rejection, State};
 
 use super::Engine;
 use crate::after;
@@ -12,10 +12,10 @@ use crate::error::{MembersError, ProposeError, ReadError, TransferError};
 use crate::inputs::TransferRequest;
 use crate::pending::{Answer, Wait};
 use crate::raw::RawStateMachine;
-use crate::waiting::changes::ChangeRequest;
-use crate::waiting::ended::EndedWaits;
-use crate::waiting::reads::ReadTask;
-use crate::waiting::submission::Submission;
+use crate::requests::changes::ChangeRequest;
+use crate::requests::completions::Completions;
+use crate::requests::reads::ReadTask;
+use crate::requests::submission::Submission;
 
 impl<M: RawStateMachine> Engine<M> {
     pub(super) fn propose(&mut self, now: Now, submission: Submission<M::Response>) {
@@ -46,8 +46,8 @@ impl<M: RawStateMachine> Engine<M> {
             .wait(applied, self.raft.last().index.max(last_own))
     }
 
-    pub(super) fn proposal_refused(&mut self, now: Now, number: u64, refusal: Refusal) {
-        if refusal == Refusal::PrefixInUse {
+    pub(super) fn proposal_refused(&mut self, now: Now, number: u64, refusal: Rejection) {
+        if refusal == Rejection::PrefixInUse {
             self.numbers.change_prefix(number);
         }
         let ended = &mut self.outputs.ended;
@@ -76,7 +76,7 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    pub(super) fn read_answered(&mut self, ticket: u64, index: Result<u64, Refusal>) {
+    pub(super) fn read_answered(&mut self, ticket: u64, index: Result<u64, Rejection>) {
         match (self.reads.answered(ticket), index) {
             (Some(task), Ok(index)) => self.reads.await_index(index, task),
             (Some(task), Err(_)) => self.refuse_read(task),
@@ -191,16 +191,16 @@ impl<M: RawStateMachine> Engine<M> {
 
     /// Stops the engine, and returns the completions of all pending requests. A request only fails
     /// with a definite error if it cannot take effect any more.
-    pub fn stop(&mut self, is_removed: bool) -> EndedWaits {
+    pub fn stop(&mut self, is_removed: bool) -> Completions {
         self.end(is_removed, false)
     }
 
     /// Like [`stop`](Self::stop), for a replica that continues with a new engine after a repair.
-    pub fn stop_for_repair(&mut self) -> EndedWaits {
+    pub fn stop_for_repair(&mut self) -> Completions {
         self.end(false, true)
     }
 
-    fn end(&mut self, is_removed: bool, is_repairing: bool) -> EndedWaits {
+    fn end(&mut self, is_removed: bool, is_repairing: bool) -> Completions {
         let (propose, read, members) = match is_repairing {
             true => (
                 ProposeError::Repairing,

@@ -47,7 +47,7 @@ pub enum StartError {
         "all members are witnesses, so none can become leader; leave at least one, preferably \
          two, out of `BootstrapOptions::witnesses`"
     )]
-    NobodyToLead,
+    NoEligibleLeader,
     /// This replica is a witness in the membership, but was started with a state machine.
     #[error(
         "replica {id} is a witness and cannot have a state machine; start it with `start_witness`"

@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 
 use little_raft_core::{
-    Campaign, IgnoreReason, Member, RaftEvent, ReplicaId, Role, State, StepDown, VoteRefusal,
+    Campaign, IgnoreReason, Member, RaftEvent, ReplicaId, Role, State, StepDown, VoteRejection,
 };
 
 use super::Event;
@@ -94,7 +94,7 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
         RaftEvent::Campaigns(Campaign::Transfer(leader)) => {
             write!(f, "started an election: leadership transfer from {leader}")
         }
-        RaftEvent::VoteRefused(candidate, reason) => vote_refused(*candidate, *reason, f),
+        RaftEvent::VoteRejected(candidate, reason) => vote_refused(*candidate, *reason, f),
         RaftEvent::SteppedDown(reason) => f.write_str(match reason {
             StepDown::Transferred(to) => {
                 return write!(f, "stepped down: transferred leadership to {to}");
@@ -150,17 +150,17 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
     }
 }
 
-fn vote_refused(candidate: ReplicaId, reason: VoteRefusal, f: &mut Formatter<'_>) -> fmt::Result {
+fn vote_refused(candidate: ReplicaId, reason: VoteRejection, f: &mut Formatter<'_>) -> fmt::Result {
     write!(f, "rejected the vote request from {candidate}: ")?;
     match reason {
-        VoteRefusal::HasLeader(Some(leader)) => write!(f, "{leader} is the leader"),
-        VoteRefusal::HasLeader(None) => f.write_str("a leader's lease may still be valid"),
-        VoteRefusal::OldLog(last) => {
+        VoteRejection::HasLeader(Some(leader)) => write!(f, "{leader} is the leader"),
+        VoteRejection::HasLeader(None) => f.write_str("a leader's lease may still be valid"),
+        VoteRejection::StaleLog(last) => {
             write!(f, "the candidate's log is not up to date (it ends at {last})")
         }
-        VoteRefusal::OldTerm => f.write_str("the candidate's term is stale"),
-        VoteRefusal::Voted(other) => write!(f, "already voted for {other}"),
-        VoteRefusal::MayNotVote => {
+        VoteRejection::StaleTerm => f.write_str("the candidate's term is stale"),
+        VoteRejection::Voted(other) => write!(f, "already voted for {other}"),
+        VoteRejection::MayNotVote => {
             f.write_str("the membership may record a different data directory for this replica")
         }
         other => write!(f, "{other:?}"),
@@ -186,7 +186,7 @@ pub(crate) fn explain(reason: IgnoreReason) -> &'static str {
              members were wiped, that replica may have the only copy of the data: stop all \
              members, and recover the cluster from its directory"
         }
-        IgnoreReason::FormerBoot => {
+        IgnoreReason::StaleIncarnation => {
             "its messages are from an earlier incarnation, or a second process is running with a \
              copy of its data directory and must be stopped"
         }

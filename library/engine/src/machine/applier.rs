@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
-use little_raft_core::{Apply, Base, Entry as LogEntry, Position, Question, ReplicaId};
+use little_raft_core::{Apply, SnapshotMeta, Entry as LogEntry, Position, Question, ReplicaId};
 
 use crate::entry_id::EntryId;
 use crate::error::{ProposeError, ReadError, StopReason, StorageError, UnknownCause};
@@ -20,11 +20,11 @@ use crate::machine::retry::{Pause, Retry};
 use crate::machine::versions::Versions;
 use crate::pending::Answer;
 use crate::raw::RawStateMachine;
-use crate::snapshots::pieces::{FullSnapshot, unless_panicking};
+use crate::snapshots::stream::{FullSnapshot, unless_panicking};
 use crate::snapshots::source::Source;
 use crate::storage::{LogReader, SnapshotFiles};
-use crate::waiting::outcome::Waiter;
-use crate::waiting::reads::ReadTask;
+use crate::requests::outcome::Waiter;
+use crate::requests::reads::ReadTask;
 
 /// The maximum size of one read from the log, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -50,7 +50,7 @@ pub struct Applier<M: RawStateMachine> {
     /// Pending snapshot requests, each with the index that the snapshot must cover.
     asked: Vec<(u64, Answer<u64, ReadError>)>,
     /// The newest saved snapshot. Always `None` for a durable state machine.
-    newest: Option<Base>,
+    newest: Option<SnapshotMeta>,
     /// The size of applied entries that triggers the next snapshot, in bytes.
     due_bytes: usize,
     /// The index of the last snapshot installed into a durable state machine. The snapshot is
@@ -99,20 +99,20 @@ pub enum ApplyWork<M: RawStateMachine> {
     /// Apply entries.
     Batch(Batch<M::Response>),
     /// Replace the state with the given snapshot.
-    Install(Base),
+    Install(SnapshotMeta),
     /// Serve a read from the current state.
     Read(Box<dyn ReadTask<M>>),
     /// Answer a leader query.
     Question(Question),
     /// Find or create a snapshot for a follower.
-    Source(SourceWanted),
+    Source(SourceRequest),
     /// Find or create a snapshot for a member that fetches it before startup. The sender is dropped
     /// if there is none.
-    Fetch(SourceWanted, mpsc::Sender<Source<M::Snapshot>>),
+    Fetch(SourceRequest, mpsc::Sender<Source<M::Snapshot>>),
     /// Take a snapshot of the applied state, at a user's request.
     Snapshot(Answer<u64, ReadError>),
     /// Report the result of saving a snapshot, which allows the next one to be taken.
-    Saved(Result<Base, Arc<str>>),
+    Saved(Result<SnapshotMeta, Arc<str>>),
     /// Export entries or a view of the state.
     Export(Export<M>),
 }
@@ -154,7 +154,7 @@ pub struct Applied {
 
 /// A snapshot that a follower needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SourceWanted {
+pub struct SourceRequest {
     /// The follower.
     pub to: ReplicaId,
     /// The id for the snapshot, if one has to be created.
@@ -184,7 +184,7 @@ pub struct Done<M: RawStateMachine> {
 /// A long-running job that only needs a view of the state.
 pub enum Job<V> {
     /// Save a snapshot to storage.
-    Save(Base, FullSnapshot<V>),
+    Save(SnapshotMeta, FullSnapshot<V>),
     /// Stream a snapshot to a follower.
     Serve(ReplicaId, Source<V>),
 }
@@ -196,7 +196,7 @@ impl<M: RawStateMachine> Applier<M> {
         config: ApplierConfig,
         reader: Arc<dyn LogReader>,
         snapshots: Arc<dyn SnapshotFiles>,
-        newest: Option<Base>,
+        newest: Option<SnapshotMeta>,
     ) -> Self {
         let (newest, received) = match state.is_durable() {
             true => (None, newest.map(|base| base.position.index)),
@@ -525,7 +525,7 @@ impl<M: RawStateMachine> Applier<M> {
         read.run(&self.state.machine, self.state.position().index);
     }
 
-    fn install(&mut self, base: &Base) -> Result<Applied, StopReason> {
+    fn install(&mut self, base: &SnapshotMeta) -> Result<Applied, StopReason> {
         let open = || self.snapshots.open(base.position);
         self.state.install(base, open)?;
         match self.state.is_durable() {
@@ -552,9 +552,9 @@ impl<M: RawStateMachine> Applier<M> {
     /// Returns a snapshot for another replica, or logs a warning if none is available. A saved
     /// snapshot is preferred, because other replicas have the same bytes and can resume an
     /// interrupted transfer.
-    pub fn source(&self, wanted: SourceWanted) -> Option<Source<M::Snapshot>> {
+    pub fn source(&self, wanted: SourceRequest) -> Option<Source<M::Snapshot>> {
         let reaches = |at: Position| at.index >= wanted.index_min;
-        let does = |base: &&Base| reaches(base.position) && Some(base.position) != wanted.except;
+        let does = |base: &&SnapshotMeta| reaches(base.position) && Some(base.position) != wanted.except;
         if let Some(base) = self.newest.as_ref().filter(does) {
             let opened = self.snapshots.open(base.position).map_err(io::Error::other);
             match opened.and_then(|stream| Source::kept(base.clone(), stream)) {

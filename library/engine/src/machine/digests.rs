@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn p58_only_who_differs_from_a_majority_has_to_stop() {
+    fn p58_only_replica_that_differs_from_majority_stops() {
         let (three, mut digests) = (voters(3), Digests::default());
         digests.take(report(7, 1));
         assert!(!digests.has_differed(ReplicaId(1), report(7, 1), &three));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn p58_no_answer_is_no_agreement() {
+    fn p58_missing_report_is_not_agreement() {
         let (three, mut digests) = (voters(3), Digests::default());
         assert!(
             !digests.has_differed(ReplicaId(2), report(7, 1), &three),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unchanged_state_is_compared_until_a_majority_agrees_and_no_more_than_a_few_times() {
+    fn unchanged_state_is_compared_a_bounded_number_of_times() {
         let (three, mut digests) = (voters(3), Digests::default());
         assert!(!digests.is_comparison_due(), "nothing was applied");
         digests.state_changed();
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_comes_back_from_its_bytes() {
+    fn digest_command_round_trips() {
         for command in [
             DigestCommand::Take,
             DigestCommand::Report(ReplicaId(3), report(4, 5)),

@@ -2,7 +2,7 @@
 
 pub(crate) mod applier;
 pub(crate) mod digests;
-pub(crate) mod group_clock;
+pub(crate) mod cluster_clock;
 pub(crate) mod replicated;
 pub(crate) mod retry;
 pub(crate) mod sessions;

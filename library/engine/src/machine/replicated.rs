@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use little_raft_core::{Base, Codec, Entry as LogEntry, EntryKind, Position, ReplicaId};
+use little_raft_core::{SnapshotMeta, Codec, Entry as LogEntry, EntryKind, Position, ReplicaId};
 
 use crate::context::{Context, to_unix_nanos};
 use crate::entry_id::EntryId;
@@ -21,8 +21,8 @@ use crate::machine::skips::SkipCommand;
 use crate::machine::versions::Versions;
 use crate::raw::RawStateMachine;
 use crate::session::Once;
-use crate::snapshots::pieces::{self, FullSnapshot};
-use crate::waiting::outcome::{Ended, Outcome};
+use crate::snapshots::stream::{self, FullSnapshot};
+use crate::requests::outcome::{Ended, Outcome};
 
 /// The maximum number of rejected session commands that are tracked for subscribers.
 const REJECTED_MAX: usize = 1 << 16;
@@ -32,7 +32,7 @@ pub struct Replicated<M> {
     /// The user's state machine.
     pub machine: M,
     /// The position of the last applied entry, and the membership at that position.
-    at: Base,
+    at: SnapshotMeta,
     sessions: Sessions,
     sessions_max: usize,
     digests: Digests,
@@ -50,7 +50,7 @@ pub struct Replicated<M> {
 
 impl<M: RawStateMachine> Replicated<M> {
     /// Creates the state at `at`, limited to `sessions_max` sessions.
-    pub fn new(machine: M, at: Base, sessions: Sessions, sessions_max: usize) -> Self {
+    pub fn new(machine: M, at: SnapshotMeta, sessions: Sessions, sessions_max: usize) -> Self {
         Self {
             is_durable: M::Kind::durable(&machine).is_some(),
             machine,
@@ -130,7 +130,7 @@ impl<M: RawStateMachine> Replicated<M> {
     }
 
     /// Returns the position of the last applied entry, and the membership at that position.
-    pub fn base(&self) -> Base {
+    pub fn base(&self) -> SnapshotMeta {
         self.at.clone()
     }
 
@@ -186,7 +186,7 @@ impl<M: RawStateMachine> Replicated<M> {
     /// Panics if the snapshot is older than the state.
     pub fn install<R: Read + Send + 'static>(
         &mut self,
-        base: &Base,
+        base: &SnapshotMeta,
         open: impl Fn() -> Result<R, StorageError>,
     ) -> Result<(), StopReason> {
         let (new, old) = (base.position, self.at.position);
@@ -196,7 +196,7 @@ impl<M: RawStateMachine> Replicated<M> {
         );
         // Only the state machine's errors are retried. Those of the storage keep their type.
         let restore = || match open() {
-            Ok(stream) => pieces::restore(&mut self.machine, stream).map(Ok),
+            Ok(stream) => stream::restore(&mut self.machine, stream).map(Ok),
             Err(error) => Ok(Err(error)),
         };
         let restored = self.retry.run(new.index, is_disk_full, restore);
@@ -254,7 +254,7 @@ impl<M: RawStateMachine> Replicated<M> {
                 None
             }
             EntryKind::Wake => {
-                let time = self.sessions.tell_time(entry.time);
+                let time = self.sessions.advance_time(entry.time);
                 // An earlier wake entry may already have fired this timer.
                 if self.wake_at().is_some_and(|at| at <= time) {
                     let context = Context::at(new, time, self.versions().cluster());
@@ -278,7 +278,7 @@ impl<M: RawStateMachine> Replicated<M> {
         entry: &LogEntry,
         payload: &Bytes,
     ) -> Result<M::Response, StopReason> {
-        let time = self.sessions.tell_time(entry.time);
+        let time = self.sessions.advance_time(entry.time);
         let context = Context::at(entry.position, time, self.versions().cluster());
         let attempt = || {
             self.applying = Some(EntryId::of(entry));
@@ -459,8 +459,8 @@ mod tests {
 
     /// Replicas use these terms to detect conflicting committed entries.
     #[test]
-    fn a_snapshot_says_where_its_terms_began() {
-        let mut state = Replicated::new(Clock(0), Base::default(), Sessions::default(), 1);
+    fn snapshot_records_the_start_of_each_term() {
+        let mut state = Replicated::new(Clock(0), SnapshotMeta::default(), Sessions::default(), 1);
         let positions = [(1, 1), (2, 1), (3, 4)].map(|(index, term)| Position::new(index, term));
         for position in positions {
             let entry = LogEntry {
@@ -475,8 +475,8 @@ mod tests {
     /// A leader whose log starts with a snapshot and whose wall clock is slow can assign earlier
     /// timestamps.
     #[test]
-    fn time_never_goes_back_for_a_state_machine() {
-        let new = || Replicated::new(Clock(0), Base::default(), Sessions::default(), 1);
+    fn state_machine_time_never_decreases() {
+        let new = || Replicated::new(Clock(0), SnapshotMeta::default(), Sessions::default(), 1);
         let (mut one, mut other) = (new(), new());
         one.apply(&command(1, 900)).expect("entry should apply");
         let (mut stream, view) = (Vec::new(), one.snapshot());

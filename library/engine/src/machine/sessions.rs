@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use little_raft_core::{Base, Codec, DecodeError, codec_enum, codec_struct};
+use little_raft_core::{SnapshotMeta, Codec, DecodeError, codec_enum, codec_struct};
 
 use crate::error::ProposeError;
 use crate::machine::versions::Versions;
@@ -36,7 +36,7 @@ codec_enum! {
 /// All sessions of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sessions {
-    by_id: BTreeMap<u64, Known>,
+    by_id: BTreeMap<u64, SessionState>,
     /// Session ids by the index of their last use, for LRU eviction.
     by_use: BTreeMap<u64, u64>,
     bytes: usize,
@@ -57,15 +57,15 @@ struct Skipped {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Known {
+struct SessionState {
     used: u64,
     /// Responses with lower sequence numbers have been discarded.
     settled: u64,
-    answered: BTreeMap<u64, Answered>,
+    answered: BTreeMap<u64, CachedResponse>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Answered {
+struct CachedResponse {
     /// The command's checksum, which distinguishes a retry from a different command with the same
     /// number.
     checksum: u32,
@@ -76,7 +76,7 @@ struct Answered {
 impl Sessions {
     /// Advances the time to an entry's timestamp, and returns the result. The time never decreases,
     /// even if a leader whose log starts with a snapshot has assigned an earlier timestamp.
-    pub fn tell_time(&mut self, time: u64) -> u64 {
+    pub fn advance_time(&mut self, time: u64) -> u64 {
         self.time = self.time.max(time);
         self.time
     }
@@ -89,9 +89,9 @@ impl Sessions {
     /// Registers a session at `index`. Beyond `most` sessions, the least recently used one is
     /// evicted.
     pub fn register(&mut self, index: u64, most: usize) {
-        let known = Known {
+        let known = SessionState {
             used: index,
-            ..Known::default()
+            ..SessionState::default()
         };
         self.by_id.insert(index, known);
         self.by_use.insert(index, index);
@@ -161,7 +161,7 @@ impl Sessions {
     pub fn answered(&mut self, once: Once, checksum: u32, response: Option<Bytes>) {
         let known = self.by_id.get_mut(&once.session);
         let known = known.expect("session should exist after `attempt`");
-        let answered = Answered { checksum, response };
+        let answered = CachedResponse { checksum, response };
         self.bytes += answered.bytes();
         known.answered.insert(once.number, answered);
         while known.answered.len() > ANSWERED_MAX {
@@ -172,7 +172,7 @@ impl Sessions {
         }
         while self.bytes > BYTES_MAX {
             let alone = self.by_id.values_mut().next();
-            self.bytes -= alone.map_or(self.bytes, Known::settle_first);
+            self.bytes -= alone.map_or(self.bytes, SessionState::settle_first);
         }
     }
 
@@ -183,9 +183,9 @@ impl Sessions {
     }
 }
 
-impl Known {
+impl SessionState {
     fn bytes(&self) -> usize {
-        self.answered.values().map(Answered::bytes).sum()
+        self.answered.values().map(CachedResponse::bytes).sum()
     }
 
     /// Discards the responses below `number`, and returns their size in bytes.
@@ -193,7 +193,7 @@ impl Known {
         self.settled = self.settled.max(number);
         let kept = self.answered.split_off(&self.settled);
         let settled = std::mem::replace(&mut self.answered, kept);
-        settled.values().map(Answered::bytes).sum()
+        settled.values().map(CachedResponse::bytes).sum()
     }
 
     fn settle_first(&mut self) -> usize {
@@ -205,15 +205,15 @@ impl Known {
     }
 }
 
-impl Answered {
+impl CachedResponse {
     fn bytes(&self) -> usize {
         self.response.as_ref().map_or(0, Bytes::len) + OVERHEAD_BYTES
     }
 }
 
 codec_struct! {
-    Known { used, settled, answered }
-    Answered { checksum, response }
+    SessionState { used, settled, answered }
+    CachedResponse { checksum, response }
     Skipped { index, once }
 }
 
@@ -226,20 +226,20 @@ impl Codec for Sessions {
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let by_id: BTreeMap<u64, Known> = Codec::decode(input)?;
+        let by_id: BTreeMap<u64, SessionState> = Codec::decode(input)?;
         Ok(Self {
             time: Codec::decode(input)?,
             skipped: Codec::decode(input)?,
             versions: Codec::decode(input)?,
             by_use: by_id.iter().map(|(id, known)| (known.used, *id)).collect(),
-            bytes: by_id.values().map(Known::bytes).sum(),
+            bytes: by_id.values().map(SessionState::bytes).sum(),
             by_id,
         })
     }
 }
 
 /// Encodes the state that a durable state machine stores for the library.
-pub fn library_state(base: &Base, sessions: &Sessions) -> LibraryState {
+pub fn library_state(base: &SnapshotMeta, sessions: &Sessions) -> LibraryState {
     let mut out = BytesMut::new();
     base.encode(&mut out);
     sessions.encode(&mut out);
@@ -247,9 +247,9 @@ pub fn library_state(base: &Base, sessions: &Sessions) -> LibraryState {
 }
 
 impl LibraryState {
-    pub(crate) fn read(&self) -> Result<(Base, Sessions), DecodeError> {
+    pub(crate) fn read(&self) -> Result<(SnapshotMeta, Sessions), DecodeError> {
         let mut input = self.0.clone();
-        let base = Base::decode(&mut input)?;
+        let base = SnapshotMeta::decode(&mut input)?;
         Ok((base, Sessions::from_bytes(input)?))
     }
 }
@@ -288,7 +288,7 @@ mod tests {
     }
 
     fn check(sessions: &Sessions) {
-        let bytes: usize = sessions.by_id.values().map(Known::bytes).sum();
+        let bytes: usize = sessions.by_id.values().map(SessionState::bytes).sum();
         assert_eq!(sessions.bytes, bytes);
         assert!(bytes <= BYTES_MAX && sessions.by_id.len() <= MOST);
         let by_use = sessions.by_id.iter().map(|(id, known)| (known.used, *id));
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn p56_a_retry_is_answered_as_the_first_attempt_was() {
+    fn p56_retry_returns_the_first_response() {
         let mut sessions = Sessions::default();
         sessions.register(5, MOST);
         let first = propose(&mut sessions, 6, once(5, 1, 1), 77, b"first");
@@ -311,7 +311,7 @@ mod tests {
 
     /// Each invalid attempt fails with a specific error, and is not applied.
     #[test]
-    fn attempts_that_cant_be_kept_apart_are_refused() {
+    fn invalid_attempts_are_rejected() {
         let mut sessions = Sessions::default();
         sessions.register(5, MOST);
         propose(&mut sessions, 6, once(5, 1, 1), 77, b"1").expect("new command should apply");
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn the_session_used_least_recently_is_forgotten_beyond_the_bound() {
+    fn least_recently_used_session_is_evicted() {
         let mut sessions = Sessions::default();
         let count = MOST as u64;
         (1..=count).for_each(|index| sessions.register(index, MOST));
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_are_kept_up_to_a_count_and_up_to_a_size() {
+    fn cached_responses_are_limited_by_count_and_size() {
         let mut sessions = Sessions::default();
         sessions.register(1, MOST);
         let count = ANSWERED_MAX as u64 + 1;

@@ -13,7 +13,7 @@ const STEP_BYTES: u64 = 4 << 20;
 
 /// A follower that is making progress.
 #[derive(Clone, Copy)]
-pub(crate) struct MovingFollower {
+pub(crate) struct ActiveFollower {
     /// The index up to which its log matches the leader's.
     pub match_index: u64,
     /// The number of bytes of its latest snapshot that it has stored.
@@ -120,7 +120,7 @@ impl Compaction {
     ///
     /// Entries that a follower needs to catch up are retained up to a limit, because the follower
     /// would otherwise need one snapshot after another.
-    pub fn due(&mut self, followers: impl Iterator<Item = MovingFollower>) -> Option<u64> {
+    pub fn due(&mut self, followers: impl Iterator<Item = ActiveFollower>) -> Option<u64> {
         let held = followers.map(|follower| {
             let least = self.mark_before(self.held_bytes_max(follower));
             follower.match_index.max(least)
@@ -138,7 +138,7 @@ impl Compaction {
 
     /// Returns the retention limit for a follower. It grows with the received part of the snapshot,
     /// because the log grows by at most about as much during the transfer.
-    fn held_bytes_max(&self, follower: MovingFollower) -> u64 {
+    fn held_bytes_max(&self, follower: ActiveFollower) -> u64 {
         let wanted = follower
             .snapshot_bytes
             .saturating_add(self.config.held_bytes_max);
@@ -208,7 +208,7 @@ mod tests {
         compaction: &mut Compaction,
         entries: impl IntoIterator<Item = u64>,
         bytes: usize,
-        follower: Option<MovingFollower>,
+        follower: Option<ActiveFollower>,
     ) -> u64 {
         for index in entries {
             compaction.applied(index, bytes);
@@ -219,8 +219,8 @@ mod tests {
     }
 
     /// Returns a follower that has received `snapshot_bytes` of a snapshot, and no entries.
-    fn receiving(snapshot_bytes: usize) -> Option<MovingFollower> {
-        Some(MovingFollower {
+    fn receiving(snapshot_bytes: usize) -> Option<ActiveFollower> {
+        Some(ActiveFollower {
             match_index: 0,
             snapshot_bytes: snapshot_bytes as u64,
         })
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_is_left_of_so_many_entries_or_bytes() {
+    fn tail_is_limited_by_entries_and_bytes() {
         let mut log = new();
         let cut = apply(&mut log, 1..=1_000, 100, None);
         assert!((800..=900).contains(&cut), "100 to 200 entries should remain: {cut}");
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_for_a_follower_is_as_long_as_its_snapshot_and_a_bound_more() {
+    fn follower_retention_grows_with_its_snapshot() {
         let cut = apply(&mut new(), 1..=200, MIB, receiving(0));
         assert!((146..=150).contains(&cut), "50 to 54 entries should remain: {cut}");
         let cut = apply(&mut new(), 1..=200, MIB, receiving(100 * MIB));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_for_a_follower_takes_half_of_the_free_disk_at_most() {
+    fn follower_retention_uses_at_most_half_of_free_space() {
         let (mut log, disk) = (new(), 60);
         for index in 1..=200 {
             let cut = apply(&mut log, [index], MIB, receiving(1 << 40));
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_skipped_entry_leaves_the_log_with_the_first_snapshot_behind_it() {
+    fn skipped_entry_is_compacted_after_the_next_snapshot() {
         let mut log = new();
         log.skipped = 7;
         assert_eq!(log.due(receiving(0).into_iter()), None);
@@ -279,7 +279,7 @@ mod tests {
 
     /// Otherwise, every restart would grow the log by a whole tail.
     #[test]
-    fn what_was_there_before_a_start_counts_too() {
+    fn entries_from_before_a_restart_count_toward_the_tail() {
         let entry = |index| Entry {
             position: Position::new(index, 1),
             proposal: 0,

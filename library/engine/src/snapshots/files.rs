@@ -4,13 +4,13 @@ use std::io::Write;
 use std::sync::Arc;
 
 use little_raft_core::message::{Content, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
-use little_raft_core::{Base, Fetch, Input, ReplicaId};
+use little_raft_core::{SnapshotMeta, Fetch, Input, ReplicaId};
 
 use crate::error::StorageError;
 use crate::event::Observer;
 use crate::inputs::EngineInput;
 use crate::raw::RawStateMachine;
-use crate::snapshots::pieces::is_whole;
+use crate::snapshots::stream::is_whole;
 use crate::storage::{Arriving, LogReader, SnapshotFiles};
 
 /// File I/O that must run off the Raft thread, so that it does not delay heartbeats.
@@ -24,11 +24,11 @@ pub enum FileWork {
 
 /// The result of storing a snapshot chunk.
 #[derive(Debug)]
-pub struct StoredPiece {
+pub struct StoredChunk {
     /// The sender of the chunk.
     pub from: ReplicaId,
     /// The snapshot metadata.
-    pub base: Base,
+    pub base: SnapshotMeta,
     /// The reply. It reports the snapshot as received once the whole file is durable.
     pub reply: InstallSnapshotReply,
 }
@@ -48,7 +48,7 @@ pub struct Files {
 
 struct Receiving {
     from: ReplicaId,
-    base: Base,
+    base: SnapshotMeta,
     content: Content,
     arriving: Arriving,
 }
@@ -69,7 +69,7 @@ impl Files {
     pub fn run<M: RawStateMachine>(&mut self, work: FileWork) -> EngineInput<M> {
         match work {
             FileWork::Fetch(fetch) => EngineInput::Raft(self.fetch(&fetch)),
-            FileWork::Piece(from, piece) => EngineInput::PieceStored(self.receive(from, &piece)),
+            FileWork::Piece(from, piece) => EngineInput::ChunkStored(self.receive(from, &piece)),
         }
     }
 
@@ -96,7 +96,7 @@ impl Files {
         Input::Fetched(fetch.to, entries)
     }
 
-    fn receive(&mut self, from: ReplicaId, piece: &InstallSnapshot) -> StoredPiece {
+    fn receive(&mut self, from: ReplicaId, piece: &InstallSnapshot) -> StoredChunk {
         let outcome = self.store(from, piece).unwrap_or_else(|error| {
             self.warn(format!(
                 "cannot receive a snapshot from {from}: {error}"
@@ -106,7 +106,7 @@ impl Files {
             }
             SnapshotOutcome::Refused
         });
-        StoredPiece {
+        StoredChunk {
             from,
             base: piece.base.clone(),
             reply: InstallSnapshotReply {

@@ -20,8 +20,8 @@ use bytes::Bytes;
 use little_raft_core::message::{InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
 use little_raft_core::{Follower, Position, ReplicaId};
 
-use crate::machine::applier::SourceWanted;
-use crate::snapshots::source::PieceReader;
+use crate::machine::applier::SourceRequest;
+use crate::snapshots::source::ChunkReader;
 
 /// The time for which a snapshot is kept in case an unreachable or departed follower returns, in
 /// nanoseconds.
@@ -58,7 +58,7 @@ struct Recipient {
 
 /// The snapshot that is being sent.
 struct Snapshot {
-    reader: PieceReader,
+    reader: ChunkReader,
     /// The last chunk that was read, kept for retransmission.
     piece: Option<Box<InstallSnapshot>>,
     /// The offset of the next chunk, or `None` if the follower must be probed for it.
@@ -67,9 +67,9 @@ struct Snapshot {
 
 /// An action that the sender requests.
 #[derive(Debug)]
-pub(crate) enum Sending {
+pub(crate) enum SenderAction {
     /// Find a snapshot, and respond with [`Reading::Found`].
-    Find(SourceWanted),
+    Find(SourceRequest),
     /// Send a chunk to the follower.
     Send(ReplicaId, Box<InstallSnapshot>),
 }
@@ -77,8 +77,8 @@ pub(crate) enum Sending {
 /// The result of finding or reading a snapshot for the sender.
 pub enum Reading {
     /// A snapshot was found, and its chunks can be read.
-    Found(PieceReader),
-    /// The chunk that was requested from a [`PieceReader`].
+    Found(ChunkReader),
+    /// The chunk that was requested from a [`ChunkReader`].
     Piece(Box<InstallSnapshot>),
     /// The snapshot is missing or unreadable.
     Failed,
@@ -102,7 +102,7 @@ impl SnapshotSender {
         now: u64,
         election: u64,
         followers: impl Iterator<Item = Follower>,
-    ) -> Vec<Sending> {
+    ) -> Vec<SenderAction> {
         self.recipients
             .values_mut()
             .for_each(|recipient| recipient.needs = None);
@@ -121,7 +121,7 @@ impl SnapshotSender {
                 _ => {}
             }
         }
-        let sent = all.iter().map(Sending::bytes).sum();
+        let sent = all.iter().map(SenderAction::bytes).sum();
         self.free_at = self.free_at.max(now) + self.time_for(sent);
         all
     }
@@ -215,7 +215,7 @@ impl SnapshotSender {
     }
 }
 
-impl Sending {
+impl SenderAction {
     fn bytes(&self) -> usize {
         match self {
             Self::Find(_) => 0,
@@ -233,7 +233,7 @@ impl Recipient {
         index_min: u64,
         timeout: u64,
         last_number: &mut u64,
-    ) -> Option<Sending> {
+    ) -> Option<SenderAction> {
         // An older snapshot no longer connects to the log.
         let is_old = |snapshot: &mut Snapshot| snapshot.position().index < index_min;
         self.snapshot.take_if(is_old);
@@ -241,7 +241,7 @@ impl Recipient {
         let Some(snapshot) = &mut self.snapshot else {
             *last_number += 1;
             self.number = *last_number;
-            return Some(Sending::Find(SourceWanted {
+            return Some(SenderAction::Find(SourceRequest {
                 to,
                 number: self.number,
                 index_min,
@@ -259,7 +259,7 @@ impl Recipient {
         snapshot.next = None;
         self.due = timeout;
         piece.number = self.number;
-        Some(Sending::Send(to, piece))
+        Some(SenderAction::Send(to, piece))
     }
 
     /// Abandons the snapshot, and schedules the next attempt for `due`.

@@ -4,11 +4,11 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::sync::mpsc;
 
 use bytes::Bytes;
-use little_raft_core::Base;
+use little_raft_core::SnapshotMeta;
 use little_raft_core::message::{self, Content};
 
 use crate::raw::Snapshot;
-use crate::snapshots::pieces::{FullSnapshot, TRAILER_BYTES};
+use crate::snapshots::stream::{FullSnapshot, TRAILER_BYTES};
 use crate::storage::SnapshotStream;
 
 const BUFFER_BYTES: usize = 256 << 10;
@@ -16,26 +16,26 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// A snapshot to send: either a stored file, or a view that is serialized on the fly. Both can
 /// resume from any offset after an interruption.
 pub struct Source<V> {
-    label: Label,
+    label: SnapshotLabel,
     form: Form<V>,
 }
 
 /// The snapshot metadata that every chunk carries.
 #[derive(Clone, Debug)]
-pub struct Label {
-    base: Base,
+pub struct SnapshotLabel {
+    base: SnapshotMeta,
     content: Content,
 }
 
 /// A handle for requesting a snapshot's chunks from another thread. Dropping it ends the transfer.
-pub struct PieceReader {
+pub struct ChunkReader {
     /// The snapshot's metadata.
-    pub label: Label,
+    pub label: SnapshotLabel,
     /// The channel for the offsets of requested chunks.
     pub offsets: mpsc::Sender<u64>,
 }
 
-impl PieceReader {
+impl ChunkReader {
     /// Requests the chunk that starts at `offset`.
     pub fn read(&self, offset: u64) {
         // If the reader has exited, it has already reported why.
@@ -54,7 +54,7 @@ impl<V: Snapshot> Source<V> {
     /// # Errors
     ///
     /// Returns any error from the stream.
-    pub fn kept(base: Base, mut stream: Box<dyn SnapshotStream>) -> io::Result<Self> {
+    pub fn kept(base: SnapshotMeta, mut stream: Box<dyn SnapshotStream>) -> io::Result<Self> {
         // Use the stored checksum. A CRC over all bytes, including that trailer, would be the same
         // for any content.
         let mut trailer = [0; TRAILER_BYTES];
@@ -65,22 +65,22 @@ impl<V: Snapshot> Source<V> {
             checksum: u32::from_le_bytes(trailer),
         };
         Ok(Self {
-            label: Label { base, content },
+            label: SnapshotLabel { base, content },
             form: Form::Kept(stream),
         })
     }
 
     /// Creates a source from a view. `number` must be unique among this replica's snapshots.
-    pub fn made(base: Base, number: u64, view: FullSnapshot<V>) -> Self {
+    pub fn made(base: SnapshotMeta, number: u64, view: FullSnapshot<V>) -> Self {
         let content = Content::Streamed(number);
         Self {
-            label: Label { base, content },
+            label: SnapshotLabel { base, content },
             form: Form::Made(view),
         }
     }
 
     /// Returns the metadata that every chunk carries.
-    pub fn label(&self) -> &Label {
+    pub fn label(&self) -> &SnapshotLabel {
         &self.label
     }
 
@@ -107,9 +107,9 @@ impl<V: Snapshot> Source<V> {
     }
 }
 
-impl Label {
+impl SnapshotLabel {
     /// Returns the position and membership that the snapshot covers.
-    pub fn base(&self) -> &Base {
+    pub fn base(&self) -> &SnapshotMeta {
         &self.base
     }
 

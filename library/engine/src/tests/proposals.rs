@@ -2,7 +2,7 @@
 //! messages.
 
 use little_raft_core::message::Forward;
-use little_raft_core::{Refusal, prefix_of};
+use little_raft_core::{Rejection, prefix_of};
 
 use super::*;
 use crate::event::Stage;
@@ -176,7 +176,7 @@ fn ended(pending: Pending<(), ProposeError>) -> Result<(), ProposeError> {
 }
 
 #[test]
-fn p54_a_command_that_the_next_leader_commits_is_answered_and_not_sent_again() {
+fn p54_command_committed_by_next_leader_is_not_resent() {
     let mut follower = Follower::new();
     let pending = follower.propose("a");
     let [a] = follower.forwarded(["a"]);
@@ -188,7 +188,7 @@ fn p54_a_command_that_the_next_leader_commits_is_answered_and_not_sent_again() {
 }
 
 #[test]
-fn commands_that_died_with_their_leader_go_again_in_their_order_and_before_newer_ones() {
+fn lost_commands_are_resent_in_order_before_newer_ones() {
     let mut follower = Follower::new();
     let lost = ["a", "b"].map(|command| follower.propose(command));
     let [old, _] = follower.forwarded(["a", "b"]);
@@ -207,7 +207,7 @@ fn commands_that_died_with_their_leader_go_again_in_their_order_and_before_newer
 
 /// A different entry is committed at the command's index.
 #[test]
-fn p55_a_command_whose_entry_was_replaced_does_not_get_the_answer_of_the_other() {
+fn p55_replaced_command_does_not_get_another_response() {
     let mut follower = Follower::new();
     let pending = follower.propose("a");
     let [a] = follower.forwarded(["a"]);
@@ -219,7 +219,7 @@ fn p55_a_command_whose_entry_was_replaced_does_not_get_the_answer_of_the_other()
 }
 
 #[test]
-fn a_commit_of_the_same_term_says_nothing_about_a_command_on_its_way() {
+fn commit_in_the_same_term_does_not_resend_commands() {
     let mut follower = Follower::new();
     let _waits = ["a", "b"].map(|command| follower.propose(command));
     let [a, _] = follower.forwarded(["a", "b"]);
@@ -228,12 +228,12 @@ fn a_commit_of_the_same_term_says_nothing_about_a_command_on_its_way() {
 }
 
 #[test]
-fn a_lost_message_is_found_by_the_next_proposal_or_by_an_empty_one() {
+fn lost_forward_is_detected_by_next_proposal_or_noop() {
     let mut follower = Follower::new();
     let _waits = ["a", "b", "c"].map(|command| follower.propose(command));
     let [a, b, c] = follower.forwarded(["a", "b", "c"]);
     assert_eq!([b.proposal.after, c.proposal.after], [a.number, b.number]);
-    let gap = Body::ForwardRefused(c.number, Refusal::Gap(a.number));
+    let gap = Body::ForwardRefused(c.number, Rejection::Gap(a.number));
     follower.hear(gap.clone());
     let [_, c] = follower.forwarded(["b", "c"]);
     // A duplicate of that rejection must not affect the new attempts.
@@ -243,12 +243,12 @@ fn a_lost_message_is_found_by_the_next_proposal_or_by_an_empty_one() {
     follower.pass(ELECTION);
     let [noop] = follower.forwarded([""]);
     assert_eq!(noop.proposal.after, c.number);
-    follower.hear(Body::ForwardRefused(noop.number, Refusal::Gap(a.number)));
+    follower.hear(Body::ForwardRefused(noop.number, Rejection::Gap(a.number)));
     follower.forwarded(["b", "c"]);
 }
 
 #[test]
-fn a_prefix_that_another_has_drawn_too_is_changed_and_its_entries_answer_nobody() {
+fn prefix_collision_changes_the_prefix() {
     let mut follower = Follower::new();
     let pending = follower.propose("ours");
     let _waits = follower.propose("next");
@@ -257,14 +257,14 @@ fn a_prefix_that_another_has_drawn_too_is_changed_and_its_entries_answer_nobody(
     follower.append(&[&Forward { proposal, ..ours }], 1);
     assert!(!pending.is_ready());
     // The first rejection is lost.
-    follower.hear(Body::ForwardRefused(next.number, Refusal::PrefixInUse));
+    follower.hear(Body::ForwardRefused(next.number, Rejection::PrefixInUse));
     follower.pass(RETRY);
     let [again, _] = follower.forwarded(["ours", "next"]);
     assert_ne!(prefix_of(again.number), prefix_of(ours.number));
 }
 
 #[test]
-fn at_its_time_limit_a_command_is_unknown_only_if_a_leader_may_have_it() {
+fn timeout_is_unknown_only_if_the_command_was_sent() {
     let mut follower = Follower::new();
     let sent = follower.propose("a");
     follower.elect(Position::default());
@@ -281,15 +281,15 @@ fn at_its_time_limit_a_command_is_unknown_only_if_a_leader_may_have_it() {
 }
 
 #[test]
-fn a_command_that_a_snapshot_may_cover_is_unknown_and_not_sent_again() {
+fn command_covered_by_a_snapshot_is_unknown_and_not_resent() {
     let mut follower = Follower::new();
     let pending = follower.propose("a");
     follower.forwarded(["a"]);
     follower.elect(Position::default());
-    let base = Base {
+    let base = SnapshotMeta {
         position: Position::new(9, 2),
         membership: follower.engine.raft().membership().clone(),
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     follower.step(EngineInput::Raft(Input::SnapshotStored(base)));
     assert_eq!(
@@ -301,17 +301,17 @@ fn a_command_that_a_snapshot_may_cover_is_unknown_and_not_sent_again() {
 
 /// The cluster is idle afterwards, so no later entry could reveal the loss.
 #[test]
-fn a_snapshot_of_a_later_term_shows_that_the_commands_after_it_are_lost() {
+fn snapshot_of_a_later_term_resends_commands_after_it() {
     let mut follower = Follower::new();
     let _waits = ["a", "b"].map(|command| follower.propose(command));
     let [a, b] = follower.forwarded(["a", "b"]);
     follower.append(&[&a, &b], 0);
     follower.term += 1;
     follower.append(&[], 0);
-    let base = Base {
+    let base = SnapshotMeta {
         position: Position::new(1, 2),
         membership: follower.engine.raft().membership().clone(),
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     follower.step(EngineInput::Raft(little_raft_core::Input::SnapshotStored(
         base,
@@ -321,7 +321,7 @@ fn a_snapshot_of_a_later_term_shows_that_the_commands_after_it_are_lost() {
 
 /// Stopping the threads may take a long time, during which no deadlines are checked.
 #[test]
-fn a_replica_that_stops_answers_at_once_that_the_outcome_is_unknown() {
+fn stop_fails_sent_proposals_as_unknown_immediately() {
     let mut follower = Follower::new();
     let pending = follower.propose("a");
     follower.engine.stop(false).wake_all();
@@ -332,11 +332,11 @@ fn a_replica_that_stops_answers_at_once_that_the_outcome_is_unknown() {
 }
 
 #[test]
-fn a_refusal_for_good_ends_the_commands_behind_it_too() {
+fn permanent_rejection_also_fails_later_commands() {
     let mut follower = Follower::new();
     let [first, second, third] = ["a", "b", "c"].map(|command| follower.propose(command));
     let [_, b, _] = follower.forwarded(["a", "b", "c"]);
-    follower.hear(Body::ForwardRefused(b.number, Refusal::DiskFull));
+    follower.hear(Body::ForwardRefused(b.number, Rejection::DiskFull));
     assert!(!first.is_ready());
     assert_eq!(
         [second, third].map(ended),
@@ -345,7 +345,7 @@ fn a_refusal_for_good_ends_the_commands_behind_it_too() {
 }
 
 #[test]
-fn commands_beyond_the_bound_are_refused_until_others_are_committed() {
+fn commands_beyond_the_limit_are_rejected() {
     let mut follower = Follower::new();
     let _fit = [(); 15].map(|()| follower.propose("a"));
     let refused = follower.propose("b");
@@ -357,7 +357,7 @@ fn commands_beyond_the_bound_are_refused_until_others_are_committed() {
 }
 
 #[test]
-fn a_stopwatch_has_the_times_of_its_own_entry() {
+fn stopwatch_times_its_own_entry() {
     let (mut follower, ms) = (Follower::new(), Duration::from_millis);
     let (first, second) = (follower.propose_timed("a"), follower.propose_timed("b"));
     let [a, b] = follower.forwarded(["a", "b"]);
@@ -378,7 +378,7 @@ fn a_stopwatch_has_the_times_of_its_own_entry() {
 }
 
 #[test]
-fn a_stopwatch_forgets_an_entry_that_was_replaced() {
+fn stopwatch_resets_when_its_entry_is_replaced() {
     let mut follower = Follower::new();
     let (before, _first) = (follower.last, follower.propose("a"));
     let times = follower.propose_timed("b");

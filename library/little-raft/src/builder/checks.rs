@@ -6,7 +6,7 @@ use little_raft_engine::raw::Kind;
 use super::Builder;
 use crate::members::is_host_and_port;
 use little_raft_engine::error::StartError;
-use little_raft_engine::identity::meaning;
+use little_raft_engine::identity::canonical_address;
 use little_raft_engine::raw::RawStateMachine;
 
 impl<M: RawStateMachine> Builder<M> {
@@ -47,7 +47,7 @@ impl<M: RawStateMachine> Builder<M> {
         }
         for (at, Member { id, address, .. }) in self.members.iter().enumerate() {
             let mut others = self.members[..at].iter();
-            let is_taken = others.any(|other| meaning(&other.address) == meaning(address));
+            let is_taken = others.any(|other| canonical_address(&other.address) == canonical_address(address));
             if !is_host_and_port(address) || is_taken {
                 let (id, address) = (*id, address.clone());
                 return Err(StartError::BadAddress { id, address });
@@ -62,7 +62,7 @@ impl<M: RawStateMachine> Builder<M> {
             named.ok_or(StartError::NotAMember { id })?.witness = true;
         }
         if self.members.iter().all(|member| member.witness) {
-            return Err(StartError::NobodyToLead);
+            return Err(StartError::NoEligibleLeader);
         }
         let id = self.id;
         match (self.bootstrap.witnesses.contains(&id), M::Kind::IS_WITNESS) {

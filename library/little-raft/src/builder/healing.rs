@@ -18,10 +18,10 @@ use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::{Identity, Storage};
 
 /// The bootstrap wait (100 years) of an initial member that must not start without all the others.
-pub(super) const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+pub(super) const WAIT_FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// An open storage, the identity that it was opened with, and the updated member file.
-pub(super) type Open = (Opening, Identity, Option<Mark>);
+pub(super) type OpenedStorage = (Opening, Identity, Option<Mark>);
 
 impl<M: RawStateMachine> Builder<M> {
     /// Changes how the replica repairs lost or corrupt data, in the same way as
@@ -81,14 +81,14 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Opens the storage, and fetches the state if it is missing.
-    pub(super) fn open_or_fetch(&mut self, machine: &mut M) -> Result<Open, StartError> {
+    pub(super) fn open_or_fetch(&mut self, machine: &mut M) -> Result<OpenedStorage, StartError> {
         match self.open(machine) {
             Err(error) if self.fetch_state(machine, &error)? => self.open(machine),
             opened => opened,
         }
     }
 
-    fn open(&mut self, machine: &mut M) -> Result<Open, StartError> {
+    fn open(&mut self, machine: &mut M) -> Result<OpenedStorage, StartError> {
         let storage = self.take_storage()?;
         let (bootstrap, mark) = self.identify(&*storage)?;
         let opening = Opening::open(storage, &bootstrap, machine, clock::now())?;
@@ -104,7 +104,7 @@ impl<M: RawStateMachine> Builder<M> {
         self.bootstrap.wait_for_all |= mark.is_some();
         let (cluster, initial_members) = match &mut mark {
             Some(mark) => self.cluster_of_former_member(storage, mark)?,
-            None => self.described_cluster(storage)?,
+            None => self.configured_cluster(storage)?,
         };
         let bootstrap = Identity {
             cluster,
@@ -129,7 +129,7 @@ impl<M: RawStateMachine> Builder<M> {
             let has_healed = !mark.repairs.is_empty() && recorded.initial_members.is_empty();
             return match has_healed && recorded.cluster == cluster {
                 true => joins_again,
-                false => self.described_cluster(storage),
+                false => self.configured_cluster(storage),
             };
         }
         if !mark.is_healing() {
@@ -144,7 +144,7 @@ impl<M: RawStateMachine> Builder<M> {
             cluster,
             member_file: healing.mark_path(),
         };
-        match self.described_cluster(storage) {
+        match self.configured_cluster(storage) {
             Err(StartError::NobodyToJoin(_)) if is_group_up() => joins_again,
             Err(StartError::NobodyToJoin(_)) if id == self.id => Err(former()),
             // An operator may have added it to another cluster.

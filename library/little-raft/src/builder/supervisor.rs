@@ -56,7 +56,7 @@ impl<M: RawStateMachine> Supervisor<M> {
         let started = supervisor.start_or_repair()?;
         let lifecycle = Arc::new(Lifecycle::new(started.runtime, interrupt));
         let replica = Replica::new(lifecycle.clone(), started.command_bytes_max, has_hosts);
-        replica.answer_callers(crate::serving::answer);
+        replica.serve_clients(crate::serving::answer);
         let sent = sender.send((supervisor, lifecycle, replica.downgrade()));
         assert!(sent.is_ok(), "supervisor thread should still be waiting");
         Ok(replica)
@@ -75,7 +75,7 @@ impl<M: RawStateMachine> Supervisor<M> {
                 Err(panic) => break runtime.abandon_repair(panicked(&*panic)),
             }
             if let Some(replica) = replica.upgrade() {
-                replica.answer_callers(crate::serving::answer);
+                replica.serve_clients(crate::serving::answer);
             }
         }
         // This drops the factory and a custom cluster, which are user code and may panic.

@@ -14,7 +14,7 @@ pub use memory_cluster::MemoryCluster;
 #[cfg(feature = "net")]
 pub use tcp::TcpCluster;
 #[cfg(all(feature = "net", feature = "internals"))]
-pub use tcp::who_listens;
+pub use tcp::identify_peer;
 #[cfg(feature = "wal")]
 pub use wal::WalStorage;
 #[cfg(feature = "wal")]

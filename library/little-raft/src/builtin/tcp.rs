@@ -22,8 +22,8 @@ pub struct TcpCluster {
     tcp: Option<Tcp>,
     hello: Hello,
     peers: Mutex<Peers>,
-    /// Whether [`Peers::unmet`] may have entries, so that `send` normally takes no lock.
-    has_unmet: AtomicBool,
+    /// Whether [`Peers::unconnected`] may have entries, so that `send` normally takes no lock.
+    has_unconnected: AtomicBool,
     /// The address of this replica in the initial membership, if any.
     initial_address: String,
     /// The advertised address, if one was configured.
@@ -35,7 +35,7 @@ pub struct TcpCluster {
 struct Peers {
     addresses: BTreeMap<ReplicaId, String>,
     /// Peers that could not be added because the process ran out of threads or file descriptors.
-    unmet: BTreeSet<ReplicaId>,
+    unconnected: BTreeSet<ReplicaId>,
 }
 
 impl TcpCluster {
@@ -62,9 +62,9 @@ impl TcpCluster {
             },
             peers: Mutex::new(Peers {
                 addresses: peers,
-                unmet: BTreeSet::new(),
+                unconnected: BTreeSet::new(),
             }),
-            has_unmet: AtomicBool::new(false),
+            has_unconnected: AtomicBool::new(false),
             callers: Callers::default(),
             initial_address: address_of(identity.replica, &identity.initial_members),
             address: None,
@@ -105,11 +105,11 @@ impl TcpCluster {
     /// Retries adding a peer if an earlier attempt failed.
     fn retry_peer(&self, tcp: &Tcp, id: ReplicaId) {
         let mut peers = self.peers();
-        if peers.unmet.contains(&id) && tcp.set_peer(id, &peers.addresses[&id]).is_ok() {
-            peers.unmet.remove(&id);
+        if peers.unconnected.contains(&id) && tcp.set_peer(id, &peers.addresses[&id]).is_ok() {
+            peers.unconnected.remove(&id);
         }
-        self.has_unmet
-            .store(!peers.unmet.is_empty(), Ordering::Relaxed);
+        self.has_unconnected
+            .store(!peers.unconnected.is_empty(), Ordering::Relaxed);
     }
 }
 
@@ -119,7 +119,7 @@ impl TcpCluster {
 /// This function blocks. `tls` is required if the replicas use TLS.
 #[cfg(feature = "internals")]
 #[cfg(feature = "internals")]
-pub fn who_listens(address: &str, timeout: Duration, tls: Option<&Tls>) -> Option<ReplicaId> {
+pub fn identify_peer(address: &str, timeout: Duration, tls: Option<&Tls>) -> Option<ReplicaId> {
     let hello = little_raft_net::ask(address, timeout, tls).ok()?;
     Some(hello.replica)
 }
@@ -140,7 +140,7 @@ impl Cluster for TcpCluster {
 
     fn send(&self, to: ReplicaId, message: Box<Message>) {
         let Some(tcp) = &self.tcp else { return };
-        if self.has_unmet.load(Ordering::Relaxed) {
+        if self.has_unconnected.load(Ordering::Relaxed) {
             self.retry_peer(tcp, to);
         }
         tcp.send(to, *message);
@@ -150,12 +150,12 @@ impl Cluster for TcpCluster {
         let Some(tcp) = &self.tcp else { return };
         let recorded_address = address_of(self.hello.replica, members);
         tcp.set_own_address(self.address.as_ref().unwrap_or(&recorded_address));
-        let Peers { addresses, unmet } = &mut *self.peers();
+        let Peers { addresses, unconnected } = &mut *self.peers();
         addresses.retain(|id, _| {
             let is_member = members.iter().any(|member| member.id == *id);
             if !is_member {
                 tcp.remove_peer(*id);
-                unmet.remove(id);
+                unconnected.remove(id);
             }
             is_member
         });
@@ -167,8 +167,8 @@ impl Cluster for TcpCluster {
             addresses.insert(id, address.clone());
             if let Err(error) = tcp.set_peer(id, address) {
                 tracing::error!(%id, %error, "cannot connect to a new member yet");
-                unmet.insert(id);
-                self.has_unmet.store(true, Ordering::Relaxed);
+                unconnected.insert(id);
+                self.has_unconnected.store(true, Ordering::Relaxed);
             }
         }
     }
@@ -225,7 +225,7 @@ impl Handler for Incoming {
     }
 
     fn refused(&self, refusal: Refusal) {
-        if let (Some(by), Some(reason)) = (refusal.peer, why_refused(&refusal)) {
+        if let (Some(by), Some(reason)) = (refusal.peer, rejection_reason(&refusal)) {
             self.inbox.refused(by, reason);
         }
         match refusal.reason {
@@ -238,7 +238,7 @@ impl Handler for Incoming {
 }
 
 /// Returns the reason why a dialed replica cannot be a peer of this one.
-fn why_refused(refusal: &Refusal) -> Option<String> {
+fn rejection_reason(refusal: &Refusal) -> Option<String> {
     match &refusal.reason {
         _ if refusal.side == Side::Accepting => None,
         Reason::ByPeer(text) => Some(format!("peer replied: \"{text}\"")),
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_left_and_is_gone_is_dialed_no_more() {
+    fn removed_unreachable_peer_is_no_longer_dialed() {
         let members = [1, 2, 3].map(|id| Member::voter(id, "127.0.0.1:1"));
         let identity = Identity {
             cluster: 7,

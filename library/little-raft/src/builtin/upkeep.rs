@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
-use little_raft_wal::{AppendError, Upkeeper};
+use little_raft_wal::{AppendError, Maintainer};
 
 /// A runner for WAL maintenance, on either a background thread or the caller's thread. Dropping it
 /// waits for pending work.
@@ -16,14 +16,14 @@ pub(super) struct Upkeep {
 }
 
 struct Task {
-    upkeeper: Upkeeper,
+    maintainer: Maintainer,
     checkpoint_due: AtomicBool,
 }
 
 impl Upkeep {
-    pub(super) fn new(upkeeper: Upkeeper, has_thread: bool) -> io::Result<Self> {
+    pub(super) fn new(maintainer: Maintainer, has_thread: bool) -> io::Result<Self> {
         let task = Arc::new(Task {
-            upkeeper,
+            maintainer,
             checkpoint_due: AtomicBool::new(false),
         });
         let thread = has_thread.then(|| spawn(task.clone())).transpose()?;
@@ -74,8 +74,8 @@ impl Task {
 
     fn try_run(&self) -> Result<(), AppendError> {
         if self.checkpoint_due.swap(false, Ordering::Acquire) {
-            self.upkeeper.checkpoint()?;
+            self.maintainer.checkpoint()?;
         }
-        self.upkeeper.run().map(drop)
+        self.maintainer.run().map(drop)
     }
 }

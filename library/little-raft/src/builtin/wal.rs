@@ -4,7 +4,7 @@ use std::io::{self, Write as IoWrite};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use little_raft_core::{Base, Entry, Identity, Membership, Position, Restored, Write};
+use little_raft_core::{SnapshotMeta, Entry, Identity, Membership, Position, Restored, Write};
 use little_raft_wal::{
     AppendError, Damage, Disk, OpenError, Options, ReadError, Reader, RealDisk, SnapshotError,
     SnapshotStore, SnapshotWriter, Wal,
@@ -117,7 +117,7 @@ impl Storage for WalStorage {
             SnapshotStore::open(self.disk.clone(), &dir, directory_id).map_err(snapshot_failed)?;
         let (kept, damage) = newest(&snapshots, restored.base.position)?;
         self.open = Some(Open {
-            upkeep: Upkeep::new(wal.upkeeper(), self.has_threads).map_err(StorageError::fatal)?,
+            upkeep: Upkeep::new(wal.maintainer(), self.has_threads).map_err(StorageError::fatal)?,
             wal,
             snapshots,
             damage,
@@ -203,7 +203,7 @@ impl Storage for WalStorage {
 fn newest(
     snapshots: &SnapshotStore,
     log_base: Position,
-) -> Result<(Option<Base>, Option<Damage>), StorageError> {
+) -> Result<(Option<SnapshotMeta>, Option<Damage>), StorageError> {
     // Startup checks whether the snapshot reaches the log, because a durable state machine may not
     // need one.
     let found = snapshots
@@ -251,13 +251,13 @@ struct WalSnapshots {
 }
 
 impl SnapshotFiles for WalSnapshots {
-    fn create(&self, base: &Base) -> Result<Box<dyn SnapshotSink>, StorageError> {
+    fn create(&self, base: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StorageError> {
         Ok(Box::new(WalSink(
             self.store.begin(base).map_err(snapshot_failed)?,
         )))
     }
 
-    fn receive(&self, base: &Base, content: &str) -> Result<Arriving, StorageError> {
+    fn receive(&self, base: &SnapshotMeta, content: &str) -> Result<Arriving, StorageError> {
         let writer = self.store.receive(base, content).map_err(snapshot_failed)?;
         Ok(Arriving {
             length: writer.length(),

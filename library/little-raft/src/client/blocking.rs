@@ -9,7 +9,7 @@ use little_raft_core::Codec;
 use little_raft_engine::error::ClientError;
 use little_raft_engine::session::{Once, Session};
 
-use super::own_session::OwnSession;
+use super::session::ClientSession;
 use super::request::{Failure, Request};
 use super::router::Router;
 use crate::command::EncodedCommand;
@@ -21,7 +21,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(20);
 /// The untyped, blocking core of a client. Threads may share it.
 pub(crate) struct BlockingClient {
     pub(super) router: Router,
-    session: OwnSession,
+    session: ClientSession,
 }
 
 impl BlockingClient {
@@ -31,7 +31,7 @@ impl BlockingClient {
     ) -> Self {
         Self {
             router: Router::new(cluster, addresses.into_iter().map(Into::into).collect()),
-            session: OwnSession::default(),
+            session: ClientSession::default(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::io::{self, Read};
 use std::time::Duration;
 
 use little_raft_core::message::InstallSnapshot;
-use little_raft_core::{Base, Identity, Position};
+use little_raft_core::{SnapshotMeta, Identity, Position};
 
 use super::blocking::{BlockingClient, after, read};
 use super::request::{About, Request};
@@ -49,7 +49,7 @@ impl BlockingClient {
         &'a self,
         member: &'a Identity,
         index_min: u64,
-    ) -> io::Result<(Base, Download<'a>)> {
+    ) -> io::Result<(SnapshotMeta, Download<'a>)> {
         let piece = self.piece(member, Some(index_min))?;
         let base = piece.base.clone();
         let download = Download {

@@ -15,13 +15,13 @@ const CATCH_UP: Duration = Duration::from_millis(250);
 
 /// The client's knowledge of a change's outcome.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Stage {
+enum ChangeOutcome {
     /// The change has not been applied.
-    Open,
+    NotApplied,
     /// The response to an attempt at this membership version was lost.
-    Unsure(u64),
+    Uncertain(u64),
     /// The change is committed. New voters may still have to catch up.
-    Made,
+    Committed,
 }
 
 /// Requests the change, and waits until it is complete.
@@ -32,18 +32,18 @@ pub(super) fn change(
     change: &MemberChange,
     end: Instant,
 ) -> Result<Membership, ClientError> {
-    let mut stage = Stage::Open;
+    let mut outcome = ChangeOutcome::NotApplied;
     loop {
         let members = client.repeat(&Request::Members, end);
-        let members = members.map_err(|failure| given_up(stage, &failure.to_string()))?;
+        let members = members.map_err(|failure| final_error(outcome, &failure.to_string()))?;
         let members: Membership = read(members)?;
-        let looks_made = change.changes.iter().all(|step| is_in(step, &members));
-        stage = judge(stage, &members, looks_made)?;
+        let looks_applied = change.changes.iter().all(|step| is_reflected_in(step, &members));
+        outcome = infer_outcome(outcome, &members, looks_applied)?;
         if members.is_joint() {
             // Wait for the change in progress, which may be this one or another.
-        } else if stage != Stage::Made {
-            stage = ask_for(client, change, &members, stage, end)?;
-        } else if !looks_made {
+        } else if outcome != ChangeOutcome::Committed {
+            outcome = attempt(client, change, &members, outcome, end)?;
+        } else if !looks_applied {
             let text = "the change was applied, but a later change reverted it; check the current \
                  membership";
             return Err(ClientError::Refused(text.into()));
@@ -51,9 +51,9 @@ pub(super) fn change(
             return Ok(members);
         }
         if Instant::now() >= end {
-            return Err(given_up(stage, "the change timed out"));
+            return Err(final_error(outcome, "the change timed out"));
         }
-        thread::sleep(if stage == Stage::Made {
+        thread::sleep(if outcome == ChangeOutcome::Committed {
             CATCH_UP
         } else {
             PAUSE
@@ -62,40 +62,40 @@ pub(super) fn change(
 }
 
 /// Infers the outcome of an attempt whose response was lost from the committed membership.
-fn judge(stage: Stage, members: &Membership, looks_made: bool) -> Result<Stage, ClientError> {
-    match stage {
-        Stage::Unsure(_) if looks_made => Ok(Stage::Made),
-        Stage::Unsure(asked_at) if members.version > asked_at && !members.is_joint() => {
+fn infer_outcome(outcome: ChangeOutcome, members: &Membership, looks_applied: bool) -> Result<ChangeOutcome, ClientError> {
+    match outcome {
+        ChangeOutcome::Uncertain(_) if looks_applied => Ok(ChangeOutcome::Committed),
+        ChangeOutcome::Uncertain(asked_at) if members.version > asked_at && !members.is_joint() => {
             // The attempt could only have produced the next version, which lacks the change.
             if members.version == asked_at + 1 {
-                return Ok(Stage::Open);
+                return Ok(ChangeOutcome::NotApplied);
             }
             // The change may have been applied and then reverted, so a retry could apply it twice.
-            Err(given_up(stage, "the membership was changed concurrently"))
+            Err(final_error(outcome, "the membership was changed concurrently"))
         }
-        _ => Ok(stage),
+        _ => Ok(outcome),
     }
 }
 
 /// Returns the error for a change that has timed out or whose outcome cannot be determined.
-fn given_up(stage: Stage, reason: &str) -> ClientError {
-    match stage {
-        Stage::Open => ClientError::Unavailable(reason.into()),
-        Stage::Unsure(_) => ClientError::Unknown(reason.into()),
-        Stage::Made => ClientError::Unknown(format!(
+fn final_error(outcome: ChangeOutcome, reason: &str) -> ClientError {
+    match outcome {
+        ChangeOutcome::NotApplied => ClientError::Unavailable(reason.into()),
+        ChangeOutcome::Uncertain(_) => ClientError::Unknown(reason.into()),
+        ChangeOutcome::Committed => ClientError::Unknown(format!(
             "{reason}: the change is committed, and new members will vote once they have caught up"
         )),
     }
 }
 
 /// Makes one attempt, and returns the updated outcome.
-fn ask_for(
+fn attempt(
     client: &BlockingClient,
     change: &MemberChange,
     members: &Membership,
-    stage: Stage,
+    outcome: ChangeOutcome,
     end: Instant,
-) -> Result<Stage, ClientError> {
+) -> Result<ChangeOutcome, ClientError> {
     let version = change.expecting.unwrap_or(members.version);
     if version != members.version {
         let (expected, found) = (version, members.version);
@@ -105,17 +105,17 @@ fn ask_for(
     let changes = change.changes.clone();
     let request = Request::Change { changes, version };
     match client.router.call(&request, end) {
-        Ok(_) => Ok(Stage::Made),
-        Err(Failure::Unknown(_)) => Ok(Stage::Unsure(version)),
-        Err(Failure::NotNow(_)) => Ok(stage),
+        Ok(_) => Ok(ChangeOutcome::Committed),
+        Err(Failure::Unknown(_)) => Ok(ChangeOutcome::Uncertain(version)),
+        Err(Failure::NotNow(_)) => Ok(outcome),
         // An earlier attempt may have succeeded.
-        Err(refused) if stage != Stage::Open => Err(given_up(stage, &refused.to_string())),
+        Err(refused) if outcome != ChangeOutcome::NotApplied => Err(final_error(outcome, &refused.to_string())),
         Err(refused) => Err(refused.into()),
     }
 }
 
 /// Returns whether the membership reflects `change`.
-fn is_in(change: &Change, members: &Membership) -> bool {
+fn is_reflected_in(change: &Change, members: &Membership) -> bool {
     let is = |id, holds: &dyn Fn(&little_raft_core::Member) -> bool| {
         members.member(id).is_some_and(holds)
     };
@@ -144,16 +144,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_whose_reply_was_lost_goes_again_only_if_it_was_never_made() {
+    fn change_with_lost_reply_is_retried_only_if_never_applied() {
         let later = |version| {
             let members = Membership {
                 version,
                 ..Membership::default()
             };
-            judge(Stage::Unsure(5), &members, false)
+            infer_outcome(ChangeOutcome::Uncertain(5), &members, false)
         };
-        assert_eq!(later(5).ok(), Some(Stage::Unsure(5)));
-        assert_eq!(later(6).ok(), Some(Stage::Open));
+        assert_eq!(later(5).ok(), Some(ChangeOutcome::Uncertain(5)));
+        assert_eq!(later(6).ok(), Some(ChangeOutcome::NotApplied));
         assert!(matches!(later(7), Err(ClientError::Unknown(_))));
     }
 }

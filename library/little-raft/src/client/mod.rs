@@ -6,7 +6,7 @@ mod blocking;
 mod healing;
 pub(crate) mod joining;
 mod members;
-mod own_session;
+mod session;
 mod pool;
 pub(crate) mod request;
 mod router;

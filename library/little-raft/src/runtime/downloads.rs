@@ -15,7 +15,7 @@ use super::cancel::Cancellation;
 use super::stop::lock;
 use crate::random::random;
 use little_raft_engine::raw::{RawStateMachine, Snapshot};
-use little_raft_engine::{ApplyWork, PieceWriter, Source, SourceWanted};
+use little_raft_engine::{ApplyWork, ChunkWriter, Source, SourceRequest};
 
 /// The time after which a download is abandoned if its next chunk is not requested.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -46,7 +46,7 @@ impl<M: RawStateMachine> Runtime<M> {
         index_min: u64,
         time: Duration,
     ) -> Option<()> {
-        let wanted = SourceWanted {
+        let wanted = SourceRequest {
             to,
             number: random(),
             index_min,
@@ -60,7 +60,7 @@ impl<M: RawStateMachine> Runtime<M> {
         let mut downloads = lock(&self.downloads.0);
         downloads.as_mut()?.insert(to, requests);
         let started = self.spawn("raft-download", move |runtime| {
-            match read_pieces(source, runtime.piece_bytes, &wanted, &runtime.cancellation) {
+            match read_chunks(source, runtime.chunk_bytes, &wanted, &runtime.cancellation) {
                 Err(error) if error.kind() != io::ErrorKind::ConnectionAborted => {
                     let text = format!("cannot read a snapshot for replica {to}: {error}");
                     runtime.observer.warn(text);
@@ -74,7 +74,7 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Returns the next chunk of a member's download, or `None` if it is not available within
     /// `time`.
-    pub(crate) fn next_piece(&self, to: ReplicaId, time: Duration) -> Option<InstallSnapshot> {
+    pub(crate) fn next_chunk(&self, to: ReplicaId, time: Duration) -> Option<InstallSnapshot> {
         let (wanted, piece) = channel();
         let requests = lock(&self.downloads.0).as_ref()?.get(&to)?.clone();
         requests.send(wanted).ok()?;
@@ -84,9 +84,9 @@ impl<M: RawStateMachine> Runtime<M> {
 }
 
 /// Reads each chunk while the previous one is in transit.
-fn read_pieces<V: Snapshot>(
+fn read_chunks<V: Snapshot>(
     mut source: Source<V>,
-    piece_bytes: usize,
+    chunk_bytes: usize,
     wanted: &Receiver<Wanted>,
     cancellation: &Cancellation,
 ) -> io::Result<()> {
@@ -96,7 +96,7 @@ fn read_pieces<V: Snapshot>(
         let sent = answer.and_then(|reply| reply.send(label.piece(offset, data.into(), done)).ok());
         sent.ok_or(io::ErrorKind::ConnectionAborted.into())
     };
-    let mut writer = PieceWriter::new(0, piece_bytes, hand_on);
+    let mut writer = ChunkWriter::new(0, chunk_bytes, hand_on);
     source.write_from(0, &mut cancellation.wrap(&mut writer))?;
     writer.finish()
 }

@@ -49,12 +49,12 @@ use self::pause::Blocked;
 use self::queue::{Limits, Queue, Refused};
 use self::raft_thread::RaftThread;
 use self::scrub::Scrub;
-use self::stop::End;
+use self::stop::Shutdown;
 pub(crate) use self::stop::panicked;
 use crate::clock;
 use crate::heal::keeper::MarkKeeper;
 use crate::shared_status::{ApplierProgress, SharedStatus};
-use crate::skip_notes::Notes;
+use crate::skip_notes::SkipNotes;
 use crate::transport::{Cluster, Deliver, Inbox};
 use little_raft_engine::error::{
     self, MembersError, ProposeError, ReadError, StartError, StorageError,
@@ -63,28 +63,28 @@ use little_raft_engine::event::{Event, Observer};
 use little_raft_engine::pending::{Answer, Pending};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{
-    Applier, ApplyWork, Begun, EngineInput, FileWork, LogWork, ReadTask, Recording,
+    Applier, ApplyWork, ReplicaParts, EngineInput, FileWork, LogWork, ReadTask, Recording,
 };
 
 /// A function that writes a chunk of the flight recording. Its errors do not stop the replica.
-pub(crate) type RecordKeeper = Box<dyn FnMut(Recording) -> io::Result<()> + Send>;
+pub(crate) type RecordWriter = Box<dyn FnMut(Recording) -> io::Result<()> + Send>;
 
 /// The optional writers of the auxiliary files in a replica's data directory.
-pub(crate) struct Keepers {
-    pub(crate) record: Option<RecordKeeper>,
-    pub(crate) notes: Option<Notes>,
+pub(crate) struct AuxWriters {
+    pub(crate) record: Option<RecordWriter>,
+    pub(crate) notes: Option<SkipNotes>,
     pub(crate) mark: Option<MarkKeeper>,
 }
 
 /// A blocking handler for client requests. It returns `None` if the replica has been dropped.
-type AnswersCallers = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
+type RequestHandler = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The transport, shared by the Raft thread and the log thread, which acknowledges entries once it
 /// has synced them. Sending never blocks.
 type SharedCluster = Arc<dyn Cluster>;
 
 /// The limits on queued external inputs and on queued stale reads.
-const OUTSIDE: Limits = Limits {
+const EXTERNAL_LIMITS: Limits = Limits {
     count_max: 1 << 16,
     bytes_max: 64 << 20,
 };
@@ -109,28 +109,28 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     pub(crate) version: String,
     downloads: downloads::Downloads,
     /// The size of outgoing snapshot chunks.
-    piece_bytes: usize,
+    chunk_bytes: usize,
     observer: Observer,
     /// The handler for client requests, which is set once the replica has a handle.
-    callers: OnceLock<AnswersCallers>,
+    callers: OnceLock<RequestHandler>,
     /// All threads except the Raft thread, which joins them before it exits.
     workers: Mutex<Vec<JoinHandle<()>>>,
     cancellation: Cancellation,
-    end: End,
+    end: Shutdown,
     /// Whether corruption leads to a repair instead of a stop.
     is_repairable: bool,
 }
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Starts the transport and all threads. Snapshots are sent in chunks of `piece_bytes`.
+    /// Starts the transport and all threads. Snapshots are sent in chunks of `chunk_bytes`.
     pub(crate) fn start(
-        begun: Begun<M>,
+        begun: ReplicaParts<M>,
         mut cluster: SharedCluster,
         observer: Observer,
-        piece_bytes: usize,
-        keepers: Keepers,
+        chunk_bytes: usize,
+        aux_writers: AuxWriters,
     ) -> Result<Arc<Self>, StartError> {
-        let Begun {
+        let ReplicaParts {
             mut engine,
             mut applier,
             log,
@@ -138,11 +138,11 @@ impl<M: RawStateMachine> Runtime<M> {
             reader,
             snapshots,
         } = begun;
-        let Keepers {
+        let AuxWriters {
             record,
             notes,
             mark,
-        } = keepers;
+        } = aux_writers;
         let scrub = mark.as_ref().map(|mark| Scrub {
             healing: mark.healing.clone(),
             log: reader,
@@ -159,13 +159,13 @@ impl<M: RawStateMachine> Runtime<M> {
             last_matching_digest: applier.last_matching_digest(),
         };
         let runtime = Arc::new(Self {
-            inbox: Queue::new(OUTSIDE),
-            log: Queue::new(OUTSIDE),
-            apply: Queue::new(OUTSIDE),
-            files: Queue::new(OUTSIDE),
-            record: Queue::new(OUTSIDE),
-            mark: Queue::new(OUTSIDE),
-            scrub: Queue::new(OUTSIDE),
+            inbox: Queue::new(EXTERNAL_LIMITS),
+            log: Queue::new(EXTERNAL_LIMITS),
+            apply: Queue::new(EXTERNAL_LIMITS),
+            files: Queue::new(EXTERNAL_LIMITS),
+            record: Queue::new(EXTERNAL_LIMITS),
+            mark: Queue::new(EXTERNAL_LIMITS),
+            scrub: Queue::new(EXTERNAL_LIMITS),
             blocked: Mutex::default(),
             version: scrub
                 .as_ref()
@@ -176,12 +176,12 @@ impl<M: RawStateMachine> Runtime<M> {
                 progress,
                 engine.time_ahead(),
             )),
-            piece_bytes,
+            chunk_bytes,
             observer,
             callers: OnceLock::new(),
             workers: Mutex::default(),
             cancellation: Cancellation::default(),
-            end: End::default(),
+            end: Shutdown::default(),
             is_repairable: mark.is_some(),
         });
         runtime
@@ -199,9 +199,9 @@ impl<M: RawStateMachine> Runtime<M> {
                     workers::apply(runtime, applier, &snapshots, notes.as_ref())
                 })
             })
-            .and_then(|()| runtime.spawn("raft-files", |runtime| workers::keep_files(runtime, files)))
-            .and_then(|()| runtime.spawn_for("raft-record", record, workers::keep_record))
-            .and_then(|()| runtime.spawn_for("raft-mark", mark, workers::keep_mark))
+            .and_then(|()| runtime.spawn("raft-files", |runtime| workers::serve_files(runtime, files)))
+            .and_then(|()| runtime.spawn_for("raft-record", record, workers::write_record))
+            .and_then(|()| runtime.spawn_for("raft-mark", mark, workers::update_member_file))
             .and_then(|()| runtime.spawn_for("raft-scrub", scrub, |runtime, scrub| scrub.run(runtime)))
             .and_then(|()| spawn(raft_thread));
         match started {
@@ -214,7 +214,7 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     /// Installs the handler for client requests.
-    pub(crate) fn answer_callers(&self, answer: AnswersCallers) {
+    pub(crate) fn serve_clients(&self, answer: RequestHandler) {
         let is_first = self.callers.set(answer).is_ok();
         assert!(is_first, "request handler should be set only once");
     }
@@ -269,7 +269,7 @@ impl<M: RawStateMachine> Runtime<M> {
         export: impl FnOnce(&Applier<M>) -> Result<T, ReadError> + Send + 'static,
     ) -> Pending<T, ReadError> {
         let (answer, pending) = Answer::new();
-        let answer = repair::Reply::new(answer, self.status.clone());
+        let answer = repair::GuardedAnswer::new(answer, self.status.clone());
         let export = move |applier: &Applier<M>| answer.send(export(applier));
         // If the queue rejects the work, dropping it completes the request with an error.
         let _ = self.apply.offer(ApplyWork::Export(Box::new(export)), 0);
@@ -361,7 +361,7 @@ fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>, status: &SharedS
         EngineInput::ChangeMembers(change) => change.answer.send(Err(members)),
         // Dropping the request reports that leadership was not transferred.
         EngineInput::TransferLeadership(request) => drop(request),
-        EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::PieceStored(_) => {}
+        EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::ChunkStored(_) => {}
         EngineInput::Reading(..) | EngineInput::Found(..) | EngineInput::Refused(_) => {}
         EngineInput::Skip(_) | EngineInput::Versions(_) | EngineInput::Raft(_) => {}
     }

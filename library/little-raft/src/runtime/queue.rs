@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_from_outside_is_bounded_in_count_and_in_bytes() {
+    fn external_items_are_bounded_by_count_and_bytes() {
         let queue = queue();
         assert_eq!(queue.offer(1, 100), Ok(()), "the first item always fits");
         assert_eq!(queue.offer(2, 1), Err(Refused::Full(2)));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_queue_wakes_its_thread_and_keeps_what_waited() {
+    fn close_wakes_consumer_and_keeps_pending_items() {
         let queue = queue();
         thread::scope(|scope| {
             let sleeper = scope.spawn(|| queue.take(1000 * SECOND));
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_take_without_anything_to_take_ends_in_time() {
+    fn take_from_empty_queue_times_out() {
         assert_eq!(queue().take(SECOND / 1000), Some(VecDeque::new()));
     }
 }

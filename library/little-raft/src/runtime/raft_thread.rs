@@ -53,7 +53,7 @@ impl<M: RawStateMachine> RaftThread<M> {
             let now = clock::now();
             step_all(&mut self.engine, &mut self.lateness, now, inputs);
             let outputs = self.engine.take_outputs(now);
-            self.carry_out(outputs)?;
+            self.dispatch(outputs)?;
             if self.runtime.is_stop_due() {
                 return Err(StopReason::Requested);
             }
@@ -68,8 +68,8 @@ impl<M: RawStateMachine> RaftThread<M> {
     }
 
     /// Dispatches each output to the responsible thread, without blocking.
-    fn carry_out(&mut self, outputs: EngineOutputs<M>) -> Result<(), StopReason> {
-        let has_new_members = self.introduce_members();
+    fn dispatch(&mut self, outputs: EngineOutputs<M>) -> Result<(), StopReason> {
+        let has_new_members = self.update_transport_members();
         let runtime = &self.runtime;
         for message in outputs.messages {
             self.cluster.send(message.to, message);
@@ -103,7 +103,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         }
         for event in &outputs.events {
             if let Event::RoundTrip(follower, time) = event {
-                if let Some(warning) = runtime.status.has_answered(*follower, *time) {
+                if let Some(warning) = runtime.status.record_round_trip(*follower, *time) {
                     tracing::warn!("{warning}");
                 }
             }
@@ -115,7 +115,7 @@ impl<M: RawStateMachine> RaftThread<M> {
 
     /// Passes a changed membership to the transport, before anything is sent to a new member.
     /// Returns whether it has changed.
-    fn introduce_members(&mut self) -> bool {
+    fn update_transport_members(&mut self) -> bool {
         let membership = self.engine.raft().membership();
         let has_changed = self.members_version != membership.version;
         if has_changed {

@@ -11,7 +11,7 @@ use little_raft_core::ReplicaId;
 
 use super::Runtime;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{EngineInput, PieceReader, PieceWriter, Reading, Source};
+use little_raft_engine::{EngineInput, ChunkReader, ChunkWriter, Reading, Source};
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Starts reading a snapshot for a follower.
@@ -19,7 +19,7 @@ impl<M: RawStateMachine> Runtime<M> {
         let (offsets, wanted) = channel();
         let label = source.label().clone();
         let started = self.spawn("raft-read-snapshot", move |runtime| {
-            if let Err(error) = runtime.read_pieces(to, source, &wanted) {
+            if let Err(error) = runtime.read_chunks(to, source, &wanted) {
                 let text = format!("cannot read a snapshot for replica {to}: {error}");
                 runtime.observer.warn(text);
                 runtime.has_read(to, Reading::Failed);
@@ -29,7 +29,7 @@ impl<M: RawStateMachine> Runtime<M> {
         self.has_read(
             to,
             match started {
-                Ok(()) => Reading::Found(PieceReader { label, offsets }),
+                Ok(()) => Reading::Found(ChunkReader { label, offsets }),
                 Err(_) => Reading::Failed,
             },
         );
@@ -42,7 +42,7 @@ impl<M: RawStateMachine> Runtime<M> {
     /// Reads chunks until no more are requested. Requests are usually sequential, so the next chunk
     /// is read while the previous one is in transit. An out-of-order request restarts the snapshot
     /// at its offset.
-    fn read_pieces(
+    fn read_chunks(
         &self,
         to: ReplicaId,
         mut source: Source<M::Snapshot>,
@@ -64,7 +64,7 @@ impl<M: RawStateMachine> Runtime<M> {
                 self.has_read(to, Reading::Piece(piece.into()));
                 Ok(())
             };
-            let mut writer = PieceWriter::new(begin, self.piece_bytes, hand_on);
+            let mut writer = ChunkWriter::new(begin, self.chunk_bytes, hand_on);
             let written = source.write_from(begin, &mut self.cancellation.wrap(&mut writer));
             let written = written.and_then(|()| writer.finish());
             if self.cancellation.is_cancelled() {

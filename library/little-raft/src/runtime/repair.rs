@@ -35,7 +35,7 @@ impl<M: RawStateMachine> Runtime<M> {
         let runtime = self.clone();
         let check = move |applier: &little_raft_engine::Applier<M>| {
             if let Some(text) = find(applier.machine()) {
-                runtime.hand_over();
+                runtime.transfer_leadership_and_wait();
                 runtime.fail(StopReason::DamagedState(text.into()));
                 runtime.apply.close();
             }
@@ -65,12 +65,12 @@ pub(super) fn closed(status: &SharedStatus) -> ReadError {
 }
 
 /// A reply handle that reports why the runtime has ended if it is dropped without a result.
-pub(super) struct Reply<T> {
+pub(super) struct GuardedAnswer<T> {
     answer: Option<Answer<T, ReadError>>,
     status: Arc<SharedStatus>,
 }
 
-impl<T> Reply<T> {
+impl<T> GuardedAnswer<T> {
     pub(super) fn new(answer: Answer<T, ReadError>, status: Arc<SharedStatus>) -> Self {
         let answer = Some(answer);
         Self { answer, status }
@@ -83,7 +83,7 @@ impl<T> Reply<T> {
     }
 }
 
-impl<T> Drop for Reply<T> {
+impl<T> Drop for GuardedAnswer<T> {
     fn drop(&mut self) {
         if let Some(answer) = self.answer.take() {
             // A running replica drops work only if its queue is full.

@@ -149,7 +149,7 @@ impl Scrub {
                 return Ok(());
             }
         }
-        runtime.hand_over();
+        runtime.transfer_leadership_and_wait();
         Err(damage)
     }
 }

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::Runtime;
-use crate::skip_notes::{Note, Notes};
+use crate::skip_notes::{SkipNote, SkipNotes};
 use little_raft_engine::error::EntryId;
 use little_raft_engine::error::{StopReason, StorageError};
 use little_raft_engine::raw::RawStateMachine;
@@ -20,27 +20,27 @@ use little_raft_engine::{Agreement, Applier, EngineInput};
 const INTERVAL: Duration = Duration::from_millis(20);
 /// The number of election timeouts that a replica waits for a skip decision before it retries the
 /// entry.
-const PATIENCE: u32 = 10;
+const RETRY_AFTER_TIMEOUTS: u32 = 10;
 /// The number of election timeouts between warnings while a replica waits for a majority to agree.
-const REMINDER: u32 = 25;
+const WARN_AFTER_TIMEOUTS: u32 = 25;
 
 /// Determines which entries the applier must skip. Returns `false` if the replica stops first.
 pub(super) fn prepare<M: RawStateMachine>(
     runtime: &Runtime<M>,
     applier: &mut Applier<M>,
-    notes: &Notes,
+    notes: &SkipNotes,
 ) -> Result<bool, StopReason> {
     for (entry, note) in notes.all().map_err(unusable)? {
         if entry.position.index <= applier.applied().index {
             notes.remove(entry, note).map_err(unusable)?;
-        } else if note == Note::Skipped {
+        } else if note == SkipNote::Skipped {
             applier.skip(entry);
         } else {
             match wait(runtime, applier, notes, entry)? {
                 Outcome::Skip => applier.skip(entry),
                 Outcome::TryAgain => {}
                 Outcome::Overtaken => {
-                    notes.remove(entry, Note::Failed).map_err(unusable)?;
+                    notes.remove(entry, SkipNote::Failed).map_err(unusable)?;
                     applier.await_install();
                 }
                 Outcome::Stopped => return Ok(false),
@@ -52,7 +52,7 @@ pub(super) fn prepare<M: RawStateMachine>(
 
 /// Writes a note about a panic at `entry`, and returns the stop reason. An operator can skip the
 /// entry only if the note exists.
-pub(super) fn failed(notes: &Notes, entry: EntryId, text: &str) -> StopReason {
+pub(super) fn failed(notes: &SkipNotes, entry: EntryId, text: &str) -> StopReason {
     match notes.add_failed(entry) {
         Ok(()) => StopReason::Command {
             entry,
@@ -81,7 +81,7 @@ enum Outcome {
 fn wait<M: RawStateMachine>(
     runtime: &Runtime<M>,
     applier: &Applier<M>,
-    notes: &Notes,
+    notes: &SkipNotes,
     entry: EntryId,
 ) -> Result<Outcome, StopReason> {
     let mut agreement = Agreement::new(entry);
@@ -101,15 +101,15 @@ fn wait<M: RawStateMachine>(
         }
         let note = notes.of(entry).map_err(unusable)?;
         if agreement.is_decided {
-            for old in [Note::Failed, Note::Agreed] {
-                notes.change(entry, old, Note::Skipped).map_err(unusable)?;
+            for old in [SkipNote::Failed, SkipNote::Agreed] {
+                notes.change(entry, old, SkipNote::Skipped).map_err(unusable)?;
             }
             return Ok(Outcome::Skip);
-        } else if note != Some(Note::Agreed) {
-            let is_over = begun.elapsed() >= PATIENCE * election;
+        } else if note != Some(SkipNote::Agreed) {
+            let is_over = begun.elapsed() >= RETRY_AFTER_TIMEOUTS * election;
             // If an operator agrees concurrently, the note is renamed and the removal has no
             // effect.
-            if is_over && (note.is_none() || notes.remove(entry, Note::Failed).map_err(unusable)?) {
+            if is_over && (note.is_none() || notes.remove(entry, SkipNote::Failed).map_err(unusable)?) {
                 return Ok(Outcome::TryAgain);
             }
         } else if Instant::now() >= propose_at && status.leader.is_some() {
@@ -119,7 +119,7 @@ fn wait<M: RawStateMachine>(
                 propose_at = Instant::now() + election;
             }
         }
-        if reminded.elapsed() >= REMINDER * election {
+        if reminded.elapsed() >= WARN_AFTER_TIMEOUTS * election {
             reminded = Instant::now();
             runtime.observer.warn(reminder(entry));
         }

@@ -14,7 +14,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
-use little_raft_core::{Base, Codec, Position};
+use little_raft_core::{SnapshotMeta, Codec, Position};
 
 use little_raft_engine::error::StorageError;
 use little_raft_engine::raw::{RawStateMachine, Stager};
@@ -22,7 +22,7 @@ use little_raft_engine::storage::{self, SnapshotFiles, SnapshotSink, SnapshotStr
 use little_raft_engine::{FullSnapshot, read_with};
 
 /// The maximum number of chunks queued for the stager. The sender blocks at this limit.
-const PIECES_MAX: usize = 32;
+const CHUNKS_MAX: usize = 32;
 
 /// Returns the store for incoming snapshots, which routes them through the state machine's stager
 /// if it has one.
@@ -42,11 +42,11 @@ struct StagedFiles {
 }
 
 impl SnapshotFiles for StagedFiles {
-    fn create(&self, base: &Base) -> Result<Box<dyn SnapshotSink>, StorageError> {
-        let (pieces, arriving) = sync_channel(PIECES_MAX);
+    fn create(&self, base: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StorageError> {
+        let (pieces, arriving) = sync_channel(CHUNKS_MAX);
         let (stager, position) = (self.stager.clone(), base.position);
         let stage = move || {
-            let stream = PieceStream {
+            let stream = ChunkStream {
                 arriving,
                 piece: Bytes::new(),
             };
@@ -81,7 +81,7 @@ type Staged = io::Result<FullSnapshot<Vec<u8>>>;
 
 struct StagingSink {
     files: Arc<dyn SnapshotFiles>,
-    base: Base,
+    base: SnapshotMeta,
     running: Option<(SyncSender<Bytes>, JoinHandle<Staged>)>,
 }
 
@@ -128,12 +128,12 @@ impl Drop for StagingSink {
 }
 
 /// A reader over the incoming chunks, which reaches EOF when the sender is dropped.
-struct PieceStream {
+struct ChunkStream {
     arriving: Receiver<Bytes>,
     piece: Bytes,
 }
 
-impl Read for PieceStream {
+impl Read for ChunkStream {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.piece.is_empty() {
             match self.arriving.recv() {

@@ -27,10 +27,10 @@ use little_raft_engine::raw::RawStateMachine;
 /// The maximum time that a stopping leader waits for a successor, because none may be available.
 const TRANSFER_MAX: Duration = Duration::from_millis(500);
 /// The polling interval during a leadership transfer.
-const TRANSFER_LOOK: Duration = Duration::from_millis(5);
+const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The shutdown state of a runtime.
-pub(super) struct End {
+pub(super) struct Shutdown {
     /// The callers that are waiting for the shutdown, or `None` once all threads have exited.
     waiting: Mutex<Option<Vec<Answer<(), StopReason>>>>,
     /// The deadline at which the replica stops even if it is still the leader, or `u64::MAX` if no
@@ -38,7 +38,7 @@ pub(super) struct End {
     stop_by: AtomicU64,
 }
 
-impl Default for End {
+impl Default for Shutdown {
     fn default() -> Self {
         Self {
             waiting: Mutex::new(Some(Vec::new())),
@@ -57,7 +57,7 @@ impl<M: RawStateMachine> Runtime<M> {
             waiting.push(answer);
         } else {
             drop(waiting);
-            answer.send(self.how_it_ended());
+            answer.send(self.stop_result());
         }
         pending
     }
@@ -77,7 +77,7 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Transfers leadership before a failure that does not affect the algorithm. Blocks until this
     /// replica is no longer the leader, for at most [`TRANSFER_MAX`].
-    pub(super) fn hand_over(&self) {
+    pub(super) fn transfer_leadership_and_wait(&self) {
         let leads = || self.status.get().has_successor();
         if leads() {
             let transfer = Input::TransferLeadership(None);
@@ -85,7 +85,7 @@ impl<M: RawStateMachine> Runtime<M> {
         }
         let end = Instant::now() + TRANSFER_MAX;
         while leads() && Instant::now() < end {
-            thread::sleep(TRANSFER_LOOK);
+            thread::sleep(TRANSFER_POLL_INTERVAL);
         }
     }
 
@@ -106,11 +106,11 @@ impl<M: RawStateMachine> Runtime<M> {
     pub(super) fn ended(&self) {
         let waiting = lock(&self.end.waiting).take();
         for answer in waiting.into_iter().flatten() {
-            answer.send(self.how_it_ended());
+            answer.send(self.stop_result());
         }
     }
 
-    pub(crate) fn how_it_ended(&self) -> Result<(), StopReason> {
+    pub(crate) fn stop_result(&self) -> Result<(), StopReason> {
         let failure = self.status.stop_reason().filter(StopReason::is_failure);
         failure.map_or(Ok(()), Err)
     }

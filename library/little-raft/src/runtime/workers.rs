@@ -5,14 +5,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use little_raft_core::{Base, Input};
+use little_raft_core::{SnapshotMeta, Input};
 
 use super::pause::Backoff;
 use super::stop::panicked;
-use super::{RecordKeeper, Runtime, SharedCluster, skipping};
+use super::{RecordWriter, Runtime, SharedCluster, skipping};
 use crate::clock;
 use crate::heal::keeper::MarkKeeper;
-use crate::skip_notes::Notes;
+use crate::skip_notes::SkipNotes;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::event::Event;
 use little_raft_engine::raw::RawStateMachine;
@@ -78,7 +78,7 @@ pub(super) fn write_log<M: RawStateMachine>(
 }
 
 /// Reads old entries for lagging followers, and stores incoming snapshots.
-pub(super) fn keep_files<M: RawStateMachine>(
+pub(super) fn serve_files<M: RawStateMachine>(
     runtime: &Runtime<M>,
     mut files: Files,
 ) -> Result<(), StopReason> {
@@ -104,9 +104,9 @@ pub(super) fn keep_files<M: RawStateMachine>(
 }
 
 /// Writes the flight recorder's files.
-pub(super) fn keep_record<M: RawStateMachine>(
+pub(super) fn write_record<M: RawStateMachine>(
     runtime: &Runtime<M>,
-    mut keep: RecordKeeper,
+    mut keep: RecordWriter,
 ) -> Result<(), StopReason> {
     let mut has_failed = false;
     let mut keep_all = |parts: VecDeque<Recording>| {
@@ -127,7 +127,7 @@ pub(super) fn keep_record<M: RawStateMachine>(
 }
 
 /// Updates the member file, and reports the progress of a repair.
-pub(super) fn keep_mark<M: RawStateMachine>(
+pub(super) fn update_member_file<M: RawStateMachine>(
     runtime: &Runtime<M>,
     mut keeper: MarkKeeper,
 ) -> Result<(), StopReason> {
@@ -157,7 +157,7 @@ pub(super) fn apply<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     mut applier: Applier<M>,
     snapshots: &Arc<dyn SnapshotFiles>,
-    notes: Option<&Notes>,
+    notes: Option<&SkipNotes>,
 ) -> Result<(), StopReason> {
     applier.retry_with(Backoff::new(runtime.clone()));
     let mut works = VecDeque::new();
@@ -180,7 +180,7 @@ pub(super) fn apply<M: RawStateMachine>(
         reason,
         StopReason::Diverged { .. } | StopReason::DamagedState(_)
     ) {
-        runtime.hand_over();
+        runtime.transfer_leadership_and_wait();
     }
     // Set the reason before the remaining requests fail, because their callers may read it.
     runtime.fail(reason);
@@ -246,7 +246,7 @@ fn report<M: RawStateMachine>(
 fn save<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     snapshots: Arc<dyn SnapshotFiles>,
-    base: Base,
+    base: SnapshotMeta,
     snapshot: FullSnapshot<M::Snapshot>,
 ) {
     let started = runtime.spawn("raft-save-snapshot", move |runtime| {

@@ -44,7 +44,7 @@ pub(super) fn add<M: RawStateMachine>(
                 _ => Err(Failure::NotNow("the replica's membership is out of date".into())),
             }
         }
-        Err(error @ MembersError::Refused(ChangeError::UnderWay | ChangeError::NoQuorum(_))) => {
+        Err(error @ MembersError::Refused(ChangeError::InProgress | ChangeError::NoQuorum(_))) => {
             Err(Failure::NotNow(error.to_string()))
         }
         Err(error) => Err(error.into()),

@@ -22,7 +22,7 @@ impl SharedStatus {
         inner.status.stopped = Some(reason);
         inner.status.revision += 1;
         drop(inner);
-        self.look_at_conditions();
+        self.evaluate_conditions();
     }
 
     /// Raises the revision above every revision of `previous`.
@@ -34,6 +34,6 @@ impl SharedStatus {
     /// Moves all current and future waiters to `next`.
     pub(crate) fn forward_to(&self, next: &Arc<Self>) {
         self.lock().successor = Some(next.clone());
-        self.look_at_conditions();
+        self.evaluate_conditions();
     }
 }

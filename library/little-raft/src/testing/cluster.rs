@@ -9,7 +9,7 @@ use little_raft_core::message::{Body, Forward};
 use little_raft_core::{EntryKind, Member, Message, Proposal, ReplicaId};
 
 use super::requests::{self, Responder};
-use super::{Broken, broken, ensure};
+use super::{Violation, violation, ensure};
 use crate::transport::{Cluster, Deliver, Inbox};
 use little_raft_engine::error::Refused;
 use little_raft_engine::event::Event;
@@ -22,7 +22,7 @@ const QUICK: &str = "`send` does not block, even if the recipient is unreachable
 const ENDS: &str = "nothing is delivered after the transport is dropped";
 
 /// The time within which a message must be delivered.
-const PATIENCE: Duration = Duration::from_secs(20);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time limit for 1,000 calls to `send`, which is generous to allow for a busy host.
 const SENT_WITHIN: Duration = Duration::from_secs(5);
 /// The time to wait for late deliveries after the transport is dropped.
@@ -47,15 +47,15 @@ const AFTERWARDS: Duration = Duration::from_millis(300);
 pub fn cluster<C: Cluster>(
     addresses: [&str; 2],
     mut connect: impl FnMut(ReplicaId) -> C,
-) -> Result<(), Broken> {
-    let inboxes = [1, 2].map(|_| Arc::new(Arrived::default()));
+) -> Result<(), Violation> {
+    let inboxes = [1, 2].map(|_| Arc::new(TestInbox::default()));
     let members = [
         Member::voter(1, addresses[0]),
         Member::voter(2, addresses[1]),
     ];
-    let start = |end: &mut C, inbox: &Arc<Arrived>| {
+    let start = |end: &mut C, inbox: &Arc<TestInbox>| {
         let started = end.start(Inbox::new(inbox.clone()));
-        started.map_err(|error| broken(STARTS, error))?;
+        started.map_err(|error| violation(STARTS, error))?;
         end.members_changed(&members);
         Ok(())
     };
@@ -92,10 +92,10 @@ pub fn cluster<C: Cluster>(
 fn arrives(
     from: &impl Cluster,
     to: u64,
-    inbox: &Arrived,
+    inbox: &TestInbox,
     bytes: usize,
-    promise: &'static str,
-) -> Result<(), Broken> {
+    requirement: &'static str,
+) -> Result<(), Violation> {
     let begun = Instant::now();
     inbox.lock().clear();
     for number in 1.. {
@@ -111,7 +111,7 @@ fn arrives(
             }
         }
         let found = || format!("none of {number} messages of {bytes} bytes was delivered");
-        ensure(begun.elapsed() < PATIENCE, promise, found)?;
+        ensure(begun.elapsed() < DELIVERY_TIMEOUT, requirement, found)?;
     }
     Ok(())
 }
@@ -156,18 +156,18 @@ fn as_sent(arrived: &Message, to: u64) -> Message {
 }
 
 #[derive(Default)]
-struct Arrived {
+struct TestInbox {
     messages: Mutex<Vec<Message>>,
     responder: Responder,
 }
 
-impl Arrived {
+impl TestInbox {
     fn lock(&self) -> MutexGuard<'_, Vec<Message>> {
         self.messages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Deliver for Arrived {
+impl Deliver for TestInbox {
     fn message(&self, message: Box<Message>) {
         self.lock().push(*message);
     }

@@ -25,11 +25,11 @@ pub use upgrade::upgrade;
 
 /// A requirement that an implementation violates.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("requirement violated: {promise}; observed: {found}")]
+#[error("requirement violated: {requirement}; observed: {found}")]
 #[non_exhaustive]
-pub struct Broken {
+pub struct Violation {
     /// The requirement, as stated in the trait's documentation.
-    pub promise: &'static str,
+    pub requirement: &'static str,
     /// The observed behavior that violates the requirement.
     pub found: String,
 }
@@ -37,16 +37,16 @@ pub struct Broken {
 /// Returns an error unless the requirement holds.
 fn ensure(
     holds: bool,
-    promise: &'static str,
+    requirement: &'static str,
     found: impl FnOnce() -> String,
-) -> Result<(), Broken> {
+) -> Result<(), Violation> {
     match holds {
         true => Ok(()),
-        false => Err(broken(promise, found())),
+        false => Err(violation(requirement, found())),
     }
 }
 
-fn broken(promise: &'static str, found: impl ToString) -> Broken {
+fn violation(requirement: &'static str, found: impl ToString) -> Violation {
     let found = found.to_string();
-    Broken { promise, found }
+    Violation { requirement, found }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::{Broken, broken, ensure};
+use super::{Violation, violation, ensure};
 use crate::transport::Cluster;
 
 const RESPONDS: &str = "`request` returns the bytes of `Inbox::respond`, even before `start`";
@@ -65,7 +65,7 @@ pub(super) fn check(
     cluster: &impl Cluster,
     address: &str,
     responder: &Responder,
-) -> Result<(), Broken> {
+) -> Result<(), Violation> {
     // An empty response is valid, and a snapshot chunk takes up to half a message.
     for length in [100, 0, (cluster.max_message_bytes() / 2).min(1 << 20)] {
         let request: Bytes = (0..length).map(|offset| offset as u8).collect();
@@ -76,7 +76,7 @@ pub(super) fn check(
     let outcome = cluster.request(address, HANG.into(), Duration::from_millis(100));
     responder.release();
     let Err(error) = outcome else {
-        return Err(broken(TIMES_OUT, "the call waited for a late response"));
+        return Err(violation(TIMES_OUT, "the call waited for a late response"));
     };
     check_error_kind(error.kind(), responder.take_calls())
 }
@@ -87,7 +87,7 @@ fn round_trip(
     address: &str,
     request: &Bytes,
     responder: &Responder,
-) -> Result<bool, Broken> {
+) -> Result<bool, Violation> {
     let (begun, mut attempts) = (Instant::now(), 0);
     loop {
         attempts += 1;
@@ -111,7 +111,7 @@ fn round_trip(
     }
 }
 
-fn check_error_kind(kind: ErrorKind, calls: u64) -> Result<(), Broken> {
+fn check_error_kind(kind: ErrorKind, calls: u64) -> Result<(), Violation> {
     let denies_delivery = matches!(kind, ErrorKind::ConnectionRefused | ErrorKind::Unsupported);
     let found = || format!("a delivered request failed with {kind:?}");
     ensure(calls == 0 || !denies_delivery, HONEST, found)

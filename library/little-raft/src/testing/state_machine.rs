@@ -7,7 +7,7 @@ use bytes::Bytes;
 use little_raft_engine::Context;
 use little_raft_engine::raw::{RawStateMachine, Snapshot};
 
-use super::{Broken, broken, ensure};
+use super::{Violation, violation, ensure};
 
 const DETERMINISTIC: &str = "the same commands produce the same responses and the same state";
 const SNAPSHOT: &str = "a snapshot restores the complete state at the time it was taken";
@@ -49,7 +49,7 @@ const RESPONSES: &str = "a response is unchanged by encoding and decoding";
 pub fn state_machine<M>(
     factory: impl Fn() -> M,
     commands: impl IntoIterator<Item = M::Command>,
-) -> Result<(), Broken>
+) -> Result<(), Violation>
 where
     M: RawStateMachine<Response: PartialEq + Debug> + PartialEq + Debug,
 {
@@ -61,10 +61,10 @@ where
         // The snapshot is written after the state has changed, as it is in a replica.
         let mut restored = restore(factory(), &mut snapshot, SNAPSHOT)?;
         step.compare_states(SNAPSHOT, &other, &restored)?;
-        for (machine, promise) in [(&mut other, DETERMINISTIC), (&mut restored, SNAPSHOT)] {
+        for (machine, requirement) in [(&mut other, DETERMINISTIC), (&mut restored, SNAPSHOT)] {
             let other_response = step.apply(machine, COMMANDS)?;
-            step.compare(promise, "responses", &response, &other_response)?;
-            step.compare_states(promise, &one, machine)?;
+            step.compare(requirement, "responses", &response, &other_response)?;
+            step.compare_states(requirement, &one, machine)?;
         }
         if let Some(encoding) = M::RESPONSE_ENCODING {
             let decoded = (encoding.encode)(&response).and_then(|bytes| (encoding.decode)(&bytes));
@@ -92,12 +92,12 @@ impl Step {
         number: usize,
         command: &M::Command,
         version: u32,
-    ) -> Result<Self, Broken> {
+    ) -> Result<Self, Violation> {
         let index = number as u64 + 1;
         let mut context = Context::new(index, UNIX_EPOCH + Duration::from_secs(index));
         context.version = version;
         let command = (M::COMMAND_ENCODING.encode)(command)
-            .map_err(|error| broken(COMMANDS, format!("command {number} failed: {error}")))?;
+            .map_err(|error| violation(COMMANDS, format!("command {number} failed: {error}")))?;
         Ok(Self {
             number,
             command,
@@ -109,11 +109,11 @@ impl Step {
     pub(super) fn apply<M: RawStateMachine>(
         &self,
         machine: &mut M,
-        promise: &'static str,
-    ) -> Result<M::Response, Broken> {
+        requirement: &'static str,
+    ) -> Result<M::Response, Violation> {
         let command = (M::COMMAND_ENCODING.decode)(&self.command);
         let response = command.and_then(|command| machine.apply(command, &self.context));
-        let response = response.map_err(|error| self.failed(promise, error))?;
+        let response = response.map_err(|error| self.failed(requirement, error))?;
         if machine.wake_at().is_some_and(|at| at <= self.context.time) {
             machine.wake(&self.context);
         }
@@ -127,50 +127,50 @@ impl Step {
         &self.context
     }
 
-    pub(super) fn failed(&self, promise: &'static str, error: std::io::Error) -> Broken {
-        broken(promise, format!("command {} failed: {error}", self.number))
+    pub(super) fn failed(&self, requirement: &'static str, error: std::io::Error) -> Violation {
+        violation(requirement, format!("command {} failed: {error}", self.number))
     }
 
     pub(super) fn compare<T: PartialEq + Debug>(
         &self,
-        promise: &'static str,
+        requirement: &'static str,
         what: &str,
         one: &T,
         other: &T,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Violation> {
         let number = self.number;
-        ensure(one == other, promise, || {
+        ensure(one == other, requirement, || {
             format!("the {what} differ at command {number}: {one:?} and {other:?}")
         })
     }
 
-    fn compare_states<M>(&self, promise: &'static str, one: &M, other: &M) -> Result<(), Broken>
+    fn compare_states<M>(&self, requirement: &'static str, one: &M, other: &M) -> Result<(), Violation>
     where
         M: RawStateMachine + PartialEq + Debug,
     {
-        self.compare(promise, "states", one, other)?;
-        self.compare(promise, "digests", &one.digest(), &other.digest())?;
-        self.compare(promise, "timers", &one.wake_at(), &other.wake_at())
+        self.compare(requirement, "states", one, other)?;
+        self.compare(requirement, "digests", &one.digest(), &other.digest())?;
+        self.compare(requirement, "timers", &one.wake_at(), &other.wake_at())
     }
 }
 
 pub(super) fn snapshot<M: RawStateMachine>(
     machine: &M,
-    promise: &'static str,
-) -> Result<M::Snapshot, Broken> {
+    requirement: &'static str,
+) -> Result<M::Snapshot, Violation> {
     let snapshot = machine.snapshot();
-    snapshot.map_err(|error| broken(promise, format!("taking a snapshot failed: {error}")))
+    snapshot.map_err(|error| violation(requirement, format!("taking a snapshot failed: {error}")))
 }
 
 pub(super) fn restore<M: RawStateMachine>(
     mut machine: M,
     snapshot: &mut impl Snapshot,
-    promise: &'static str,
-) -> Result<M, Broken> {
+    requirement: &'static str,
+) -> Result<M, Violation> {
     let mut bytes = Vec::new();
     let written = snapshot.write_to(&mut bytes);
-    written.map_err(|error| broken(promise, format!("writing a snapshot failed: {error}")))?;
+    written.map_err(|error| violation(requirement, format!("writing a snapshot failed: {error}")))?;
     let read = machine.restore(&mut &bytes[..]);
-    read.map_err(|error| broken(promise, format!("restoring a snapshot failed: {error}")))?;
+    read.map_err(|error| violation(requirement, format!("restoring a snapshot failed: {error}")))?;
     Ok(machine)
 }

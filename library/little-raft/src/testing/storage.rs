@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Base, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Write,
+    SnapshotMeta, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Write,
 };
 
-use super::{Broken, broken, ensure};
+use super::{Violation, violation, ensure};
 use little_raft_engine::error::StorageError;
 use little_raft_engine::storage::{Identity, Opened, SnapshotFiles, Storage};
 
@@ -40,8 +40,8 @@ const KEEPS: &str = "only the two newest snapshots are kept, and `remove_to` rem
 ///
 /// # Errors
 /// Returns the first violated requirement.
-pub fn storage<S: Storage>(mut open: impl FnMut() -> S) -> Result<(), Broken> {
-    let mut at = Place {
+pub fn storage<S: Storage>(mut open: impl FnMut() -> S) -> Result<(), Violation> {
+    let mut at = StorageCheck {
         open: Box::new(move || Box::new(open())),
         boot: 0,
         number: 0,
@@ -56,7 +56,7 @@ pub fn storage<S: Storage>(mut open: impl FnMut() -> S) -> Result<(), Broken> {
     at.keeps_snapshots()
 }
 
-struct Place<'a> {
+struct StorageCheck<'a> {
     open: Box<dyn FnMut() -> Box<dyn Storage> + 'a>,
     boot: u64,
     number: u64,
@@ -84,23 +84,23 @@ fn entry(index: u64, term: u64) -> Entry {
     }
 }
 
-fn base(index: u64, term: u64) -> Base {
-    Base {
+fn base(index: u64, term: u64) -> SnapshotMeta {
+    SnapshotMeta {
         position: Position::new(index, term),
         membership: Membership::initial([Member::voter(1, "here")]),
         terms: vec![Position::new(index, term)],
     }
 }
 
-impl Place<'_> {
+impl StorageCheck<'_> {
     /// Opens the storage as the same replica, but with a new directory id, which it must ignore.
-    fn start(&mut self) -> Result<(Box<dyn Storage>, Opened), Broken> {
+    fn start(&mut self) -> Result<(Box<dyn Storage>, Opened), Violation> {
         let mut storage = (self.open)();
         let bootstrap = Identity {
             directory_id: 9 + self.boot,
             ..bootstrap()
         };
-        let opened = storage.open(&bootstrap).map_err(|error| broken(OPENS, error))?;
+        let opened = storage.open(&bootstrap).map_err(|error| violation(OPENS, error))?;
         let identity = &opened.identity;
         let is_ours = (identity.cluster, identity.replica, identity.directory_id);
         let found = || format!("the identity is {identity:?}");
@@ -112,7 +112,7 @@ impl Place<'_> {
         Ok((storage, opened))
     }
 
-    fn refuses(&mut self) -> Result<(), Broken> {
+    fn refuses(&mut self) -> Result<(), Violation> {
         let others = [
             Identity {
                 cluster: 8,
@@ -131,7 +131,7 @@ impl Place<'_> {
         self.start().map(drop)
     }
 
-    fn write(&mut self, term: u64, base: Option<Base>, entries: Vec<Entry>) -> Write {
+    fn write(&mut self, term: u64, base: Option<SnapshotMeta>, entries: Vec<Entry>) -> Write {
         self.number += 1;
         let committed = base.as_ref().map_or(0, |base| base.position.index);
         Write {
@@ -147,13 +147,13 @@ impl Place<'_> {
         }
     }
 
-    fn remembers(&mut self) -> Result<(), Broken> {
+    fn remembers(&mut self) -> Result<(), Violation> {
         let (mut storage, _) = self.start()?;
         let first = self.write(1, None, (1..=5).map(|index| entry(index, 1)).collect());
         append(&mut *storage, &[first])?;
         expect(&*storage, 1, &[1; 5], READS)?;
         let reader = storage.reader();
-        let few = reader.entries(2, 5, 0).map_err(|error| broken(READS, error))?;
+        let few = reader.entries(2, 5, 0).map_err(|error| violation(READS, error))?;
         let found = || format!("a limit of 0 bytes returned {} entries", few.len());
         ensure(few == [entry(2, 1)], READS, found)?;
         // Both writes replace entries, and the second also replaces the end of the first.
@@ -173,7 +173,7 @@ impl Place<'_> {
         expect(&*storage, 1, &[1, 1, 1, 2, 3], DURABLE)
     }
 
-    fn begins_later(&mut self) -> Result<(), Broken> {
+    fn begins_later(&mut self) -> Result<(), Violation> {
         let (mut storage, _) = self.start()?;
         let begins = self.write(3, Some(base(3, 1)), Vec::new());
         append(&mut *storage, &[begins])?;
@@ -193,7 +193,7 @@ impl Place<'_> {
         expect(&*storage, 10, &[4], DURABLE)
     }
 
-    fn keeps_snapshots(&mut self) -> Result<(), Broken> {
+    fn keeps_snapshots(&mut self) -> Result<(), Violation> {
         let (storage, _) = self.start()?;
         let files = storage.snapshots();
         let open = |index| files.open(Position::new(index, 1));
@@ -208,7 +208,7 @@ impl Place<'_> {
                 let read = stream.read_to_string(&mut content);
                 read.map_err(|error| error.to_string())
             });
-            read.map_err(|error| broken(WHOLE, error))?;
+            read.map_err(|error| violation(WHOLE, error))?;
             let found = || format!("the snapshot at {index} has the wrong content");
             ensure(content == text(index), WHOLE, found)?;
         }
@@ -222,7 +222,7 @@ impl Place<'_> {
         let is_right = [&[14][..], &[13, 14]].contains(&&kept(&opened)[..]);
         ensure(is_right, KEEPS, found)?;
         let removed = storage.snapshots().remove_to(13);
-        removed.map_err(|error| broken(KEEPS, error))?;
+        removed.map_err(|error| violation(KEEPS, error))?;
         drop(storage);
         let (_, opened) = self.start()?;
         let found = || format!("after `remove_to(13)`, the snapshots are {:?}", kept(&opened));
@@ -230,9 +230,9 @@ impl Place<'_> {
     }
 }
 
-fn append(storage: &mut dyn Storage, writes: &[Write]) -> Result<(), Broken> {
+fn append(storage: &mut dyn Storage, writes: &[Write]) -> Result<(), Violation> {
     let appended = storage.append(writes);
-    appended.map(drop).map_err(|error| broken(DURABLE, error))
+    appended.map(drop).map_err(|error| violation(DURABLE, error))
 }
 
 /// Checks that the log contains exactly the entries with these terms, starting at `first`.
@@ -240,12 +240,12 @@ fn expect(
     storage: &dyn Storage,
     first: u64,
     terms: &[u64],
-    promise: &'static str,
-) -> Result<(), Broken> {
+    requirement: &'static str,
+) -> Result<(), Violation> {
     let last = first + terms.len() as u64 - 1;
     let reader = storage.reader();
     let read = reader.entries(first, last, usize::MAX);
-    let read = read.map_err(|error| broken(promise, error))?;
+    let read = read.map_err(|error| violation(requirement, error))?;
     let entries = (first..)
         .zip(terms)
         .map(|(index, term)| entry(index, *term));
@@ -256,23 +256,23 @@ fn expect(
             .collect();
         format!("entries {first} to {last} are {positions:?}, with wrong positions or contents")
     };
-    ensure(read.iter().eq(&entries.collect::<Vec<_>>()), promise, found)?;
+    ensure(read.iter().eq(&entries.collect::<Vec<_>>()), requirement, found)?;
     let beyond = reader.entries(last + 1, last + 1, usize::MAX);
     let found = || format!("unexpected entry {} after the end of the log", last + 1);
-    ensure(beyond.unwrap_or_default().is_empty(), promise, found)
+    ensure(beyond.unwrap_or_default().is_empty(), requirement, found)
 }
 
 fn text(index: u64) -> String {
     format!("the state at {index} ").repeat(10_000)
 }
 
-fn save(files: &Arc<dyn SnapshotFiles>, index: u64, is_finished: bool) -> Result<(), Broken> {
+fn save(files: &Arc<dyn SnapshotFiles>, index: u64, is_finished: bool) -> Result<(), Violation> {
     let sink = files.create(&base(index, 1));
-    let mut sink = sink.map_err(|error| broken(WHOLE, error))?;
+    let mut sink = sink.map_err(|error| violation(WHOLE, error))?;
     let written = sink.write_all(text(index).as_bytes());
-    written.map_err(|error| broken(WHOLE, error))?;
+    written.map_err(|error| violation(WHOLE, error))?;
     match is_finished {
-        true => sink.finish().map_err(|error| broken(WHOLE, error)),
+        true => sink.finish().map_err(|error| violation(WHOLE, error)),
         false => Ok(()),
     }
 }

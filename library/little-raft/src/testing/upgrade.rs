@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use little_raft_engine::raw::RawStateMachine;
 
 use super::state_machine::{Step, restore, snapshot};
-use super::{Broken, broken, ensure};
+use super::{Violation, violation, ensure};
 
 const OLD_DECODES: &str = "a command that the old version cannot apply has a higher `min_version`";
 const NEW_DECODES: &str = "the new version can apply the commands of the old version";
@@ -85,7 +85,7 @@ pub fn upgrade<Old, New>(
     old: impl Fn() -> Old,
     new: impl Fn() -> New,
     commands: impl IntoIterator<Item = New::Command>,
-) -> Result<(), Broken>
+) -> Result<(), Violation>
 where
     Old: RawStateMachine<Response: Debug> + PartialEq + Debug,
     New: RawStateMachine<Response: PartialEq + Debug> + PartialEq + Debug,
@@ -110,7 +110,7 @@ where
         }
         last_step = Some(step);
     }
-    let mut step = last_step.ok_or_else(|| broken(COMPARABLE, "nothing was compared"))?;
+    let mut step = last_step.ok_or_else(|| violation(COMPARABLE, "nothing was compared"))?;
     let [mut new_machine, _] = new_machines;
     for _ in 0..TIMERS_MAX {
         let Some(time) = old_machine.wake_at() else {
@@ -124,7 +124,7 @@ where
     Ok(())
 }
 
-fn reencoded<M: RawStateMachine>(mut step: Step) -> Result<Step, Broken> {
+fn reencoded<M: RawStateMachine>(mut step: Step) -> Result<Step, Violation> {
     let encoding = M::COMMAND_ENCODING;
     let command = (encoding.decode)(&step.command).and_then(|decoded| (encoding.encode)(&decoded));
     step.command = command.map_err(|error| step.failed(OLD_DECODES, error))?;
@@ -136,7 +136,7 @@ fn compare_responses<Old, New>(
     step: &Step,
     old: &Old::Response,
     new: &New::Response,
-) -> Result<(), Broken>
+) -> Result<(), Violation>
 where
     Old: RawStateMachine<Response: Debug>,
     New: RawStateMachine<Response: PartialEq + Debug>,
@@ -155,7 +155,7 @@ fn compare_states<Old, New>(
     step: &Step,
     (old, blank_old): (&Old, Old),
     (new, blank_new): (&New, New),
-) -> Result<(), Broken>
+) -> Result<(), Violation>
 where
     Old: RawStateMachine + PartialEq + Debug,
     New: RawStateMachine + PartialEq + Debug,

@@ -25,7 +25,7 @@ use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Context, Replica};
 
 /// The timeout for every expected event.
-pub const BOUND: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns short timeouts, which keep the tests fast.
 pub fn timing() -> Timing {
@@ -107,23 +107,23 @@ pub fn prepared<M: Send>(machine: M) -> impl FnMut() -> M + Send {
     move || machine.take().expect("factory should be called only once")
 }
 
-/// Waits until `condition` returns a value. Panics after `BOUND`.
+/// Waits until `condition` returns a value. Panics after `TIMEOUT`.
 pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
         if let Some(found) = condition() {
             return found;
         }
-        assert!(begun.elapsed() < BOUND, "timed out waiting for: {what}");
+        assert!(begun.elapsed() < TIMEOUT, "timed out waiting for: {what}");
         thread::sleep(Duration::from_millis(2));
     }
 }
 
 /// A watchdog for the whole test. If the test hangs, for example in a `stop` that never returns, it
 /// prints a message and exits the process.
-pub struct Bound(Option<Sender<()>>);
+pub struct Watchdog(Option<Sender<()>>);
 
-impl Bound {
+impl Watchdog {
     pub fn new() -> Self {
         const LIMIT: Duration = Duration::from_secs(120);
         let (alive, ended) = channel::<()>();
@@ -143,15 +143,15 @@ impl Bound {
 }
 
 /// An in-memory cluster whose replicas can be stopped and restarted.
-pub struct Group {
+pub struct TestCluster {
     pub hub: MemoryCluster,
     pub storages: Vec<MemoryStorage>,
     pub replicas: Vec<Option<Replica<Journal>>>,
     /// This field must be dropped last.
-    _bound: Bound,
+    _watchdog: Watchdog,
 }
 
-impl Group {
+impl TestCluster {
     pub fn new(count: u64) -> Self {
         Self::with(count, |builder| builder)
     }
@@ -161,7 +161,7 @@ impl Group {
             hub: MemoryCluster::new(),
             storages: (0..count).map(|_| MemoryStorage::new()).collect(),
             replicas: (0..count).map(|_| None).collect(),
-            _bound: Bound::new(),
+            _watchdog: Watchdog::new(),
         };
         for id in 1..=count {
             group.start_with(id, Journal::default(), &adjust);
@@ -233,15 +233,15 @@ impl Group {
     }
 }
 
-/// Waits for the outcome. Panics after `BOUND`.
+/// Waits for the outcome. Panics after `TIMEOUT`.
 pub fn outcome<T, E>(pending: little_raft::Pending<T, E>) -> Result<T, E> {
-    match pending.wait_timeout(BOUND) {
+    match pending.wait_timeout(TIMEOUT) {
         Ok(outcome) => outcome,
         Err(_) => panic!("timed out waiting for an operation"),
     }
 }
 
-/// Waits for the response of an applied command. Panics after `BOUND`.
+/// Waits for the response of an applied command. Panics after `TIMEOUT`.
 pub fn response<R, E>(pending: little_raft::Pending<Committed<R>, E>) -> Result<R, E> {
     outcome(pending).map(|committed| committed.response)
 }

@@ -11,7 +11,7 @@ use little_raft::status::State;
 use little_raft::{Builder, Replica};
 
 use super::proxy::Proxy;
-use super::{Bound, Dir, Journal, members, outcome, timing, until};
+use super::{Watchdog, Dir, Journal, members, outcome, timing, until};
 
 /// The id of the lagging replica.
 pub const STRAGGLER: u64 = 3;
@@ -20,16 +20,16 @@ pub const STATE_BYTES: u64 = 4 << 20;
 pub const COMMANDS: u64 = 62;
 
 /// Three replicas, one of them behind a proxy.
-pub struct Group {
+pub struct TestCluster {
     dir: Dir,
     /// The id and the address of each replica.
     members: Vec<(u64, String)>,
     straggler_listens: String,
     pub proxy: Proxy,
-    _bound: Bound,
+    _watchdog: Watchdog,
 }
 
-impl Group {
+impl TestCluster {
     pub fn new(name: &str) -> Self {
         let mut addresses = members(4);
         let (_, straggler_listens) = addresses.pop().expect("member list should not be empty");
@@ -39,7 +39,7 @@ impl Group {
             proxy: Proxy::new(proxied, &straggler_listens),
             members: addresses,
             straggler_listens,
-            _bound: Bound::new(),
+            _watchdog: Watchdog::new(),
         }
     }
 
@@ -99,7 +99,7 @@ impl Group {
         self.proxy.cut();
     }
 
-    pub fn assert_little_came_twice(&self) {
+    pub fn assert_little_was_resent(&self) {
         let passed = self.proxy.passed();
         assert!(passed > STATE_BYTES, "only {passed} bytes were transferred");
         let most = STATE_BYTES + STATE_BYTES / 4;
@@ -116,11 +116,11 @@ pub fn leader<M: RawStateMachine>(replicas: &[&Replica<M>]) -> usize {
 
 /// Returns two replicas that have applied the commands one at a time, so that their snapshots have
 /// the same positions. Their logs are compacted.
-pub fn filled(group: &Group) -> [Replica<Journal>; 2] {
+pub fn filled(group: &TestCluster) -> [Replica<Journal>; 2] {
     fill(group, [1, 2].map(|id| group.start(id, Journal::default())))
 }
 
-pub fn fill(group: &Group, pair: [Replica<Journal>; 2]) -> [Replica<Journal>; 2] {
+pub fn fill(group: &TestCluster, pair: [Replica<Journal>; 2]) -> [Replica<Journal>; 2] {
     let filling = "x".repeat((STATE_BYTES / COMMANDS) as usize);
     let mut saved = [BTreeSet::new(), BTreeSet::new()];
     for count in 1..=COMMANDS as usize {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntries, Body, Content, InstallSnapshot, Stamp};
-use little_raft_core::{Base, Entry, EntryKind, Message, Position, ReplicaId};
+use little_raft_core::{SnapshotMeta, Entry, EntryKind, Message, Position, ReplicaId};
 use little_raft_net::{Handler, Hello, Listener, Options, Refusal, Tcp};
 
 pub const CLUSTER: u64 = 7;
@@ -210,7 +210,7 @@ pub fn append(from: u64, to: u64, number: u64, payload: Bytes) -> Message {
 pub fn piece(from: u64, to: u64, offset: u64, data: Bytes) -> Message {
     let piece = InstallSnapshot {
         number: 1,
-        base: Base::default(),
+        base: SnapshotMeta::default(),
         content: Content::Streamed(1),
         offset,
         data,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use little_raft_core::{Now, Outputs, Raft};
 use little_raft_wal::RealDisk;
 
-use super::player::{Differs, Player, Step};
+use super::player::{ReplayDiverged, Player, Step};
 use super::timeline::PlayError;
 use little_raft::internals::read_record;
 use little_raft_engine::Frame;
@@ -112,9 +112,9 @@ fn ahead(mut part: Bytes, last: &mut Now) -> i64 {
     most
 }
 
-fn differs(dir: &Path, error: Differs) -> PlayError {
+fn differs(dir: &Path, error: ReplayDiverged) -> PlayError {
     let dir = dir.into();
-    PlayError::Differs { dir, error }
+    PlayError::ReplayDiverged { dir, error }
 }
 
 /// A step-by-step replay of a recording.

@@ -14,7 +14,7 @@ use little_raft_engine::sum;
     "the replay diverged from the recording, which is corrupt or was written by a different \
      version"
 )]
-pub struct Differs;
+pub struct ReplayDiverged;
 
 /// One step of a replay.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Player {
         mut part: Bytes,
         begins_piece: bool,
         see: &mut dyn FnMut(Now, Step<'_>),
-    ) -> Result<(), Differs> {
+    ) -> Result<(), ReplayDiverged> {
         if begins_piece {
             self.now = Now::default();
         }
@@ -69,16 +69,16 @@ impl Player {
     /// # Errors
     ///
     /// Fails if the replay diverges from the recording.
-    pub fn step(&mut self, now: Now, frame: Frame) -> Result<Option<Outputs>, Differs> {
+    pub fn step(&mut self, now: Now, frame: Frame) -> Result<Option<Outputs>, ReplayDiverged> {
         match (frame, &mut self.raft) {
             (Frame::State(raft), playing) => *playing = Some(raft),
             (Frame::Input(input), Some(raft)) => raft.step(now, input),
             (Frame::Outputs(then), Some(raft)) => {
                 let outputs = raft.outputs(now);
                 let is_same = sum(&outputs, &mut self.scratch) == then;
-                return is_same.then_some(Some(outputs)).ok_or(Differs);
+                return is_same.then_some(Some(outputs)).ok_or(ReplayDiverged);
             }
-            (_, None) => return Err(Differs),
+            (_, None) => return Err(ReplayDiverged),
         }
         Ok(None)
     }

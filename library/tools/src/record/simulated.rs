@@ -1,5 +1,5 @@
 //! A file format for the recordings of a simulated run. The simulator writes it, and
-//! `little-raft play` reads it.
+//! `little-raft replay` reads it.
 //!
 //! The recordings in a data directory are not suitable, because they only have the replica's own
 //! clocks, which the simulator skews on purpose.

@@ -9,7 +9,7 @@ use little_raft_core::{Input, Now, RaftEvent, ReplicaId};
 use thiserror::Error;
 
 use super::playback::Record;
-use super::player::{Differs, Step};
+use super::player::{ReplayDiverged, Step};
 use little_raft_engine::event::Event;
 
 /// A timestamped event of a replica.
@@ -38,11 +38,11 @@ pub enum PlayError {
     },
     /// The replay diverged from the recording.
     #[error("cannot replay the flight recording in {}: {error}", dir.display())]
-    Differs {
+    ReplayDiverged {
         /// The data directory.
         dir: PathBuf,
         /// The underlying error.
-        error: Differs,
+        error: ReplayDiverged,
     },
 }
 
@@ -61,13 +61,13 @@ pub fn timeline(data_dirs: &[PathBuf]) -> Result<Vec<TimedEvent>, PlayError> {
 pub fn timeline_of(records: &[Record]) -> Result<Vec<TimedEvent>, PlayError> {
     let mut all = Vec::new();
     for record in records {
-        let mut story = Story {
+        let mut story = EventLog {
             replica: ReplicaId(0),
             slow: u64::MAX,
             writing: BTreeMap::new(),
             events: Vec::new(),
         };
-        record.play(&mut |now, step| story.goes_on(now, &step))?;
+        record.play(&mut |now, step| story.observe(now, &step))?;
         all.append(&mut story.events);
     }
     all.sort_by_key(|event| event.time);
@@ -75,7 +75,7 @@ pub fn timeline_of(records: &[Record]) -> Result<Vec<TimedEvent>, PlayError> {
 }
 
 /// Collects the events of one replica.
-struct Story {
+struct EventLog {
     replica: ReplicaId,
     /// The threshold above which a sync is reported, in nanoseconds.
     slow: u64,
@@ -84,8 +84,8 @@ struct Story {
     events: Vec<TimedEvent>,
 }
 
-impl Story {
-    fn goes_on(&mut self, now: Now, step: &Step<'_>) {
+impl EventLog {
+    fn observe(&mut self, now: Now, step: &Step<'_>) {
         match step {
             Step::Begins(raft) => {
                 let config = raft.config();

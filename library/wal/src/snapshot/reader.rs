@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use little_raft_core::{Base, Codec};
+use little_raft_core::{SnapshotMeta, Codec};
 
 use super::{
     BASE_BYTES_MAX, BUFFER_BYTES, END_MAGIC, HEADER_BYTES, MAGIC, SnapshotError, TRAILER_BYTES,
@@ -19,7 +19,7 @@ use crate::error::Damage;
 pub struct SnapshotReader {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) path: PathBuf,
-    pub(super) base: Base,
+    pub(super) base: SnapshotMeta,
     pub(super) content: u64,
     pub(super) length: u64,
     pub(super) checksum: u32,
@@ -67,7 +67,7 @@ impl SnapshotReader {
             return damaged(8, "the format version differs from that of the data directory");
         }
         let mut label = Bytes::from(label);
-        let (Ok(recorded), Ok(base)) = (u64::decode(&mut label), Base::from_bytes(label)) else {
+        let (Ok(recorded), Ok(base)) = (u64::decode(&mut label), SnapshotMeta::from_bytes(label)) else {
             return damaged(HEADER_BYTES as u64, "invalid header");
         };
         if recorded != directory_id {
@@ -104,7 +104,7 @@ impl SnapshotReader {
     }
 
     /// Returns the snapshot metadata.
-    pub fn base(&self) -> &Base {
+    pub fn base(&self) -> &SnapshotMeta {
         &self.base
     }
 

@@ -10,7 +10,7 @@ use super::harness::*;
 use crate::{Options, Wal};
 
 #[test]
-fn a_new_directory_remembers_nothing_and_an_old_one_everything() {
+fn new_directory_is_empty_and_reopening_restores_writes() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, recovered) = open(&disk).expect("opens");
     assert_eq!(recovered.identity.boot, 1);
@@ -33,7 +33,7 @@ fn a_new_directory_remembers_nothing_and_an_old_one_everything() {
 
 /// A leader needs the last entry's timestamp, because timestamps must never decrease.
 #[test]
-fn the_last_entry_is_remembered_however_little_fits() {
+fn last_entry_is_restored_even_if_it_exceeds_the_limit() {
     let disk = Arc::new(TestDisk::default());
     let options = Options {
         tail_bytes: 0,
@@ -49,7 +49,7 @@ fn the_last_entry_is_remembered_however_little_fits() {
 }
 
 #[test]
-fn a_long_life_over_many_segments_with_many_starts() {
+fn log_survives_many_segments_and_restarts() {
     let disk = Arc::new(TestDisk::default());
     let mut writes = Vec::new();
     for start in 0..30 {

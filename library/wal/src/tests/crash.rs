@@ -69,7 +69,7 @@ fn check_survives(disk: &Arc<TestDisk>, acknowledged: usize, writes: &[Write], a
 }
 
 #[test]
-fn p49_power_cut_at_every_byte_loses_nothing_acknowledged() {
+fn p49_power_loss_at_every_byte_keeps_acknowledged_writes() {
     let writes = history();
     let whole = Arc::new(TestDisk::default());
     assert_eq!(append_all(&whole, &writes), writes.len());
@@ -92,7 +92,7 @@ fn p49_power_cut_at_every_byte_loses_nothing_acknowledged() {
 }
 
 #[test]
-fn unflushed_writes_torn_in_any_part_lose_nothing_acknowledged() {
+fn torn_unsynced_writes_keep_acknowledged_writes() {
     let writes = history();
     let whole = Arc::new(TestDisk::default());
     append_all(&whole, &writes);
@@ -108,7 +108,7 @@ fn unflushed_writes_torn_in_any_part_lose_nothing_acknowledged() {
 }
 
 #[test]
-fn p60_failure_of_every_operation_loses_nothing_acknowledged() {
+fn p60_failure_of_any_operation_keeps_acknowledged_writes() {
     let writes = history();
     let whole = Arc::new(TestDisk::default());
     append_all(&whole, &writes);
@@ -175,7 +175,7 @@ pub(super) fn finished(writes: &[Write]) -> (Arc<TestDisk>, Wal) {
 const BYTE: (usize, fn(&mut u8)) = (1, |byte| *byte ^= 0x55);
 
 #[test]
-fn p47_rot_of_any_byte_is_refused_or_harmless_after_a_checkpoint() {
+fn p47_byte_corruption_is_detected_or_harmless_after_checkpoint() {
     let writes = history();
     let (disk, wal) = finished(&writes);
     wal.checkpoint().expect("checkpoints");
@@ -186,7 +186,7 @@ fn p47_rot_of_any_byte_is_refused_or_harmless_after_a_checkpoint() {
 
 /// This includes the sector of the newest append.
 #[test]
-fn p47_loss_of_any_sector_is_refused_or_harmless_after_a_checkpoint() {
+fn p47_sector_loss_is_detected_or_harmless_after_checkpoint() {
     let garbage: fn(&mut u8) = |byte| *byte ^= 0x55;
     for damage in [garbage, |byte| *byte = 0] {
         for count in 1..=history().len() {
@@ -203,7 +203,7 @@ fn p47_loss_of_any_sector_is_refused_or_harmless_after_a_checkpoint() {
 
 /// The checkpoint after a restart covers the batches that were written before the crash.
 #[test]
-fn p47_loss_of_any_sector_before_a_torn_tail_is_refused_or_harmless_after_a_checkpoint() {
+fn p47_sector_loss_before_torn_tail_is_detected_or_harmless() {
     let writes = [write(1, 3, 1), write(4, 3, 1)];
     let (disk, mut wal) = finished(&writes);
     disk.cut_power_after(100);
@@ -220,7 +220,7 @@ fn p47_loss_of_any_sector_before_a_torn_tail_is_refused_or_harmless_after_a_chec
 }
 
 #[test]
-fn rot_of_any_byte_before_a_checkpoint_can_cost_only_the_newest_append() {
+fn corruption_before_checkpoint_loses_at_most_the_last_append() {
     let writes = history();
     let (disk, wal) = finished(&writes);
     drop(wal);
@@ -234,7 +234,7 @@ fn rot_of_any_byte_before_a_checkpoint_can_cost_only_the_newest_append() {
 }
 
 #[test]
-fn a_missing_file_is_reported_as_damage() {
+fn missing_file_is_reported_as_corruption() {
     let (disk, wal) = finished(&history());
     wal.checkpoint().expect("checkpoints");
     drop(wal);
@@ -251,7 +251,7 @@ fn a_missing_file_is_reported_as_damage() {
 }
 
 #[test]
-fn p47_a_torn_tail_is_reported_and_never_written_over() {
+fn p47_torn_tail_is_reported_and_never_overwritten() {
     let writes = [write(1, 3, 1)];
     let (disk, mut wal) = finished(&writes);
     disk.cut_power_after(100);
@@ -275,7 +275,7 @@ fn p47_a_torn_tail_is_reported_and_never_written_over() {
 
 /// A recycled file contains intact batches, one of which may start exactly where the log ends.
 #[test]
-fn old_batches_in_a_recycled_file_are_no_unfinished_write() {
+fn stale_batches_in_a_recycled_file_are_not_a_torn_write() {
     let disk = Arc::new(TestDisk::default());
     for index in 1..500 {
         let (mut wal, recovered) = open(&disk).expect("opens");
@@ -287,7 +287,7 @@ fn old_batches_in_a_recycled_file_are_no_unfinished_write() {
 }
 
 #[test]
-fn a_manifest_that_forgot_a_begun_segment_is_not_believed() {
+fn manifest_missing_a_used_segment_is_corruption() {
     let (disk, mut wal) = finished(&history()[..1]);
     let mut next = 4;
     let second = PathBuf::from(DIR).join("0000000000000002.log");
@@ -309,7 +309,7 @@ fn a_manifest_that_forgot_a_begun_segment_is_not_believed() {
 /// The directory was copied, and both copies were written to. A segment that is spliced from both
 /// must not validate.
 #[test]
-fn a_batch_of_another_history_does_not_continue_the_chain() {
+fn batch_from_a_diverged_copy_does_not_continue_the_chain() {
     let (disk, wal) = finished(&[write(1, 1, 1)]);
     drop(wal);
     let live = |writes: &[Write]| {

@@ -11,7 +11,7 @@ use super::harness::*;
 use crate::{AppendError, Bootstrap, OpenError, ReadError, Wal};
 
 #[test]
-fn one_append_is_one_write_and_one_flush_also_where_a_segment_begins() {
+fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let mut begun = 0;
@@ -31,7 +31,7 @@ fn one_append_is_one_write_and_one_flush_also_where_a_segment_begins() {
 }
 
 #[test]
-fn p46_failed_flush_and_failed_write_close_the_log_for_good() {
+fn p46_failed_write_or_fsync_closes_the_log() {
     for (at, doing) in ["write", "flush"].iter().enumerate() {
         let disk = Arc::new(TestDisk::default());
         let (mut wal, _) = open(&disk).expect("opens");
@@ -58,7 +58,7 @@ fn p46_failed_flush_and_failed_write_close_the_log_for_good() {
 }
 
 #[test]
-fn p46_what_a_killed_process_left_unflushed_is_flushed_at_the_next_start() {
+fn p46_startup_syncs_data_left_by_a_killed_process() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     disk.take_ops();
@@ -78,7 +78,7 @@ fn p46_what_a_killed_process_left_unflushed_is_flushed_at_the_next_start() {
 /// After any failed operation on the log, its manifest or the next segment, the page cache may
 /// contain bytes that are not on disk, and the next startup relies on them.
 #[test]
-fn p46_what_any_failed_operation_left_is_flushed_before_anything_is_built_on_it() {
+fn p46_startup_syncs_data_left_by_any_failed_operation() {
     let mut removals = 0;
     for failing in 0.. {
         let disk = Arc::new(TestDisk::default());
@@ -127,7 +127,7 @@ fn p46_what_any_failed_operation_left_is_flushed_before_anything_is_built_on_it(
 /// A witness retains its log for as long as one of the two full replicas is down, and a process can
 /// only open a limited number of files.
 #[test]
-fn a_log_that_must_be_kept_long_has_few_files() {
+fn long_retained_log_uses_few_files() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let mut bytes = 0;
@@ -177,7 +177,7 @@ fn recycled_files_are_deleted_on_a_nearly_full_disk() {
 
 /// The recycled files can be deleted to make space.
 #[test]
-fn a_log_with_files_to_use_again_opens_on_a_full_disk() {
+fn log_with_recycled_files_opens_on_a_full_disk() {
     let (disk, wal) = log_with_recycled_files();
     drop(wal);
     disk.set_room(Some(disk.used()));
@@ -193,7 +193,7 @@ fn step(wal: &mut Wal, index: u64) -> Result<(), AppendError> {
 }
 
 #[test]
-fn full_disk_refuses_before_it_writes_and_recovers_by_itself() {
+fn full_disk_rejects_appends_until_space_is_freed() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     wal.maintenance().expect("upkeep");
@@ -232,7 +232,7 @@ fn full_disk_refuses_before_it_writes_and_recovers_by_itself() {
 /// A flood of connections can exhaust a process's file descriptors. The rejected appends write
 /// nothing, so the log remains usable.
 #[test]
-fn too_many_open_files_refuse_what_needs_another_segment_until_some_are_closed() {
+fn descriptor_exhaustion_rejects_appends_temporarily() {
     for openings in 0..2 {
         let disk = Arc::new(TestDisk::default());
         let (mut wal, _) = open(&disk).expect("opens");
@@ -261,7 +261,7 @@ fn too_many_open_files_refuse_what_needs_another_segment_until_some_are_closed()
 }
 
 #[test]
-fn the_vote_and_the_base_survive_the_dropping_of_the_head() {
+fn vote_and_base_survive_compaction() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     for index in 1..60 {
@@ -300,7 +300,7 @@ fn the_vote_and_the_base_survive_the_dropping_of_the_head() {
 }
 
 #[test]
-fn only_one_has_the_directory_at_a_time() {
+fn directory_lock_is_exclusive() {
     let disk = Arc::new(TestDisk::default());
     let (wal, _) = open(&disk).expect("opens");
     let reader = wal.reader();
@@ -312,7 +312,7 @@ fn only_one_has_the_directory_at_a_time() {
 }
 
 #[test]
-fn another_cluster_replica_or_initial_members_are_refused() {
+fn mismatched_identity_is_rejected() {
     let disk = Arc::new(TestDisk::default());
     open(&disk).expect("opens");
     let refused = |bootstrap: &Bootstrap| {
@@ -337,7 +337,7 @@ fn another_cluster_replica_or_initial_members_are_refused() {
 }
 
 #[test]
-fn an_entry_that_rotted_before_it_was_written_is_refused() {
+fn entry_with_a_bad_checksum_is_rejected() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let mut bad = write(1, 2, 1);
@@ -351,7 +351,7 @@ fn an_entry_that_rotted_before_it_was_written_is_refused() {
 }
 
 #[test]
-fn p48_reading_respects_the_bounds_and_sees_rot() {
+fn p48_reads_respect_limits_and_detect_corruption() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let writes = [
@@ -393,7 +393,7 @@ fn p48_reading_respects_the_bounds_and_sees_rot() {
 /// The data that follows distinguishes either fault from a torn write. The same must hold when both
 /// occur together.
 #[test]
-fn a_segment_whose_first_batch_rotted_is_damage_also_if_the_next_one_lost_its_header() {
+fn corrupt_first_batch_is_detected_despite_corrupt_next_header() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     // Each append fills a segment, so no later batch in the same segment proves that the first one
@@ -427,7 +427,7 @@ fn a_segment_whose_first_batch_rotted_is_damage_also_if_the_next_one_lost_its_he
 /// The next segment is only preallocated after that sync. Otherwise, this corruption would look
 /// like a torn write.
 #[test]
-fn a_prepared_segment_proves_that_the_first_batch_before_it_was_flushed() {
+fn spare_segment_proves_that_the_previous_first_batch_was_synced() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     // Each append fills a segment.
@@ -451,7 +451,7 @@ fn a_prepared_segment_proves_that_the_first_batch_before_it_was_flushed() {
 }
 
 #[test]
-fn an_append_larger_than_a_segment_gets_one_of_its_size() {
+fn oversized_append_gets_a_larger_segment() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     wal.maintenance().expect("upkeep");
@@ -468,7 +468,7 @@ fn an_append_larger_than_a_segment_gets_one_of_its_size() {
 
 /// The entries share one payload buffer, so this test needs less than a gigabyte.
 #[test]
-fn an_append_beyond_the_bound_is_refused_and_writes_nothing() {
+fn append_beyond_the_limit_is_rejected_without_writing() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let payload = vec![5; 32 << 20];
@@ -508,7 +508,7 @@ fn fill(disk: &TestDisk, wal: &mut Wal) -> Write {
 /// A witness's log fills its disk, and the base that would free space is queued after a write that
 /// does not fit.
 #[test]
-fn a_base_makes_room_for_the_writes_before_it() {
+fn base_frees_space_for_earlier_writes() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let mut writes = vec![fill(&disk, &mut wal)];
@@ -528,7 +528,7 @@ fn a_base_makes_room_for_the_writes_before_it() {
 }
 
 #[test]
-fn a_base_that_goes_first_takes_nothing_else_along() {
+fn base_stored_early_changes_nothing_else() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let next = fill(&disk, &mut wal).entries[0].position.index;

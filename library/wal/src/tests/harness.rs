@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Base, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, Write,
+    SnapshotMeta, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, Write,
 };
 
 use super::disk::TestDisk;
@@ -63,10 +63,10 @@ pub(super) fn write(first: u64, count: u64, term: u64) -> Write {
 }
 
 pub(super) fn write_with_base(index: u64, term: u64) -> Write {
-    let base = Base {
+    let base = SnapshotMeta {
         position: Position::new(index, term),
         membership: Membership::initial([Member::voter(2, "b:2")]),
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     Write {
         base: Some(Box::new(base)),

@@ -5,7 +5,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 use std::sync::Arc;
 
-use little_raft_core::{Base, Position};
+use little_raft_core::{SnapshotMeta, Position};
 
 use super::disk::TestDisk;
 use super::harness::write_with_base;
@@ -22,7 +22,7 @@ fn store(disk: &Arc<TestDisk>) -> SnapshotStore {
     open(disk, DIRECTORY_ID).expect("opens")
 }
 
-fn base(index: u64) -> Base {
+fn base(index: u64) -> SnapshotMeta {
     *write_with_base(index, 1).base.expect("write should have a base")
 }
 
@@ -43,7 +43,7 @@ fn save(store: &SnapshotStore, index: u64, content: &[u8]) -> Result<(), Snapsho
 }
 
 #[test]
-fn the_newest_two_are_kept_and_the_newest_is_read() {
+fn store_keeps_two_snapshots_and_reads_the_newest() {
     let disk = Arc::new(TestDisk::default());
     let store = store(&disk);
     for index in [10, 20, 30] {
@@ -66,7 +66,7 @@ fn the_newest_two_are_kept_and_the_newest_is_read() {
 }
 
 #[test]
-fn p43_a_power_cut_at_every_byte_leaves_the_old_or_the_new() {
+fn p43_snapshot_is_atomic_under_power_loss_at_every_byte() {
     let begun = Arc::new(TestDisk::default());
     save(&store(&begun), 10, &short(10)).expect("saves");
     for at in 0.. {
@@ -101,7 +101,7 @@ fn p43_a_power_cut_at_every_byte_leaves_the_old_or_the_new() {
 }
 
 #[test]
-fn rot_of_any_byte_of_the_newest_falls_back_to_the_older() {
+fn corrupt_snapshot_falls_back_to_the_older_one() {
     let disk = Arc::new(TestDisk::default());
     for index in [10, 20] {
         save(&store(&disk), index, &short(index)).expect("saves");
@@ -127,7 +127,7 @@ fn rot_of_any_byte_of_the_newest_falls_back_to_the_older() {
 }
 
 #[test]
-fn pieces_may_come_twice_and_a_gap_is_not_taken() {
+fn duplicate_chunks_and_gaps_are_ignored() {
     let disk = Arc::new(TestDisk::default());
     let store = store(&disk);
     let mut writer = store.begin(&base(5)).expect("begins");
@@ -143,7 +143,7 @@ fn pieces_may_come_twice_and_a_gap_is_not_taken() {
 }
 
 #[test]
-fn p43_a_log_without_its_snapshot_says_so() {
+fn p43_missing_snapshot_is_reported() {
     let disk = Arc::new(TestDisk::default());
     let store = store(&disk);
     assert!(
@@ -162,7 +162,7 @@ fn p43_a_log_without_its_snapshot_says_so() {
 
 /// Startup must sync a directory entry that a killed process has left only in the page cache.
 #[test]
-fn p46_a_snapshot_that_a_start_has_seen_survives_a_power_cut() {
+fn p46_snapshot_seen_at_startup_survives_power_loss() {
     for failing in 0..8 {
         let disk = Arc::new(TestDisk::default());
         let first = store(&disk);
@@ -185,7 +185,7 @@ fn arrived(disk: &Arc<TestDisk>, content: &str) -> (SnapshotWriter, u64) {
 }
 
 #[test]
-fn a_partly_received_snapshot_is_continued_by_the_next_writer() {
+fn partial_snapshot_is_resumed_by_the_next_writer() {
     let disk = Arc::new(TestDisk::default());
     let sound = content(20);
     for (round, piece) in sound.chunks(300_000).enumerate() {
@@ -208,7 +208,7 @@ fn a_partly_received_snapshot_is_continued_by_the_next_writer() {
 }
 
 #[test]
-fn a_received_snapshot_of_another_content_or_base_begins_anew() {
+fn different_content_or_base_restarts_the_transfer() {
     let disk = Arc::new(TestDisk::default());
     let (mut writer, _) = arrived(&disk, "a");
     writer.write(b"of a").expect("stores");
@@ -217,9 +217,9 @@ fn a_received_snapshot_of_another_content_or_base_begins_anew() {
     assert_eq!((length, disk.paths().len()), (0, 1));
     writer.write(b"of b").expect("stores");
     drop(writer);
-    let other = Base {
+    let other = SnapshotMeta {
         position: Position::new(20, 1),
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     let writer = store(&disk).receive(&other, "b").expect("begins");
     assert_eq!(writer.length(), 0, "a different membership should restart the transfer");
@@ -231,7 +231,7 @@ fn a_received_snapshot_of_another_content_or_base_begins_anew() {
 }
 
 #[test]
-fn a_partly_received_snapshot_is_removed_once_a_newer_one_is_finished() {
+fn partial_snapshot_is_removed_by_a_newer_one() {
     let disk = Arc::new(TestDisk::default());
     for (index, is_left) in [(10, true), (30, false)] {
         let (mut writer, _) = arrived(&disk, "a");
@@ -246,7 +246,7 @@ fn a_partly_received_snapshot_is_removed_once_a_newer_one_is_finished() {
 /// Both orders are dangerous: a newer foreign snapshot would be restored, and an older one would be
 /// deleted.
 #[test]
-fn a_snapshot_of_another_directory_is_refused_and_kept() {
+fn snapshot_from_another_directory_is_rejected_and_kept() {
     for (theirs, ours) in [(20, 10), (10, 20)] {
         let disk = Arc::new(TestDisk::default());
         save(&open(&disk, 0xb).expect("opens"), theirs, &short(theirs)).expect("saves");
@@ -269,7 +269,7 @@ fn a_snapshot_of_another_directory_is_refused_and_kept() {
 }
 
 #[test]
-fn a_part_received_in_another_directory_is_not_continued() {
+fn partial_snapshot_from_another_directory_is_not_resumed() {
     let disk = Arc::new(TestDisk::default());
     let (mut writer, _) = arrived(&disk, "a");
     writer.write(b"of a").expect("stores");
@@ -280,7 +280,7 @@ fn a_part_received_in_another_directory_is_not_continued() {
 }
 
 #[test]
-fn a_snapshot_is_read_from_anywhere_and_checked_if_read_whole() {
+fn snapshot_is_seekable_and_verified_on_a_full_read() {
     let disk = Arc::new(TestDisk::default());
     save(&store(&disk), 10, &short(10)).expect("saves");
     let open = || store(&disk).at(Position::new(10, 1)).expect("opens");
@@ -308,7 +308,7 @@ fn a_snapshot_is_read_from_anywhere_and_checked_if_read_whole() {
 /// The writers of a local and a received snapshot can finish concurrently, and both remove the same
 /// old snapshot.
 #[test]
-fn removing_a_snapshot_twice_is_no_error() {
+fn removing_a_snapshot_twice_succeeds() {
     let store = store(&Arc::new(TestDisk::default()));
     save(&store, 10, &short(10)).expect("saves");
     for _ in 0..2 {

@@ -11,7 +11,7 @@ use little_raft_core::{
 
 use super::disk::TestDisk;
 use super::harness::*;
-use crate::plan::{Former, Plan};
+use crate::recovery_plan::{FormerCluster, Plan};
 use crate::{Bootstrap, Disk, OpenError, Rewrite, Survivor, Wal};
 
 const NEW: u64 = 0xc2;
@@ -122,7 +122,7 @@ fn check_whole(disk: &Arc<TestDisk>, at: &str) {
 }
 
 #[test]
-fn p59_a_crash_at_every_step_leaves_the_old_cluster_or_the_new_one() {
+fn p59_recovery_is_atomic_under_a_crash_at_every_step() {
     let whole = written();
     whole.take_ops();
     recover(&whole).expect("recovery should succeed");
@@ -144,7 +144,7 @@ fn p59_a_crash_at_every_step_leaves_the_old_cluster_or_the_new_one() {
 }
 
 #[test]
-fn p59_a_power_cut_at_every_byte_leaves_the_old_cluster_or_the_new_one() {
+fn p59_recovery_is_atomic_under_power_loss_at_every_byte() {
     let whole = written();
     let began = whole.written();
     recover(&whole).expect("recovery should succeed");
@@ -159,7 +159,7 @@ fn p59_a_power_cut_at_every_byte_leaves_the_old_cluster_or_the_new_one() {
 
 /// Startup completes an interrupted recovery, and may itself crash at any step.
 #[test]
-fn p59_a_start_finishes_a_recovery_that_was_cut_short() {
+fn p59_startup_completes_an_interrupted_recovery() {
     let half = written();
     half.take_ops();
     recover(&half).expect("recovery should succeed");
@@ -193,7 +193,7 @@ fn p59_a_start_finishes_a_recovery_that_was_cut_short() {
 }
 
 #[test]
-fn looking_changes_nothing_and_a_running_replica_is_left_alone() {
+fn inspection_is_read_only_and_takes_the_lock() {
     let disk = written();
     let files = |disk: &TestDisk| -> Vec<(PathBuf, Vec<u8>)> {
         let paths = disk.paths().into_iter();
@@ -226,7 +226,7 @@ fn looking_changes_nothing_and_a_running_replica_is_left_alone() {
 /// Both the settings from before the recovery and those that list only the survivor must open the
 /// directory. Any other settings belong to a different replica or cluster.
 #[test]
-fn after_a_recovery_only_the_old_and_the_new_settings_open_the_directory() {
+fn recovered_directory_accepts_only_old_and_new_settings() {
     let disk = written();
     recover(&disk).expect("recovery should succeed");
     let open_as =
@@ -278,7 +278,7 @@ fn after_a_recovery_only_the_old_and_the_new_settings_open_the_directory() {
 /// A recovered cluster can lose its majority again. The newer entries are kept, and the original
 /// settings still open the directory.
 #[test]
-fn a_recovered_replica_can_be_recovered_again() {
+fn recovered_replica_can_be_recovered_again() {
     let disk = written();
     recover(&disk).expect("recovery should succeed");
     let (mut wal, _) = open(&disk).expect("opens");
@@ -299,7 +299,7 @@ fn a_recovered_replica_can_be_recovered_again() {
 }
 
 #[test]
-fn a_record_of_a_recovery_that_is_damaged_newer_or_anothers_is_refused() {
+fn corrupt_newer_or_foreign_plan_is_rejected() {
     let disk = written();
     recover(&disk).expect("recovery should succeed");
     let path = PathBuf::from(DIR).join("recovered");
@@ -333,7 +333,7 @@ fn a_record_of_a_recovery_that_is_damaged_newer_or_anothers_is_refused() {
 /// Corruption can destroy the newest batch before a checkpoint covers it. The recovery then cannot
 /// be completed, and the error must report that.
 #[test]
-fn a_recovery_whose_log_is_gone_is_damage() {
+fn plan_without_its_log_is_corruption() {
     let recovered = written();
     recover(&recovered).expect("recovers");
     let plan = recovered.bytes(&Path::new(DIR).join("recovered"));
@@ -352,14 +352,14 @@ fn a_recovery_whose_log_is_gone_is_damage() {
 /// Startup could not detect that such a write is already in the log, and would repeat it over newer
 /// entries.
 #[test]
-fn p59_a_recovery_that_writes_no_entry_is_damage() {
+fn p59_plan_without_entries_is_corruption() {
     let disk = written();
     recover(&disk).expect("recovery should succeed");
     let identity = survivor(&disk).identity();
     let plan = Plan {
         cluster: NEW,
         initial_members: Vec::new(),
-        former: Former {
+        former: FormerCluster {
             cluster: bootstrap().cluster,
             initial_members: Vec::new(),
         },
@@ -378,7 +378,7 @@ fn p59_a_recovery_that_writes_no_entry_is_damage() {
 
 /// A recovery may depend on a snapshot that was received just before the process was killed.
 #[test]
-fn snapshots_that_are_found_are_there_after_a_power_cut() {
+fn recovery_makes_existing_snapshots_durable() {
     let disk = written();
     let found = Path::new(DIR).join("snapshots/found.snapshot");
     disk.create(&found).expect("file should be created");

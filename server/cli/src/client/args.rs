@@ -391,7 +391,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prefixes_end_behind_their_last_key() {
+    fn prefix_end_follows_last_matching_key() {
         assert_eq!(prefix_end(b"ab"), &b"ac"[..]);
         assert_eq!(prefix_end(b"a\xff"), &b"b"[..]);
         assert_eq!(prefix_end(b"\xff\xff"), &b"\0"[..]);

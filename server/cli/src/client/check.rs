@@ -112,7 +112,7 @@ pub async fn perf(
     if args.auto_defrag {
         maintenance_calls::defrag(endpoints, printer).await?;
     }
-    let verdicts = judge(&taken?, args.load.limits().0, args.duration);
+    let verdicts = evaluate(&taken?, args.load.limits().0, args.duration);
     printer.verdicts(&verdicts)?;
     match verdicts.iter().all(|(is_good, _)| *is_good) {
         true => Ok(()),
@@ -153,7 +153,7 @@ async fn write(kv: &KvClient<Connected>, args: &PerfArgs) -> Result<Vec<Duration
 }
 
 /// Returns a pass/fail flag and a description for each measurement.
-fn judge(taken: &[Duration], rate: u32, duration: Duration) -> [(bool, String); 3] {
+fn evaluate(taken: &[Duration], rate: u32, duration: Duration) -> [(bool, String); 3] {
     let throughput = taken.len() as f64 / duration.as_secs_f64();
     let slowest = taken.iter().max().copied().unwrap_or_default();
     let seconds = || taken.iter().map(Duration::as_secs_f64);
@@ -182,9 +182,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_slow_write_is_a_failure_and_few_writes_are_another() {
+    fn high_latency_and_low_throughput_fail_separately() {
         let good = |taken: &[Duration]| {
-            judge(taken, 10, Duration::from_secs(1)).map(|(is_good, _)| is_good)
+            evaluate(taken, 10, Duration::from_secs(1)).map(|(is_good, _)| is_good)
         };
         let mut taken = vec![Duration::from_millis(5); 100];
         assert_eq!(good(&taken), [true, true, true]);

@@ -34,7 +34,7 @@ pub struct Credentials {
 
 /// The credential used to authenticate.
 #[derive(Clone, Debug)]
-pub enum Proof {
+pub enum Credential {
     /// A user name and password, which the server exchanges for a token.
     Password(AuthenticateRequest),
     /// An existing token.
@@ -50,12 +50,12 @@ impl fmt::Debug for Credentials {
 
 impl Credentials {
     /// Returns the credential to use, prompting for the password if none was given.
-    pub(super) fn proof(&self) -> Result<Option<Proof>, ClientError> {
+    pub(super) fn proof(&self) -> Result<Option<Credential>, ClientError> {
         if let Some(token) = &self.token {
             let token = token
                 .parse()
                 .map_err(|_| ClientError::Usage("the auth token is not valid ASCII".into()))?;
-            return Ok(Some(Proof::Token(Token(Some(token)))));
+            return Ok(Some(Credential::Token(Token(Some(token)))));
         }
         let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
         let Some(user) = given(&self.user) else {
@@ -66,7 +66,7 @@ impl Credentials {
             (None, Some((name, password))) => (name.into(), password.into()),
             (None, None) => (user, terminal::password("Password: ")?),
         };
-        Ok(Some(Proof::Password(AuthenticateRequest {
+        Ok(Some(Credential::Password(AuthenticateRequest {
             name,
             password,
         })))
@@ -87,10 +87,10 @@ impl Interceptor for Token {
 }
 
 /// Obtains a token if necessary, and returns a channel that sends it with each request.
-pub async fn sign_in(channel: Channel, proof: Option<&Proof>) -> Result<Connected, Status> {
+pub async fn authenticated_channel(channel: Channel, proof: Option<&Credential>) -> Result<Connected, Status> {
     let token = match proof {
-        Some(Proof::Password(request)) => Token(token(channel.clone(), request.clone()).await?),
-        Some(Proof::Token(token)) => token.clone(),
+        Some(Credential::Password(request)) => Token(token(channel.clone(), request.clone()).await?),
+        Some(Credential::Token(token)) => token.clone(),
         None => Token(None),
     };
     Ok(InterceptedService::new(channel, token))

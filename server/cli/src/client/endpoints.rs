@@ -10,11 +10,11 @@ use tokio_rustls::rustls::ClientConfig;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
-use super::credentials::{Connected, Proof, sign_in};
-use super::{ClientError, Connection, if_tls, tls};
+use super::credentials::{Connected, Credential, authenticated_channel};
+use super::{ClientError, Connection, tls_hint, tls};
 
 /// The status message for a write that timed out.
-pub const WRITE_UNANSWERED: &str = "request timed out; the outcome is unknown";
+pub const WRITE_TIMED_OUT: &str = "request timed out; the outcome is unknown";
 
 /// The backoff before retrying all endpoints.
 pub const PAUSE: Duration = Duration::from_millis(500);
@@ -30,7 +30,7 @@ pub struct Endpoints {
     /// The TLS configuration, if any endpoint uses `https://`.
     tls: Option<Arc<ClientConfig>>,
     /// The user's credential, if any.
-    proof: Option<Proof>,
+    proof: Option<Credential>,
     dial_timeout: Duration,
     command_timeout: Duration,
 }
@@ -72,7 +72,7 @@ impl Endpoints {
     }
 
     /// Returns a copy with the dial and command timeouts capped at `limit`.
-    pub fn hurried(&self, limit: Duration) -> Self {
+    pub fn with_timeout_cap(&self, limit: Duration) -> Self {
         Self {
             dial_timeout: self.dial_timeout.min(limit),
             command_timeout: self.command_timeout.min(limit),
@@ -102,8 +102,8 @@ impl Endpoints {
             match self.connect(endpoint).await {
                 Err(error) => failures.push(format!("{name}: {}", innermost(&error))),
                 Ok(channel) => match self.timed(kind, self.call(channel, &call)).await {
-                    Err(status) if may_ask_another(kind, &status) => {
-                        has_answer |= !is_broken(&status);
+                    Err(status) if may_fail_over(kind, &status) => {
+                        has_answer |= !is_transport_error(&status);
                         failures.push(format!("{name}: {}", text_of(&status)));
                     }
                     answer => return Ok(answer?),
@@ -122,7 +122,7 @@ impl Endpoints {
         let mut failures = Vec::new();
         for (name, endpoint) in &self.endpoints {
             match self.connect(endpoint).await {
-                Ok(channel) => return Ok(sign_in(channel, self.proof.as_ref()).await?),
+                Ok(channel) => return Ok(authenticated_channel(channel, self.proof.as_ref()).await?),
                 Err(error) => failures.push(format!("{name}: {}", innermost(&error))),
             }
         }
@@ -134,7 +134,7 @@ impl Endpoints {
     where
         F: Future<Output = Result<T, Status>>,
     {
-        call(sign_in(channel, self.proof.as_ref()).await?).await
+        call(authenticated_channel(channel, self.proof.as_ref()).await?).await
     }
 
     async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
@@ -186,7 +186,7 @@ impl Endpoints {
         answer.unwrap_or_else(|_| {
             Err(Status::deadline_exceeded(match kind {
                 Kind::Read => "request timed out",
-                Kind::Write => WRITE_UNANSWERED,
+                Kind::Write => WRITE_TIMED_OUT,
             }))
         })
     }
@@ -196,10 +196,10 @@ fn is_tls(endpoint: &Endpoint) -> bool {
     endpoint.uri().scheme_str() == Some("https")
 }
 
-fn may_ask_another(kind: Kind, status: &Status) -> bool {
+fn may_fail_over(kind: Kind, status: &Status) -> bool {
     match kind {
         Kind::Read => {
-            is_broken(status) || matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
+            is_transport_error(status) || matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
         }
         Kind::Write => {
             let text = status.message();
@@ -209,13 +209,13 @@ fn may_ask_another(kind: Kind, status: &Status) -> bool {
 }
 
 /// Returns `true` if `status` is a transport error rather than a response from the server.
-pub fn is_broken(status: &Status) -> bool {
+pub fn is_transport_error(status: &Status) -> bool {
     status.source().is_some()
 }
 
 /// Returns `true` if the server is unreachable or unavailable.
 pub fn is_lost(status: &Status) -> bool {
-    status.code() == Code::Unavailable || is_broken(status)
+    status.code() == Code::Unavailable || is_transport_error(status)
 }
 
 /// Retries `call` until it succeeds or fails permanently.
@@ -224,18 +224,18 @@ pub async fn until_answered<T>(
 ) -> Result<T, ClientError> {
     loop {
         match call().await {
-            Err(error) if error.may_pass() => tokio::time::sleep(PAUSE).await,
+            Err(error) if error.is_transient() => tokio::time::sleep(PAUSE).await,
             answer => return answer,
         }
     }
 }
 
 fn text_of(status: &Status) -> String {
-    match is_broken(status) {
+    match is_transport_error(status) {
         true => format!(
             "the endpoint is not serving client requests: {}{}",
             innermost(status),
-            if_tls(status)
+            tls_hint(status)
         ),
         false => status.message().to_owned(),
     }

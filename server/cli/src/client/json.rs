@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transactions_answers_are_named_as_etcdctl_does() {
+    fn txn_response_names_match_etcdctl() {
         let deleted = Response::ResponseDeleteRange(DeleteRangeResponse::default());
         let nested = Response::ResponseTxn(TxnResponse {
             responses: vec![ResponseOp {

@@ -15,7 +15,7 @@ use tokio::signal::unix::SignalKind;
 
 use super::calls::ask;
 use super::endpoints::until_answered;
-use super::session::{Cut, Session};
+use super::session::{Interruption, Session};
 use super::{ClientError, Endpoints, Kind, Printer, RangeRequest};
 
 /// The arguments of `lock`.
@@ -92,9 +92,9 @@ async fn run(
                 break None;
             }
             // The terminal also sends SIGINT to the child.
-            Err(Cut::Signal(signal)) if signal == SignalKind::interrupt() => {}
-            Err(Cut::Signal(_)) => kill_process(id, Signal::TERM).map_err(io::Error::from)?,
-            Err(Cut::Lost(error)) => {
+            Err(Interruption::Signal(signal)) if signal == SignalKind::interrupt() => {}
+            Err(Interruption::Signal(_)) => kill_process(id, Signal::TERM).map_err(io::Error::from)?,
+            Err(Interruption::Lost(error)) => {
                 eprintln!("little-raft: {error}; terminating the command");
                 kill_process(id, Signal::TERM).map_err(io::Error::from)?;
                 break Some(error);

@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts_have_a_unit() {
+    fn timeouts_require_a_unit() {
         assert_eq!(positive("50ms"), Ok(Duration::from_millis(50)));
         assert!(positive("50").is_err_and(|error| error.contains("50ms")));
         assert!(positive("0s").is_err());

@@ -44,7 +44,7 @@ pub use lock_calls::LockArgs;
 pub use maintenance_calls::{AlarmCommand, CompactionArgs, EndpointCommand};
 pub use member_args::{MemberCommand, TimingCommand};
 pub use print::{print_row, size};
-pub use role_calls::{Keys, Right, RoleCommand};
+pub use role_calls::{Keys, PermissionKind, RoleCommand};
 pub use tls::TlsArgs;
 pub use txn_text::parse as parse_txn;
 pub use user_calls::{AddArgs, PasswordSource, UserCommand};
@@ -71,10 +71,10 @@ pub enum ClientError {
     #[error("no leader endpoint given at --endpoints: {0}; run `status` to find the leader")]
     NoLeaderGiven(String),
     /// The server rejected the request.
-    #[error("{}{}", .0.message(), if_tls(.0))]
+    #[error("{}{}", .0.message(), tls_hint(.0))]
     Refused(#[from] tonic::Status),
     /// The server rejected a request with these arguments.
-    #[error("{}: {arguments}{}", status.message(), what_is_right(status))]
+    #[error("{}: {arguments}{}", status.message(), hint_for(status))]
     RefusedArguments {
         /// The rejected arguments.
         arguments: String,
@@ -122,7 +122,7 @@ impl ClientError {
     }
 
     /// Returns `true` if the error is transient, so that a retry may succeed.
-    fn may_pass(&self) -> bool {
+    fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable(_) | Self::Unable(_) => true,
             Self::Refused(status) => endpoints::is_lost(status),
@@ -132,21 +132,21 @@ impl ClientError {
 }
 
 /// Returns a hint about TLS if the connection failed, or else an empty string.
-fn if_tls(status: &tonic::Status) -> &'static str {
-    match endpoints::is_broken(status) {
+fn tls_hint(status: &tonic::Status) -> &'static str {
+    match endpoints::is_transport_error(status) {
         true => "; if the server uses TLS, the endpoint must start with https://",
         false => "",
     }
 }
 
-const IN_DOUBT: &str = "; the outcome is unknown; check with `member list`";
+const UNKNOWN_OUTCOME_HINT: &str = "; the outcome is unknown; check with `member list`";
 
 /// Returns a hint to append to an etcd error message, or an empty string.
-fn what_is_right(status: &tonic::Status) -> &'static str {
+fn hint_for(status: &tonic::Status) -> &'static str {
     match status.message() {
-        _ if endpoints::is_broken(status) => IN_DOUBT,
-        "etcdserver: request timed out" => IN_DOUBT,
-        endpoints::WRITE_UNANSWERED => "; check with `member list`",
+        _ if endpoints::is_transport_error(status) => UNKNOWN_OUTCOME_HINT,
+        "etcdserver: request timed out" => UNKNOWN_OUTCOME_HINT,
+        endpoints::WRITE_TIMED_OUT => "; check with `member list`",
         "etcdserver: requested lease not found" => "; run `lease list` to see the IDs",
         "etcdserver: user name not found" => "; run `user list` to see the users",
         "etcdserver: role name not found" => "; run `role list` to see the roles",

@@ -504,7 +504,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_short() {
+    fn sizes_use_si_units() {
         for (bytes, text) in [
             (0, "0 B"),
             (999, "999 B"),
@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_line_up() {
+    fn table_columns_are_aligned() {
         let rows = [
             vec!["a".to_owned(), "10".to_owned()],
             vec!["long".to_owned(), "7".to_owned()],

@@ -49,7 +49,7 @@ impl Renewal {
         self.due = asked + ttl / 3;
         self.ends = asked + ttl;
         // Leave enough time to try another endpoint if one is unresponsive.
-        self.endpoints = self.endpoints.hurried(ttl / 6);
+        self.endpoints = self.endpoints.with_timeout_cap(ttl / 6);
     }
 
     /// Waits until the next renewal is due, sends it and returns the response. A TTL of 0 means
@@ -66,7 +66,7 @@ impl Renewal {
                     self.plan(asked, answer.ttl);
                     return Ok(answer);
                 }
-                Err(error) if error.may_pass() && Instant::now() + PAUSE < self.ends => {
+                Err(error) if error.is_transient() && Instant::now() + PAUSE < self.ends => {
                     sleep(PAUSE).await;
                 }
                 Err(error) => return Err(error),

@@ -42,7 +42,7 @@ pub enum RoleCommand {
         role: String,
         /// Permission to grant.
         #[arg(value_enum, ignore_case = true)]
-        permission: Right,
+        permission: PermissionKind,
         /// The keys that the permission covers.
         #[command(flatten)]
         keys: Keys,
@@ -59,7 +59,7 @@ pub enum RoleCommand {
 
 /// A type of permission.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub enum Right {
+pub enum PermissionKind {
     /// Get and watch keys.
     Read,
     /// Put and delete keys.
@@ -133,9 +133,9 @@ pub async fn role(
         } => {
             let (key, range_end) = keys.range()?;
             let perm_type = match permission {
-                Right::Read => Type::Read,
-                Right::Write => Type::Write,
-                Right::ReadWrite => Type::Readwrite,
+                PermissionKind::Read => Type::Read,
+                PermissionKind::Write => Type::Write,
+                PermissionKind::ReadWrite => Type::Readwrite,
             };
             let request = AuthRoleGrantPermissionRequest {
                 name: role.clone(),

@@ -45,7 +45,7 @@ pub struct Session {
 }
 
 /// The reason why a wait ended early.
-pub enum Cut {
+pub enum Interruption {
     Signal(SignalKind),
     Lost(ClientError),
 }
@@ -66,11 +66,11 @@ impl Session {
     }
 
     /// Awaits `wait`, returning early if a signal arrives or the lease is lost.
-    pub async fn during<T>(&mut self, wait: impl Future<Output = T>) -> Result<T, Cut> {
+    pub async fn during<T>(&mut self, wait: impl Future<Output = T>) -> Result<T, Interruption> {
         tokio::select! {
             done = wait => Ok(done),
-            signal = self.signals.next() => Err(Cut::Signal(signal)),
-            reason = &mut self.lost => Err(Cut::Lost(ClientError::SessionExpired(reason))),
+            signal = self.signals.next() => Err(Interruption::Signal(signal)),
+            reason = &mut self.lost => Err(Interruption::Lost(ClientError::SessionExpired(reason))),
         }
     }
 
@@ -81,16 +81,16 @@ impl Session {
     ) -> Result<T, ClientError> {
         match self.during(wait).await {
             Ok(turn) => turn,
-            Err(Cut::Signal(_)) => Err(ClientError::Stopped),
-            Err(Cut::Lost(error)) => Err(error),
+            Err(Interruption::Signal(_)) => Err(ClientError::Stopped),
+            Err(Interruption::Lost(error)) => Err(error),
         }
     }
 
     /// Keeps the lease alive until a signal arrives.
     pub async fn hold(&mut self) -> Result<(), ClientError> {
         match self.during(std::future::pending::<()>()).await {
-            Ok(()) | Err(Cut::Signal(_)) => Ok(()),
-            Err(Cut::Lost(error)) => Err(error),
+            Ok(()) | Err(Interruption::Signal(_)) => Ok(()),
+            Err(Interruption::Lost(error)) => Err(error),
         }
     }
 

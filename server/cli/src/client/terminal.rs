@@ -8,7 +8,7 @@ use super::ClientError;
 
 /// Prompts for a password.
 pub fn password(question: &str) -> Result<String, ClientError> {
-    let _hidden = Hidden::begin();
+    let _hidden = EchoGuard::begin();
     eprint!("{question}");
     line()
 }
@@ -34,9 +34,9 @@ pub fn line() -> Result<String, ClientError> {
 }
 
 /// A guard that disables terminal echo, except for newlines, until it is dropped.
-struct Hidden(Termios);
+struct EchoGuard(Termios);
 
-impl Hidden {
+impl EchoGuard {
     /// Disables echo, or returns `None` if standard input is not a terminal.
     fn begin() -> Option<Self> {
         let before = tcgetattr(io::stdin()).ok()?;
@@ -48,7 +48,7 @@ impl Hidden {
     }
 }
 
-impl Drop for Hidden {
+impl Drop for EchoGuard {
     fn drop(&mut self) {
         // Best effort: a failure cannot be handled here.
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);

@@ -32,7 +32,7 @@ use super::ClientError;
 use crate::pem::{FileError, certificates, key};
 
 /// How long to wait for the server to reject the client certificate.
-const JUDGEMENT_TIMEOUT: Duration = Duration::from_millis(500);
+const REJECTION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The TLS options.
 #[derive(Args, Clone, Debug)]
@@ -115,7 +115,7 @@ impl TlsArgs {
     /// Returns the server certificate verifier, or `None` if no CA certificates are available.
     fn verifier(&self) -> Result<Option<Arc<dyn ServerCertVerifier>>, FileError> {
         if self.insecure_skip_tls_verify {
-            return Ok(Some(Arc::new(Anybody(provider()))));
+            return Ok(Some(Arc::new(NoVerification(provider()))));
         }
         let trust = Trust {
             authorities: match &self.cacert {
@@ -142,7 +142,7 @@ pub(super) async fn connect(
             stream.set_nodelay(true)?;
             let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
             let mut stream = connector.connect(name, stream).await?;
-            judged(&mut stream).await?;
+            await_acceptance(&mut stream).await?;
             Ok::<_, io::Error>(TokioIo::new(stream))
         }
     };
@@ -154,9 +154,9 @@ pub(super) async fn connect(
 /// In TLS 1.3, a rejection arrives after the client has completed the handshake, and would
 /// otherwise look like an ordinary connection loss. A server that accepts the certificate also
 /// sends data immediately.
-async fn judged(stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
+async fn await_acceptance(stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
     // On timeout, assume that the certificate was accepted.
-    let _ = timeout(JUDGEMENT_TIMEOUT, stream.get_ref().0.readable()).await;
+    let _ = timeout(REJECTION_TIMEOUT, stream.get_ref().0.readable()).await;
     let looked = poll_fn(|context| {
         let read = Pin::new(&mut *stream).poll_read(context, &mut ReadBuf::new(&mut []));
         Poll::Ready(read)
@@ -201,9 +201,9 @@ pub(super) fn advice(failure: &str) -> &'static str {
 
 /// A verifier that accepts any server certificate.
 #[derive(Debug)]
-struct Anybody(CryptoProvider);
+struct NoVerification(CryptoProvider);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for NoVerification {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_parts_are_read() {
+    fn parses_all_three_sections() {
         let text = "mod(\"key 1\") > \"0\"\nval(\"b\")!=\"x\"\n\nput key1 \"over \\\"written\\\"\"\nget k --prefix\n\ndel k\n\n";
         let txn = parse(text).unwrap();
         assert_eq!(txn.compare.len(), 2);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_shown() {
+    fn invalid_input_is_reported() {
         let cases = [
             "mod(key) > 0\n\n\n\n",
             "mod(\"key\") ~ 0\n\n\n\n",

@@ -145,7 +145,7 @@ impl Session<'_> {
             // The server does not respond until the stream has carried a request.
             while self.watches.is_empty() {
                 let line = next_line(&mut self.lines).await?;
-                self.obey(&line)?;
+                self.execute_line(&line)?;
             }
             let mut stream = self.open().await?;
             self.follow(&mut stream).await?;
@@ -157,15 +157,15 @@ impl Session<'_> {
         let watches = self.watches.values();
         let created = watches.map(|watch| RequestUnion::CreateRequest(watch.request.clone()));
         let requests: Vec<WatchRequest> = created.map(request).collect();
-        let mut has_told = false;
+        let mut has_warned = false;
         loop {
             let call = |channel| open(channel, requests.clone());
             match self.endpoints.first(Kind::Read, call).await {
                 Err(error @ (ClientError::Unreachable(_) | ClientError::Unable(_))) => {
-                    if !has_told {
+                    if !has_warned {
                         eprintln!("little-raft: {error}; retrying");
                     }
-                    has_told = true;
+                    has_warned = true;
                     tokio::time::sleep(PAUSE).await;
                 }
                 opened => return opened,
@@ -184,7 +184,7 @@ impl Session<'_> {
                     Err(status) => return Err(status.into()),
                 },
                 line = next_line(&mut self.lines) => {
-                    if let Some(union) = self.obey(&line?)? {
+                    if let Some(union) = self.execute_line(&line?)? {
                         // If sending fails, the watch is recreated on the next connection.
                         drop(stream.requests.send(request(union)).await);
                     }
@@ -204,7 +204,7 @@ impl Session<'_> {
     }
 
     /// Executes an interactive command and returns the request to send, if any.
-    fn obey(&mut self, line: &str) -> Result<Option<RequestUnion>, ClientError> {
+    fn execute_line(&mut self, line: &str) -> Result<Option<RequestUnion>, ClientError> {
         let bad = |reason: &str| ClientError::Usage(format!("{line:?}: {reason}"));
         let words = words(line).ok_or_else(|| bad("missing closing quote"))?;
         match words.first().map(String::as_str) {

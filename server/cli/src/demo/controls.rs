@@ -7,14 +7,14 @@ use little_raft_page::frame::Text;
 use tonic::Status;
 
 use super::replicas::{COUNT, SEATS, State};
-use super::watch::Stage;
+use super::watch::DemoState;
 
 /// The timeout for listing the members.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An action on a replica's process or network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Deed {
+pub enum Action {
     /// Kills the process with SIGKILL.
     Kill,
     /// Pauses the process with SIGSTOP.
@@ -30,23 +30,23 @@ pub enum Deed {
 }
 
 /// A description of the completed action, or the reason why it failed.
-pub type Done = Result<Text, Text>;
+pub type ActionResult = Result<Text, Text>;
 
-impl Stage {
+impl DemoState {
     /// Performs an action on a replica.
-    pub fn act(&self, deed: Deed, which: usize) -> Done {
+    pub fn act(&self, deed: Action, which: usize) -> ActionResult {
         let mut replicas = self.replicas();
         let (state, number) = (replicas.state(which), which + 1);
         let runs = state == State::Running;
         match deed {
-            Deed::Kill if replicas.pid(which).is_some() => {
+            Action::Kill if replicas.pid(which).is_some() => {
                 replicas.kill(which);
                 said(
                     format!("Replica {number} was killed (SIGKILL)."),
                     format!("副本 {number} 已被杀死（SIGKILL）。"),
                 )
             }
-            Deed::Pause if runs => {
+            Action::Pause if runs => {
                 replicas.pause(which);
                 said(
                     format!(
@@ -56,14 +56,14 @@ impl Stage {
                     format!("副本 {number} 已暂停（SIGSTOP）：连接还在，但它不再出声。"),
                 )
             }
-            Deed::Resume if state == State::Paused => {
+            Action::Resume if state == State::Paused => {
                 replicas.resume(which);
                 said(
                     format!("Replica {number} was resumed (SIGCONT)."),
                     format!("副本 {number} 继续运行（SIGCONT）。"),
                 )
             }
-            Deed::Start => {
+            Action::Start => {
                 replicas.kill(which);
                 match replicas.start(which) {
                     Ok(()) => said(
@@ -76,15 +76,15 @@ impl Stage {
                     ),
                 }
             }
-            Deed::CutOff if runs && replicas.set_cut_off(which, true) => said(
+            Action::CutOff if runs && replicas.set_cut_off(which, true) => said(
                 format!("Replica {number} was partitioned: all its peer messages are dropped."),
                 format!("副本 {number} 已断网：消息进不去，也出不来。"),
             ),
-            Deed::Mend if runs && replicas.set_cut_off(which, false) => said(
+            Action::Mend if runs && replicas.set_cut_off(which, false) => said(
                 format!("Replica {number} was reconnected."),
                 format!("副本 {number} 已恢复联网。"),
             ),
-            Deed::Resume => refused(
+            Action::Resume => refused(
                 format!("Replica {number} is not paused."),
                 format!("副本 {number} 没有暂停。"),
             ),
@@ -96,9 +96,9 @@ impl Stage {
     }
 
     /// Starts a new replica that joins the cluster.
-    pub async fn add(&self) -> Done {
-        let Some((asked, members)) = self.who_answers(None).await else {
-            return nobody_answers();
+    pub async fn add(&self) -> ActionResult {
+        let Some((asked, members)) = self.first_responding(None).await else {
+            return no_response();
         };
         let mut replicas = self.replicas();
         // A killed member still occupies its slot and keeps its data.
@@ -131,9 +131,9 @@ impl Stage {
     }
 
     /// Removes a replica from the cluster and starts a replacement.
-    pub async fn replace(&self, which: usize) -> Done {
-        let Some((asked, _)) = self.who_answers(Some(which)).await else {
-            return nobody_answers();
+    pub async fn replace(&self, which: usize) -> ActionResult {
+        let Some((asked, _)) = self.first_responding(Some(which)).await else {
+            return no_response();
         };
         let client = &self.clients[asked];
         let peer = self.replicas().peer_address(which);
@@ -157,9 +157,9 @@ impl Stage {
 
     /// Returns the first replica except `other_than` that responds with a member list, along with
     /// that list.
-    async fn who_answers(&self, other_than: Option<usize>) -> Option<(usize, Vec<Member>)> {
+    async fn first_responding(&self, other_than: Option<usize>) -> Option<(usize, Vec<Member>)> {
         for which in self.reachable() {
-            let asked = self.clients[which].members_within(PATIENCE);
+            let asked = self.clients[which].members_within(TIMEOUT);
             if Some(which) != other_than
                 && let Ok(members) = asked.await
             {
@@ -170,19 +170,19 @@ impl Stage {
     }
 }
 
-fn said(en: String, zh: String) -> Done {
+fn said(en: String, zh: String) -> ActionResult {
     Ok(Text { en, zh })
 }
 
-fn refused(en: String, zh: String) -> Done {
+fn refused(en: String, zh: String) -> ActionResult {
     Err(Text { en, zh })
 }
 
-fn nobody_answers() -> Done {
+fn no_response() -> ActionResult {
     refused("No replica is responding.".into(), "没有副本应答。".into())
 }
 
-fn not_now(status: &Status) -> Done {
+fn not_now(status: &Status) -> ActionResult {
     let reason = status.message();
     refused(
         format!("The cluster cannot serve this request right now: {reason}."),

@@ -10,7 +10,7 @@ use std::process::{ExitCode, ExitStatus};
 pub enum DemoError {
     /// The demo's directory cannot be used.
     #[error("cannot use {path}: {source}; use --dir to specify a different one")]
-    Folder {
+    WorkDir {
         /// The directory.
         path: PathBuf,
         /// The underlying I/O error.
@@ -25,7 +25,7 @@ pub enum DemoError {
         source: io::Error,
     },
     /// A replica exited unexpectedly.
-    #[error("replica {replica} exited unexpectedly ({status}): {last_words}; see {log} for the \
+    #[error("replica {replica} exited unexpectedly ({status}): {last_log_line}; see {log} for the \
          full log")]
     Ended {
         /// The number of the replica.
@@ -33,7 +33,7 @@ pub enum DemoError {
         /// The exit status.
         status: ExitStatus,
         /// The last line of its log.
-        last_words: String,
+        last_log_line: String,
         /// The path of its log file.
         log: PathBuf,
     },

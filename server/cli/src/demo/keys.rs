@@ -6,7 +6,7 @@ use std::thread;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use tokio::sync::mpsc;
 
-use super::controls::Deed;
+use super::controls::Action;
 
 /// Reads key presses without line buffering or echo. The terminal settings are restored on drop.
 pub struct Keys {
@@ -16,9 +16,9 @@ pub struct Keys {
 
 /// A keyboard command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum KeyCommand {
     /// Performs an action on a replica.
-    Act(Deed, usize),
+    Act(Action, usize),
     /// Quits the demo.
     Quit,
 }
@@ -27,7 +27,7 @@ impl Keys {
     /// Starts reading key presses. If standard input is not a terminal, no keys are ever reported.
     pub fn listen() -> Self {
         let (sender, pressed) = mpsc::unbounded_channel();
-        let before = io::stdin().is_terminal().then(one_by_one).flatten();
+        let before = io::stdin().is_terminal().then(disable_line_buffering).flatten();
         if before.is_some() {
             thread::spawn(move || {
                 let mut key = [0];
@@ -42,13 +42,13 @@ impl Keys {
     }
 
     /// Returns `true` if standard input is a terminal.
-    pub fn are_there(&self) -> bool {
+    pub fn has_terminal(&self) -> bool {
         self.before.is_some()
     }
 
     /// Waits for the next command, which is `q` or a letter followed by a replica number. Never
     /// completes without a terminal.
-    pub async fn wish(&mut self) -> Wish {
+    pub async fn wish(&mut self) -> KeyCommand {
         let mut letter = ' ';
         loop {
             let Some(key) = self.pressed.recv().await else {
@@ -71,7 +71,7 @@ impl Drop for Keys {
 }
 
 /// Disables line buffering and echo, and returns the previous settings. Ctrl-C still raises SIGINT.
-fn one_by_one() -> Option<Termios> {
+fn disable_line_buffering() -> Option<Termios> {
     let before = tcgetattr(io::stdin()).ok()?;
     let mut changed = before.clone();
     changed.local_modes -= LocalModes::ICANON | LocalModes::ECHO;
@@ -79,17 +79,17 @@ fn one_by_one() -> Option<Termios> {
     Some(before)
 }
 
-fn wish(letter: char, key: char) -> Option<Wish> {
+fn wish(letter: char, key: char) -> Option<KeyCommand> {
     let which = match key {
-        'q' => return Some(Wish::Quit),
+        'q' => return Some(KeyCommand::Quit),
         '1'..='3' => key as usize - '1' as usize,
         _ => return None,
     };
     match letter {
-        'k' => Some(Wish::Act(Deed::Kill, which)),
-        'p' => Some(Wish::Act(Deed::Pause, which)),
-        'c' => Some(Wish::Act(Deed::Resume, which)),
-        'r' => Some(Wish::Act(Deed::Start, which)),
+        'k' => Some(KeyCommand::Act(Action::Kill, which)),
+        'p' => Some(KeyCommand::Act(Action::Pause, which)),
+        'c' => Some(KeyCommand::Act(Action::Resume, which)),
+        'r' => Some(KeyCommand::Act(Action::Start, which)),
         _ => None,
     }
 }
@@ -99,11 +99,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_letter_and_a_number_are_a_wish() {
-        assert_eq!(wish('k', '1'), Some(Wish::Act(Deed::Kill, 0)));
-        assert_eq!(wish('r', '3'), Some(Wish::Act(Deed::Start, 2)));
+    fn letter_and_digit_form_a_command() {
+        assert_eq!(wish('k', '1'), Some(KeyCommand::Act(Action::Kill, 0)));
+        assert_eq!(wish('r', '3'), Some(KeyCommand::Act(Action::Start, 2)));
         assert_eq!(wish('k', '4'), None);
         assert_eq!(wish('x', '1'), None);
-        assert_eq!(wish('k', 'q'), Some(Wish::Quit));
+        assert_eq!(wish('k', 'q'), Some(KeyCommand::Quit));
     }
 }

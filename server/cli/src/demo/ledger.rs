@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_write_may_be_there_or_not() {
+    fn unknown_write_may_be_present_or_absent() {
         for rest in [vec![], vec![kv("b", 3)]] {
             let found = [vec![kv("a", 2)], rest].concat();
             let verdict = ledger().check(&[found.clone(), found.clone()]);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn each_disagreement_is_seen() {
+    fn every_discrepancy_is_detected() {
         let good = vec![kv("a", 2)];
         let check = |found: Vec<KeyValue>| ledger().check(&[good.clone(), found]);
         assert_eq!(keys(&check(vec![]).lost), "a");

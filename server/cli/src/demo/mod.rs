@@ -7,7 +7,7 @@ pub mod group;
 mod keys;
 pub mod ledger;
 mod page;
-mod regroup;
+mod reconfigure;
 pub mod replicas;
 mod screen;
 mod tour;
@@ -26,13 +26,13 @@ use clap::Args;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 pub use error::DemoError;
-use keys::{Keys, Wish};
+use keys::{Keys, KeyCommand};
 use page::Page;
 use replicas::{COUNT, Replicas};
 use screen::{Screen, bold, dim};
-use tour::{Figures, Tour};
-use watch::Stage;
-use writer::{Pace, SHORT_PATIENCE, Writer};
+use tour::{Measurements, Tour};
+use watch::DemoState;
+use writer::{Pace, SHORT_TIMEOUT, Writer};
 
 /// Start a local three-replica cluster and run a guided tour.
 #[derive(Args, Clone, Debug)]
@@ -52,10 +52,10 @@ pub struct DemoArgs {
 }
 
 /// The light write load that keeps the cluster active after the tour.
-const GENTLE: Pace = Pace {
+const IDLE_PACE: Pace = Pace {
     lanes: 4,
     pause: Duration::from_millis(20),
-    patience: SHORT_PATIENCE,
+    patience: SHORT_TIMEOUT,
 };
 
 /// Runs the demo.
@@ -74,11 +74,11 @@ pub fn run(args: &DemoArgs) -> Result<(), DemoError> {
 async fn play(args: &DemoArgs) -> Result<(), DemoError> {
     let program = std::env::current_exe().map_err(system("locate the current executable"))?;
     let mut signals = Signals::listen()?;
-    let folder = Folder::open(args.dir.as_deref())?;
+    let folder = WorkDir::open(args.dir.as_deref())?;
     let replicas = Replicas::new(&program, &folder.path, &[]).map_err(folder.unusable())?;
-    let stage = Stage::new(replicas, Screen::new(args.json));
+    let stage = DemoState::new(replicas, Screen::new(args.json));
     let mut keys = Keys::listen();
-    let stays = args.no_tour || !args.tour && keys.are_there() && stage.screen.is_live();
+    let stays = args.no_tour || !args.tour && keys.has_terminal() && stage.screen.is_live();
     let page = Page::serve(&stage).await?;
     introduce(&stage, &program, &page.url);
 
@@ -113,7 +113,7 @@ async fn play(args: &DemoArgs) -> Result<(), DemoError> {
     }
 }
 
-fn introduce(stage: &Stage, program: &Path, page: &str) {
+fn introduce(stage: &DemoState, program: &Path, page: &str) {
     let replicas = stage.replicas();
     let mut text = bold(
         "Little Raft: three replicas, each a separate process with its own data directory and \
@@ -135,7 +135,7 @@ fn introduce(stage: &Stage, program: &Path, page: &str) {
 }
 
 async fn ends(signals: &mut Signals, keys: &mut Keys) {
-    let quits = async { while keys.wish().await != Wish::Quit {} };
+    let quits = async { while keys.wish().await != KeyCommand::Quit {} };
     tokio::select! {
         () = signals.any() => {}
         () = quits => {}
@@ -143,7 +143,7 @@ async fn ends(signals: &mut Signals, keys: &mut Keys) {
 }
 
 /// Handles keyboard commands after the tour.
-async fn stay(stage: &Stage, keys: &mut Keys, is_quiet: bool) {
+async fn stay(stage: &DemoState, keys: &mut Keys, is_quiet: bool) {
     stage.screen.say(&bold("\nYour turn"));
     if is_quiet {
         stage
@@ -155,16 +155,16 @@ async fn stay(stage: &Stage, keys: &mut Keys, is_quiet: bool) {
             "Clients keep writing at 200 writes/s. Kill or pause replicas to see failover in \
              action.",
         );
-        *stage.writer() = Some(Writer::start(&stage.clients, &run_prefix(), GENTLE));
+        *stage.writer() = Some(Writer::start(&stage.clients, &run_prefix(), IDLE_PACE));
     }
-    stage.is_free.store(true, Ordering::Relaxed);
+    stage.controls_enabled.store(true, Ordering::Relaxed);
     stage.screen.footer(&dim(
         "\n  k1 kills replica 1, p1 pauses it, c1 resumes it, r1 restarts it; q quits\n",
     ));
     loop {
         match keys.wish().await {
-            Wish::Quit => return,
-            Wish::Act(deed, which) => {
+            KeyCommand::Quit => return,
+            KeyCommand::Act(deed, which) => {
                 let (Ok(text) | Err(text)) = stage.act(deed, which);
                 stage.screen.say(&text.en);
             }
@@ -172,7 +172,7 @@ async fn stay(stage: &Stage, keys: &mut Keys, is_quiet: bool) {
     }
 }
 
-fn json(figures: &Figures, error: Option<&DemoError>) -> serde_json::Value {
+fn json(figures: &Measurements, error: Option<&DemoError>) -> serde_json::Value {
     let ms = |time: Option<Duration>| time.map(|time| (time.as_secs_f64() * 1e4).round() / 10.0);
     let mut object = serde_json::json!({
         "writes": figures.writes,
@@ -225,12 +225,12 @@ impl Signals {
 }
 
 /// The directory that holds the replicas' data and logs.
-struct Folder {
+struct WorkDir {
     path: PathBuf,
     temporary: bool,
 }
 
-impl Folder {
+impl WorkDir {
     fn open(given: Option<&Path>) -> Result<Self, DemoError> {
         let (path, temporary) = match given {
             Some(path) => (path.to_path_buf(), false),
@@ -246,7 +246,7 @@ impl Folder {
 
     fn unusable(&self) -> impl Fn(std::io::Error) -> DemoError {
         let path = self.path.clone();
-        move |source| DemoError::Folder {
+        move |source| DemoError::WorkDir {
             path: path.clone(),
             source,
         }

@@ -238,7 +238,7 @@ impl Replicas {
     /// Returns an error if the old data cannot be removed.
     pub fn let_join(&mut self, which: usize, member: usize) -> io::Result<()> {
         let url = format!("http://{}", self.peer_address(member));
-        self.begin_anew(which, &format!("--join={url}"))
+        self.reset_with_flags(which, &format!("--join={url}"))
     }
 
     /// Clears a replica's data and configures it to join the cluster of `members` on its next
@@ -249,10 +249,10 @@ impl Replicas {
     pub fn let_join_once_added(&mut self, which: usize, members: &[usize]) -> io::Result<()> {
         let cluster = self.cluster(&[members, &[which]].concat());
         let flags = format!("--initial-cluster-state=existing\n--initial-cluster={cluster}");
-        self.begin_anew(which, &flags)
+        self.reset_with_flags(which, &flags)
     }
 
-    fn begin_anew(&mut self, which: usize, flags: &str) -> io::Result<()> {
+    fn reset_with_flags(&mut self, which: usize, flags: &str) -> io::Result<()> {
         self.forget(which)?;
         self.leaving[which] = false;
         fs::create_dir_all(self.data_dir(which))?;
@@ -395,7 +395,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_used_before_keeps_its_ports() {
+    fn reused_directory_keeps_its_ports() {
         let dir = std::env::temp_dir().join(format!("little-raft-ports-{}", std::process::id()));
         let program = Path::new("unused");
         let first = Replicas::new(program, &dir, &[]).expect("directory should be created");

@@ -10,21 +10,21 @@ use super::error::DemoError;
 use super::ledger::{Ledger, value_of};
 use super::replicas::{COUNT, SEATS, State};
 use super::screen::{bold, dim};
-use super::watch::Stage;
-use super::words::{count, last_words, ms};
-use super::writer::{Pace, SHORT_PATIENCE, Writer};
+use super::watch::DemoState;
+use super::words::{count, last_log_line, ms};
+use super::writer::{Pace, SHORT_TIMEOUT, Writer};
 
 /// The timeout for a step, which is generous enough for slow hosts.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
 const LANES: usize = 8;
 const WRITING: Duration = Duration::from_secs(2);
-const GOING_ON: Duration = Duration::from_secs(1);
+const DEGRADED_WRITING: Duration = Duration::from_secs(1);
 const READ_ROUNDS: usize = 50;
 
 /// The measurements taken during the tour.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Figures {
+pub struct Measurements {
     /// The number of writes.
     pub writes: usize,
     /// The number of acknowledged writes.
@@ -47,23 +47,23 @@ pub struct Figures {
 
 /// A running tour.
 pub struct Tour {
-    pub(super) stage: Arc<Stage>,
+    pub(super) stage: Arc<DemoState>,
     prefix: String,
     step: usize,
     /// The measurements taken so far.
-    pub figures: Figures,
+    pub figures: Measurements,
 }
 
-pub(super) type Held = Result<(), DemoError>;
+pub(super) type StepResult = Result<(), DemoError>;
 
 impl Tour {
     /// Creates a tour that writes keys under `prefix`, which must not be in use.
-    pub fn new(stage: Arc<Stage>, prefix: &str) -> Self {
+    pub fn new(stage: Arc<DemoState>, prefix: &str) -> Self {
         Self {
             stage,
             prefix: prefix.into(),
             step: 0,
-            figures: Figures::default(),
+            figures: Measurements::default(),
         }
     }
 
@@ -71,7 +71,7 @@ impl Tour {
     ///
     /// # Errors
     /// Returns an error if a step fails or a guarantee is violated.
-    pub async fn play(&mut self, is_whole: bool) -> Held {
+    pub async fn play(&mut self, is_whole: bool) -> StepResult {
         self.elect().await?;
         if !is_whole {
             return Ok(());
@@ -79,14 +79,14 @@ impl Tour {
         self.write().await?;
         self.read().await?;
         let victim = self.kill_the_leader().await?;
-        self.go_on(victim).await?;
+        self.write_with_two(victim).await?;
         self.restart(victim).await?;
         self.kill_all().await?;
         self.regroup().await?;
         self.prove().await
     }
 
-    async fn elect(&mut self) -> Held {
+    async fn elect(&mut self) -> StepResult {
         self.heading("Elect a leader");
         let begun = Instant::now();
         for which in 0..COUNT {
@@ -104,12 +104,12 @@ impl Tour {
         Ok(())
     }
 
-    async fn write(&mut self) -> Held {
+    async fn write(&mut self) -> StepResult {
         self.heading("Write");
         let pace = Pace {
             lanes: LANES,
             pause: Duration::ZERO,
-            patience: SHORT_PATIENCE,
+            patience: SHORT_TIMEOUT,
         };
         let writer = Writer::start(&self.stage.clients, &self.write_prefix(), pace);
         *self.stage.writer() = Some(writer);
@@ -127,7 +127,7 @@ impl Tour {
         Ok(())
     }
 
-    async fn read(&mut self) -> Held {
+    async fn read(&mut self) -> StepResult {
         self.heading("Read");
         let mut latencies = Vec::new();
         for round in 0..READ_ROUNDS {
@@ -177,20 +177,20 @@ impl Tour {
         Ok(victim)
     }
 
-    async fn go_on(&mut self, victim: usize) -> Held {
+    async fn write_with_two(&mut self, victim: usize) -> StepResult {
         self.heading("Continue with two replicas");
-        let written = self.write_for(GOING_ON).await?;
+        let written = self.write_for(DEGRADED_WRITING).await?;
         self.tell(&format!(
             "Two of three replicas still form a quorum: {} more writes in {} s without replica {}.",
             count(written),
-            GOING_ON.as_secs(),
+            DEGRADED_WRITING.as_secs(),
             victim + 1,
         ))
         .await;
         Ok(())
     }
 
-    async fn restart(&mut self, victim: usize) -> Held {
+    async fn restart(&mut self, victim: usize) -> StepResult {
         self.heading("Restart the killed replica");
         let begun = Instant::now();
         self.start(victim)?;
@@ -210,7 +210,7 @@ impl Tour {
         Ok(())
     }
 
-    async fn kill_all(&mut self) -> Held {
+    async fn kill_all(&mut self) -> StepResult {
         self.heading("Kill all three at once");
         self.stage.replicas().kill_all();
         let begun = Instant::now();
@@ -230,7 +230,7 @@ impl Tour {
         Ok(())
     }
 
-    async fn prove(&mut self) -> Held {
+    async fn prove(&mut self) -> StepResult {
         self.heading("Verify that no write was lost");
         let writer = self.stage.writer().take();
         let ledger = writer
@@ -341,7 +341,7 @@ impl Tour {
             .as_ref()
             .expect("writer should be running")
             .acknowledged_since(since);
-        match tokio::time::timeout(PATIENCE, receiver).await {
+        match tokio::time::timeout(TIMEOUT, receiver).await {
             Ok(Ok(at)) => Ok(at),
             _ => {
                 self.all_live()?;
@@ -398,14 +398,14 @@ impl Tour {
                 return Ok(answer);
             }
             self.all_live()?;
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIMEOUT {
                 return Err(self.too_long(what));
             }
             tokio::time::sleep(POLL).await;
         }
     }
 
-    pub(super) fn start(&self, which: usize) -> Held {
+    pub(super) fn start(&self, which: usize) -> StepResult {
         let started = self.stage.replicas().start(which);
         started.map_err(|source| DemoError::System {
             action: "start a replica",
@@ -413,7 +413,7 @@ impl Tour {
         })
     }
 
-    fn all_live(&self) -> Held {
+    fn all_live(&self) -> StepResult {
         let mut replicas = self.stage.replicas();
         for which in 0..SEATS {
             if let State::Ended(status) = replicas.state(which) {
@@ -421,7 +421,7 @@ impl Tour {
                 return Err(DemoError::Ended {
                     replica: which + 1,
                     status,
-                    last_words: last_words(&log),
+                    last_log_line: last_log_line(&log),
                     log,
                 });
             }
@@ -432,7 +432,7 @@ impl Tour {
     fn too_long(&self, what: &'static str) -> DemoError {
         DemoError::TooLong {
             what,
-            seconds: PATIENCE.as_secs(),
+            seconds: TIMEOUT.as_secs(),
             dir: self.stage.replicas().dir().into(),
         }
     }

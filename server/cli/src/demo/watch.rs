@@ -16,16 +16,16 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const STATUS_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The state shared by the tour, the status table and the user controls.
-pub struct Stage {
+pub struct DemoState {
     replicas: Mutex<Replicas>,
     /// The connections to the replicas.
     pub clients: Vec<Client>,
     /// The terminal output.
     pub screen: Screen,
     /// Whether user controls are enabled.
-    pub is_free: AtomicBool,
+    pub controls_enabled: AtomicBool,
     /// Actions performed in the dashboard, to be shown in its timeline.
-    pub deeds: Mutex<Vec<PageEvent>>,
+    pub user_events: Mutex<Vec<PageEvent>>,
     writer: Mutex<Option<Writer>>,
     rates: Mutex<Rates>,
 }
@@ -37,7 +37,7 @@ struct Rates {
     per_second: [f64; SEATS],
 }
 
-impl Stage {
+impl DemoState {
     /// Creates the shared state. Must be called within a tokio runtime.
     pub fn new(replicas: Replicas, screen: Screen) -> Arc<Self> {
         let client = |which| Client::new(&replicas.client_address(which));
@@ -45,8 +45,8 @@ impl Stage {
             clients: (0..SEATS).map(client).collect(),
             replicas: Mutex::new(replicas),
             screen,
-            is_free: AtomicBool::new(false),
-            deeds: Mutex::default(),
+            controls_enabled: AtomicBool::new(false),
+            user_events: Mutex::default(),
             writer: Mutex::default(),
             rates: Mutex::default(),
         })

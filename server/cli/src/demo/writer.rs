@@ -12,12 +12,12 @@ use super::ledger::{Ledger, value_of};
 use super::replicas::{COUNT, SEATS};
 
 /// A short write timeout for use while replicas are being killed.
-pub const SHORT_PATIENCE: Duration = Duration::from_millis(300);
+pub const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 /// The limit up to which the write timeout grows on a slow host.
-const LAST_PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT_MAX: Duration = Duration::from_secs(5);
 /// The number of writes after which a lane switches replicas, so that a restarted replica receives
 /// traffic again.
-const STAY: u64 = 50;
+const WRITES_PER_REPLICA: u64 = 50;
 /// The backoff after a failed write, before trying another replica.
 const AFTER_FAILURE: Duration = Duration::from_millis(10);
 
@@ -88,7 +88,7 @@ impl Writer {
     }
 
     /// Enables or disables writes through a replica.
-    pub fn use_or_not(&self, which: usize, used: bool) {
+    pub fn set_enabled(&self, which: usize, used: bool) {
         let bit = 1 << which;
         match used {
             true => self.shared.used.fetch_or(bit, Ordering::Relaxed),
@@ -174,7 +174,7 @@ async fn write(shared: Arc<Shared>, mut at: usize) {
         if let Outcome::Acknowledged { .. } = outcome {
             patience = shared.patience;
             stayed += 1;
-            if stayed.is_multiple_of(STAY) {
+            if stayed.is_multiple_of(WRITES_PER_REPLICA) {
                 at = shared.after(at);
             }
             if !shared.pause.is_zero() {
@@ -183,7 +183,7 @@ async fn write(shared: Arc<Shared>, mut at: usize) {
             continue;
         }
         if let Outcome::Unknown { timed_out: true } = outcome {
-            patience = (patience * 2).min(LAST_PATIENCE.max(shared.patience));
+            patience = (patience * 2).min(TIMEOUT_MAX.max(shared.patience));
         }
         at = shared.after(at);
         tokio::time::sleep(AFTER_FAILURE).await;

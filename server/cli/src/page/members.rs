@@ -32,9 +32,9 @@ const UNREAD_MAX: usize = 64;
 pub type Connect = Arc<dyn Fn(Vec<String>) -> Connection + Send + Sync>;
 
 /// An update about the cluster.
-pub enum News {
+pub enum Update {
     /// Reports from the member with this ID. The first batch contains its retained history.
-    Said(u64, Vec<Said>),
+    Report(u64, Vec<Report>),
     /// The member with this ID is unreachable.
     Lost(u64),
     /// The current member list.
@@ -42,7 +42,7 @@ pub enum News {
 }
 
 /// A member's report of its own state at one point in time.
-pub struct Said {
+pub struct Report {
     /// A frame that contains only this member.
     pub frame: Frame,
     /// The incarnation number of the member's process.
@@ -51,7 +51,7 @@ pub struct Said {
 
 /// A subscription to all members, which ends on drop.
 pub struct Members {
-    news: Receiver<News>,
+    news: Receiver<Update>,
     _asking: JoinSet<()>,
 }
 
@@ -68,14 +68,14 @@ impl Members {
     }
 
     /// Waits for the next update.
-    pub async fn next(&mut self) -> News {
+    pub async fn next(&mut self) -> Update {
         let news = self.news.recv().await;
         news.expect("sender task should outlive the receiver")
     }
 }
 
 /// Polls the member list and keeps one report stream open to each member.
-async fn follow(mut endpoints: Vec<String>, connect: Connect, tell: Sender<News>) {
+async fn follow(mut endpoints: Vec<String>, connect: Connect, tell: Sender<Update>) {
     let mut listening = JoinSet::new();
     let mut known = BTreeMap::<u64, (Vec<String>, AbortHandle)>::new();
     let mut asked = None;
@@ -111,7 +111,7 @@ async fn follow(mut endpoints: Vec<String>, connect: Connect, tell: Sender<News>
                 (urls, listening.spawn(listen))
             });
         }
-        if tell.send(News::Members(members)).await.is_err() {
+        if tell.send(Update::Members(members)).await.is_err() {
             return;
         }
         tokio::time::sleep(LIST_INTERVAL).await;
@@ -124,7 +124,7 @@ async fn ask_first(
     connect: &Connect,
 ) -> Result<(Endpoints, Connected), ClientError> {
     let first = endpoints.iter().take(1).cloned().collect();
-    let endpoints = Endpoints::new(&connect(first))?.hurried(TIMEOUT);
+    let endpoints = Endpoints::new(&connect(first))?.with_timeout_cap(TIMEOUT);
     let server = endpoints.connect_to_any().await?;
     Ok((endpoints, server))
 }
@@ -141,11 +141,11 @@ async fn list(
 }
 
 /// Streams reports from one member, reconnecting as needed.
-async fn listen(id: u64, urls: Vec<String>, connect: Connect, tell: Sender<News>) {
+async fn listen(id: u64, urls: Vec<String>, connect: Connect, tell: Sender<Update>) {
     while !tell.is_closed() {
         // On failure, report the member as unreachable and retry.
         let _ = listen_once(id, &connect(urls.clone()), &tell).await;
-        let _ = tell.send(News::Lost(id)).await;
+        let _ = tell.send(Update::Lost(id)).await;
         tokio::time::sleep(PAUSE).await;
     }
 }
@@ -153,9 +153,9 @@ async fn listen(id: u64, urls: Vec<String>, connect: Connect, tell: Sender<News>
 async fn listen_once(
     id: u64,
     connection: &Connection,
-    tell: &Sender<News>,
+    tell: &Sender<Update>,
 ) -> Result<(), ClientError> {
-    let endpoints = Endpoints::new(connection)?.hurried(TIMEOUT);
+    let endpoints = Endpoints::new(connection)?.with_timeout_cap(TIMEOUT);
     let server = endpoints.connect_to_any().await?;
     let mut views = ViewsClient::new(server).max_decoding_message_size(PAST_BYTES_MAX);
     let mut views = views.watch(WatchViewsRequest {}).await?.into_inner();
@@ -163,19 +163,19 @@ async fn listen_once(
         let said = read(&view);
         let said =
             said.map_err(|error| Status::internal(format!("cannot decode view: {error}")))?;
-        if tell.send(News::Said(id, said)).await.is_err() {
+        if tell.send(Update::Report(id, said)).await.is_err() {
             break;
         }
     }
     Ok(())
 }
 
-fn read(view: &View) -> serde_json::Result<Vec<Said>> {
+fn read(view: &View) -> serde_json::Result<Vec<Report>> {
     let start = view.start;
     let frames = view.frames.iter().map(|frame| serde_json::from_str(frame));
     frames
         .map(|frame| {
-            Ok(Said {
+            Ok(Report {
                 frame: frame?,
                 start,
             })

@@ -1,6 +1,6 @@
 //! Collects the state of a running cluster from its members, for display in the dashboard.
 
-mod known;
+mod state;
 mod members;
 
 use std::collections::BTreeSet;
@@ -15,8 +15,8 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::client::Connection;
-use known::Known;
-use members::{Members, News, Said};
+use state::ClusterState;
+use members::{Members, Update, Report};
 
 /// The interval between frames.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -41,17 +41,17 @@ impl Drop for Followed {
 
 /// Starts following the cluster that `endpoints` belong to.
 ///
-/// `connect` is called for every new connection, because the user's token may expire. `retouch` can
+/// `connect` is called for every new connection, because the user's token may expire. `adjust` can
 /// modify each frame before it is published.
 pub fn follow(
     endpoints: Vec<String>,
     connect: impl Fn(Vec<String>) -> Connection + Send + Sync + 'static,
-    retouch: impl FnMut(&mut Frame) + Send + 'static,
+    adjust: impl FnMut(&mut Frame) + Send + 'static,
 ) -> Followed {
     let moments = Arc::new(Moments::keeping(PAST_MAX));
     let members = Members::ask(endpoints, Arc::new(connect));
     let (told_past, has_past) = watch::channel(false);
-    let task = tokio::spawn(tell(members, retouch, Arc::clone(&moments), told_past));
+    let task = tokio::spawn(tell(members, adjust, Arc::clone(&moments), told_past));
     Followed {
         moments,
         has_past,
@@ -72,14 +72,14 @@ impl Followed {
 
 async fn tell(
     mut members: Members,
-    mut retouch: impl FnMut(&mut Frame),
+    mut adjust: impl FnMut(&mut Frame),
     moments: Arc<Moments>,
     told_past: watch::Sender<bool>,
 ) {
-    let mut known = Known::default();
-    let mut tell = |known: &mut Known, time| {
+    let mut known = ClusterState::default();
+    let mut tell = |known: &mut ClusterState, time| {
         let mut frame = known.frame(time);
-        retouch(&mut frame);
+        adjust(&mut frame);
         frame
             .events
             .sort_by(|one, other| one.time.total_cmp(&other.time));
@@ -88,7 +88,7 @@ async fn tell(
     for said in past(&mut members, &mut known).await {
         // Member clocks may be ahead, so cap the time to keep later frames in order.
         let time = said.frame.time.min(now());
-        known.hear(said);
+        known.record(said);
         tell(&mut known, time);
     }
     told_past.send_replace(true);
@@ -103,7 +103,7 @@ async fn tell(
 }
 
 /// Returns the members' retained reports, sorted by time.
-async fn past(members: &mut Members, known: &mut Known) -> Vec<Said> {
+async fn past(members: &mut Members, known: &mut ClusterState) -> Vec<Report> {
     let deadline = Instant::now() + PAST_TIMEOUT;
     let mut past = Vec::new();
     let (mut awaited, mut answered) = (None::<BTreeSet<u64>>, BTreeSet::new());
@@ -111,14 +111,14 @@ async fn past(members: &mut Members, known: &mut Known) -> Vec<Said> {
         && let Ok(news) = timeout_at(deadline, members.next()).await
     {
         match &news {
-            News::Members(members) => {
+            Update::Members(members) => {
                 let reachable = members.iter().filter(|member| !member.client_ur_ls.is_empty());
                 awaited = Some(reachable.map(|member| member.id).collect());
             }
-            News::Said(id, _) | News::Lost(id) => drop(answered.insert(*id)),
+            Update::Report(id, _) | Update::Lost(id) => drop(answered.insert(*id)),
         }
         match news {
-            News::Said(_, said) => past.extend(said),
+            Update::Report(_, said) => past.extend(said),
             news => known.learn(news),
         }
     }

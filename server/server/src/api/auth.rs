@@ -43,7 +43,7 @@ impl Auth for Api {
         &self,
         request: Request<AuthStatusRequest>,
     ) -> Result<Response<AuthStatusResponse>, Status> {
-        let header = self.look(request).await?.0;
+        let header = self.sync_auth_state(request).await?.0;
         let auth = self.reader.auth();
         Ok(Response::new(AuthStatusResponse {
             header,
@@ -58,7 +58,7 @@ impl Auth for Api {
         request: Request<AuthenticateRequest>,
     ) -> Result<Response<AuthenticateResponse>, Status> {
         let connection = Connection::of(request.extensions()).clone();
-        let (header, AuthenticateRequest { name, password }) = self.look(request).await?;
+        let (header, AuthenticateRequest { name, password }) = self.sync_auth_state(request).await?;
         let auth = self.reader.auth();
         if !auth.enabled {
             return Err(refused(AuthRefusal::NotEnabled.into()));
@@ -108,7 +108,7 @@ impl Auth for Api {
         request: Request<AuthUserGetRequest>,
     ) -> Result<Response<AuthUserGetResponse>, Status> {
         let caller = caller(&request);
-        let (header, AuthUserGetRequest { name }) = self.look(request).await?;
+        let (header, AuthUserGetRequest { name }) = self.sync_auth_state(request).await?;
         let auth = self.reader.auth();
         if caller.user != name {
             self.check_root(&caller)?;
@@ -122,7 +122,7 @@ impl Auth for Api {
         &self,
         request: Request<AuthUserListRequest>,
     ) -> Result<Response<AuthUserListResponse>, Status> {
-        let header = self.look(request).await?.0;
+        let header = self.sync_auth_state(request).await?.0;
         let auth = self.reader.auth();
         let users = auth.users.iter().map(|user| user.name.clone()).collect();
         Ok(Response::new(AuthUserListResponse { header, users }))
@@ -134,7 +134,7 @@ impl Auth for Api {
         request: Request<AuthRoleGetRequest>,
     ) -> Result<Response<AuthRoleGetResponse>, Status> {
         let caller = caller(&request);
-        let (header, AuthRoleGetRequest { role }) = self.look(request).await?;
+        let (header, AuthRoleGetRequest { role }) = self.sync_auth_state(request).await?;
         let auth = self.reader.auth();
         let own = auth.user(&caller.user).map(|user| &user.roles[..]);
         if !own.unwrap_or_default().contains(&role) {
@@ -152,7 +152,7 @@ impl Auth for Api {
         &self,
         request: Request<AuthRoleListRequest>,
     ) -> Result<Response<AuthRoleListResponse>, Status> {
-        let header = self.look(request).await?.0;
+        let header = self.sync_auth_state(request).await?.0;
         let auth = self.reader.auth();
         let roles = auth.roles.iter().map(|role| role.name.clone()).collect();
         Ok(Response::new(AuthRoleListResponse { header, roles }))
@@ -226,7 +226,7 @@ impl Auth for Api {
 /// bcrypt ignores any bytes beyond this length.
 const PASSWORD_BYTES_MAX: usize = 72;
 /// A dummy hash that is verified in place of a missing one.
-const NOBODYS_HASH: &str = "$2b$10$CCCCCCCCCCCCCCCCCCCCC.mCQOkz4YgPIL04W6k.EvFi2dHVhh5US";
+const DUMMY_HASH: &str = "$2b$10$CCCCCCCCCCCCCCCCCCCCC.mCQOkz4YgPIL04W6k.EvFi2dHVhh5US";
 
 impl Api {
     /// Verifies a user's password and, on success, marks the connection as authenticated.
@@ -245,7 +245,7 @@ impl Api {
         // Verify a dummy hash for unknown users, so that timing does not reveal whether a user
         // exists.
         let hash = hash.filter(|hash| !hash.is_empty());
-        let (exists, hash) = (hash.is_some(), hash.unwrap_or_else(|| NOBODYS_HASH.into()));
+        let (exists, hash) = (hash.is_some(), hash.unwrap_or_else(|| DUMMY_HASH.into()));
         let verify = move || bcrypt::verify(password, &hash).unwrap_or(false);
         let is_user = self.work.passwords.run(connection.origin, verify).await? && exists;
         if is_user {
@@ -268,7 +268,7 @@ impl Api {
 
     /// Waits until this member's auth state is up to date, then returns a header and the request
     /// message.
-    async fn look<T>(&self, request: Request<T>) -> Result<(Option<ResponseHeader>, T), Status> {
+    async fn sync_auth_state<T>(&self, request: Request<T>) -> Result<(Option<ResponseHeader>, T), Status> {
         let message = self.admit(request)?;
         self.node.barrier().await?;
         Ok((Some(self.header(self.reader.revision())), message))
@@ -307,8 +307,8 @@ mod tests {
 
     /// An invalid hash would be rejected immediately, revealing that the user does not exist.
     #[test]
-    fn the_hash_for_unknown_users_takes_as_long_as_any_other() {
-        let is_right = bcrypt::verify("", NOBODYS_HASH);
+    fn dummy_hash_is_a_valid_bcrypt_hash() {
+        let is_right = bcrypt::verify("", DUMMY_HASH);
         assert!(matches!(is_right, Ok(false)), "{is_right:?}");
     }
 }

@@ -17,17 +17,17 @@ use crate::backup::file;
 use crate::store::StoreView;
 
 /// The stream of backup chunks.
-pub type Pieces = ReceiverStream<Result<SnapshotResponse, Status>>;
+pub type Chunks = ReceiverStream<Result<SnapshotResponse, Status>>;
 
 /// The maximum number of concurrent backups. Each occupies a blocking thread, which other clients'
 /// reads also need.
 pub const BACKUPS_MAX: usize = 4;
 /// How long a client may take to accept a chunk. Without a timeout, an unread backup would hold its
 /// thread and pin deleted data indefinitely.
-pub const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
-const PIECE_BYTES: usize = 64 << 10;
+pub const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+const CHUNK_BYTES: usize = 64 << 10;
 /// The number of chunks buffered ahead of the client.
-const PIECES_AHEAD: usize = 4;
+const CHUNKS_AHEAD: usize = 4;
 
 /// Generates a backup on a blocking thread. The thread ends when the client has received the
 /// backup, disconnects, or reads nothing for `patience`. `place` is one of the [`BACKUPS_MAX`]
@@ -37,8 +37,8 @@ pub fn pieces(
     header: ResponseHeader,
     place: OwnedSemaphorePermit,
     patience: Duration,
-) -> Pieces {
-    let (pieces, receiver) = channel(PIECES_AHEAD + 1);
+) -> Chunks {
+    let (pieces, receiver) = channel(CHUNKS_AHEAD + 1);
     // Reserve a slot for an error, so that the client cannot mistake a partial backup for a
     // complete one.
     let last = pieces.clone().try_reserve_owned();
@@ -66,12 +66,12 @@ fn send(
     pieces: &Sender<Piece>,
     patience: Duration,
 ) -> io::Result<()> {
-    let mut out = Cut {
+    let mut out = ChunkWriter {
         left: view.bytes(),
         header,
         pieces,
         patience,
-        buffer: BytesMut::with_capacity(PIECE_BYTES),
+        buffer: BytesMut::with_capacity(CHUNK_BYTES),
     };
     file::write(view, &mut out)?;
     // The last chunk is never empty, because a backup's size is never a multiple of the chunk size.
@@ -79,7 +79,7 @@ fn send(
 }
 
 /// A writer that splits its input into chunks.
-struct Cut<'a> {
+struct ChunkWriter<'a> {
     /// An estimate of the remaining bytes. It stays above zero until the last chunk, because some
     /// clients stop at zero.
     left: u64,
@@ -89,10 +89,10 @@ struct Cut<'a> {
     buffer: BytesMut,
 }
 
-impl Cut<'_> {
+impl ChunkWriter<'_> {
     fn send(&mut self, remaining_bytes: u64) -> io::Result<()> {
         let blob = self.buffer.split().freeze();
-        self.buffer.reserve(PIECE_BYTES);
+        self.buffer.reserve(CHUNK_BYTES);
         let piece = SnapshotResponse {
             header: Some(self.header),
             remaining_bytes,
@@ -108,12 +108,12 @@ impl Cut<'_> {
     }
 }
 
-impl Write for Cut<'_> {
+impl Write for ChunkWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(PIECE_BYTES - self.buffer.len());
+        let taken = bytes.len().min(CHUNK_BYTES - self.buffer.len());
         self.buffer.extend_from_slice(&bytes[..taken]);
-        if self.buffer.len() == PIECE_BYTES {
-            self.left = self.left.saturating_sub(PIECE_BYTES as u64).max(1);
+        if self.buffer.len() == CHUNK_BYTES {
+            self.left = self.left.saturating_sub(CHUNK_BYTES as u64).max(1);
             self.send(self.left)?;
         }
         Ok(taken)
@@ -138,11 +138,11 @@ mod tests {
     use crate::store::{Store, encode};
 
     #[tokio::test]
-    async fn a_backup_that_nobody_reads_ends_and_doesnt_look_whole() {
+    async fn unread_backup_times_out_with_an_error() {
         let mut store = Store::in_memory().expect("in-memory store should not fail");
         let put = encode(Kind::Put(PutRequest {
             key: "key".into(),
-            value: vec![b'x'; 2 * PIECES_AHEAD * PIECE_BYTES].into(),
+            value: vec![b'x'; 2 * CHUNKS_AHEAD * CHUNK_BYTES].into(),
             ..PutRequest::default()
         }));
         let position = Position::new(1, 1);

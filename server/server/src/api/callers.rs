@@ -13,7 +13,7 @@ use super::tokens::Claims;
 use crate::command::{Auth, Caller};
 use crate::port::connections::Connection;
 use crate::status::refused;
-use crate::store::{AuthRefusal, Wanted};
+use crate::store::{AuthRefusal, EventFilter};
 
 /// The callers that may use a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +120,7 @@ impl Api {
 
     /// Marks the connection as authenticated if this request has valid credentials or
     /// authentication is disabled.
-    pub(super) fn note_login(&self, request: &Parts) {
+    pub(super) fn update_login(&self, request: &Parts) {
         let login = &Connection::of(&request.extensions).login;
         if !login.is_anonymous() {
             return;
@@ -164,7 +164,7 @@ impl Api {
     ///
     /// Returns an error if the credentials are no longer valid or the user may not read the entire
     /// range.
-    pub fn permit_watch(&self, credentials: &Credentials, wanted: &Wanted) -> Result<(), Status> {
+    pub fn permit_watch(&self, credentials: &Credentials, wanted: &EventFilter) -> Result<(), Status> {
         let auth = self.reader.auth();
         if !auth.enabled {
             return Ok(());

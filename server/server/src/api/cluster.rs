@@ -28,8 +28,8 @@ impl Cluster for Api {
     ) -> Result<Response<MemberAddResponse>, Status> {
         let request = self.admit(request)?;
         let part = match request.is_learner {
-            true => Part::Learner,
-            false => Part::Voter,
+            true => NewMemberRole::Learner,
+            false => NewMemberRole::Voter,
         };
         let added = self.add(&request.peer_ur_ls, part).await?;
         Ok(Response::new(added))
@@ -107,7 +107,7 @@ impl Cluster for Api {
 }
 
 /// The role of a new member.
-pub(super) enum Part {
+pub(super) enum NewMemberRole {
     Voter,
     Learner,
     /// A witness and its name, which it cannot publish itself.
@@ -118,7 +118,7 @@ impl Api {
     pub(super) async fn add(
         &self,
         peer_urls: &[String],
-        part: Part,
+        part: NewMemberRole,
     ) -> Result<MemberAddResponse, Status> {
         let peer = self.peer_url(peer_urls)?;
         let id = config::replica_id(&peer.url);
@@ -129,17 +129,17 @@ impl Api {
         }
         let learners = before.members.iter().filter(|member| only_learns(member)).count();
         match part {
-            Part::Learner if learners >= self.access.learners_max => {
+            NewMemberRole::Learner if learners >= self.access.learners_max => {
                 return Err(status::too_many_learners());
             }
-            Part::Learner => {}
-            Part::Voter | Part::Witness(_) => self.check_addition(&before).await?,
+            NewMemberRole::Learner => {}
+            NewMemberRole::Voter | NewMemberRole::Witness(_) => self.check_addition(&before).await?,
         }
         let change = MemberChange::new();
         let (name, change) = match &part {
-            Part::Voter => ("", change.add(id, peer.address)),
-            Part::Learner => ("", change.add_learner(id, peer.address)),
-            Part::Witness(name) => (&name[..], change.add_witness(id, peer.address)),
+            NewMemberRole::Voter => ("", change.add(id, peer.address)),
+            NewMemberRole::Learner => ("", change.add_learner(id, peer.address)),
+            NewMemberRole::Witness(name) => (&name[..], change.add_witness(id, peer.address)),
         };
         self.begin_as(id, name).await?;
         self.node.change_members(change.once_committed()).await?;
@@ -149,7 +149,7 @@ impl Api {
         Ok(MemberAddResponse {
             header: self.header_of_members(),
             member: added.map(|added| Member {
-                is_learner: matches!(part, Part::Learner),
+                is_learner: matches!(part, NewMemberRole::Learner),
                 ..added.clone()
             }),
             members,

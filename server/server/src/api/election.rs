@@ -16,11 +16,11 @@ use tonic::{Request, Response, Status};
 
 use super::callers::caller;
 use super::kv::connection;
-use super::queue::{Place, created_at, oldest, op};
-use super::{Api, asks_for_leader};
+use super::wait_queue::{QueueTicket, created_at, oldest, op};
+use super::{Api, requires_leader};
 use crate::command::Caller;
 use crate::status::refused;
-use crate::store::Wanted;
+use crate::store::EventFilter;
 use crate::watch::Follow;
 
 /// The Election service. Its streams outlive the requests that open them, and clients may cancel
@@ -35,7 +35,7 @@ impl Election for Elections {
     ) -> Result<Response<CampaignResponse>, Status> {
         let caller = caller(&request);
         let CampaignRequest { name, lease, value } = self.0.admit(request)?;
-        let place = Place::enter(&self.0, caller.clone(), &name, lease, value.clone()).await?;
+        let place = QueueTicket::enter(&self.0, caller.clone(), &name, lease, value.clone()).await?;
         let leader = LeaderKey {
             name: name.clone(),
             key: place.key.clone(),
@@ -94,7 +94,7 @@ impl Election for Elections {
         let ending = self
             .0
             .endings
-            .next(asks_for_leader(request.metadata().as_ref()));
+            .next(requires_leader(request.metadata().as_ref()));
         let caller = caller(&request);
         let name = self.0.admit(request)?.name;
         self.0.node.barrier().await?;
@@ -161,14 +161,14 @@ impl Api {
         'leaders: loop {
             let (leader, revision) = self.find(oldest(name)).await?;
             let Some(leader) = leader else {
-                let anybody = Wanted {
+                let anybody = EventFilter {
                     deletions: false,
                     ..queue(name)
                 };
                 Follow::new(&self.hub, anybody, revision + 1).next().await?;
                 continue;
             };
-            let mut follow = Follow::new(&self.hub, Wanted::key(leader.key.clone()), revision + 1);
+            let mut follow = Follow::new(&self.hub, EventFilter::key(leader.key.clone()), revision + 1);
             self.show(leader, revision, answers).await;
             // Follow the leader's key until it is deleted. If the next event has been compacted,
             // look up the leader again.
@@ -200,11 +200,11 @@ impl Api {
 }
 
 /// Returns a filter for the keys of all candidates.
-fn queue(name: &[u8]) -> Wanted {
+fn queue(name: &[u8]) -> EventFilter {
     let oldest = oldest(name);
-    Wanted {
+    EventFilter {
         range_end: oldest.range_end,
-        ..Wanted::key(oldest.key)
+        ..EventFilter::key(oldest.key)
     }
 }
 

@@ -13,12 +13,12 @@ use serde_json::json;
 use tonic::Status;
 
 use super::dispatch::Routers;
-use super::measure::Calls;
+use super::request_metrics::Calls;
 use super::witness::Witness;
 use super::{Api, gateway, health, large_txn, vars};
 use crate::metrics::Metrics;
 use crate::port::connections::Connection;
-use crate::port::unread;
+use crate::port::response_memory;
 use crate::work::Queue;
 
 /// Adds the monitoring endpoints, the JSON gateway and the fallbacks to the gRPC router.
@@ -26,7 +26,7 @@ pub fn add(router: Router, api: Arc<Api>) -> Routers {
     let pages = watched_pages(Arc::clone(&api));
     let calls = Calls::new(&api.metrics.calls, api.traces.clone());
     let services = router.fallback(missing);
-    let way = Way {
+    let way = MiddlewareState {
         api: Arc::clone(&api),
         calls,
     };
@@ -45,18 +45,18 @@ pub fn add(router: Router, api: Arc<Api>) -> Routers {
 
 /// The state of the request middleware.
 #[derive(Clone)]
-struct Way {
+struct MiddlewareState {
     api: Arc<Api>,
     calls: Arc<Calls>,
 }
 
 /// Middleware that measures and authorizes a request. It is a single layer, because each layer
 /// clones all inner layers for every request.
-async fn pass(State(way): State<Way>, request: Request, next: Next) -> Response {
-    let Way { api, calls } = way;
+async fn pass(State(way): State<MiddlewareState>, request: Request, next: Next) -> Response {
+    let MiddlewareState { api, calls } = way;
     let answer = async |request: Request| {
         let (mut head, body) = request.into_parts();
-        match api.let_pass(&head).await {
+        match api.authorize(&head).await {
             Ok(caller) => head.extensions.insert(caller),
             Err(status) => return status.into_http(),
         };
@@ -70,8 +70,8 @@ async fn pass(State(way): State<Way>, request: Request, next: Next) -> Response 
     calls.measure(request, answer).await
 }
 
-async fn pass_and_hold(way: State<Way>, request: Request, next: Next) -> Response {
-    unread::hold(pass(way, request, next).await)
+async fn pass_and_hold(way: State<MiddlewareState>, request: Request, next: Next) -> Response {
+    response_memory::hold(pass(way, request, next).await)
 }
 
 /// Returns the monitoring endpoints.
@@ -110,7 +110,7 @@ fn metrics_page<S: Send + Sync + 'static>(
 }
 
 async fn hold(request: Request, next: Next) -> Response {
-    unread::hold(next.run(request).await)
+    response_memory::hold(next.run(request).await)
 }
 
 /// Adds a witness's monitoring endpoints and JSON gateway. Data requests get an error that refers

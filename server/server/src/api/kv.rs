@@ -14,7 +14,7 @@ use super::callers::caller;
 use super::{Api, range_stream};
 use crate::command::command::Kind;
 use crate::port::connections::Connection;
-use crate::port::unread::{self, MemoryPermit, SMALL_BYTES_MAX};
+use crate::port::response_memory::{self, MemoryPermit, SMALL_BYTES_MAX};
 use crate::status::{self, refused};
 use crate::store::{self, Answer, Page, Reader, Refusal};
 
@@ -33,7 +33,7 @@ impl Kv for Api {
         let is_small =
             request.range_end.is_empty() && self.reader.weigh(&request) <= SMALL_BYTES_MAX;
         let (permit, (page, revision)) = if is_small {
-            let permit = connection.unread.take_for_keys(unread::key_kib(true)).await;
+            let permit = connection.unread.take_for_keys(response_memory::key_kib(true)).await;
             let read = self.reader.range_for(&caller, &request);
             (permit, read.map_err(refused)?)
         } else {
@@ -57,7 +57,7 @@ impl Kv for Api {
         }))
     }
 
-    type RangeStreamStream = range_stream::Pieces;
+    type RangeStreamStream = range_stream::Chunks;
 
     async fn range_stream(
         &self,
@@ -75,7 +75,7 @@ impl Kv for Api {
             self.node.barrier().await?;
         }
         // Only one chunk is in memory at a time, but its last key can be as large as a message.
-        let piece_bytes = store::PIECE_BYTES + self.message_bytes_max;
+        let piece_bytes = store::CHUNK_BYTES + self.message_bytes_max;
         let permit = connection
             .unread
             .take(piece_bytes as u64)
@@ -92,7 +92,7 @@ impl Kv for Api {
         let (connection, caller) = (connection(&request), caller(&request));
         let request = self.admit(request)?;
         store::check_put(&request).map_err(refused)?;
-        let kib = unread::key_kib(request.prev_kv);
+        let kib = response_memory::key_kib(request.prev_kv);
         match self
             .write(&connection, caller, Kind::Put(request), Some(kib))
             .await?
@@ -112,7 +112,7 @@ impl Kv for Api {
         let (connection, caller) = (connection(&request), caller(&request));
         let request = self.admit(request)?;
         store::check_delete_range(&request).map_err(refused)?;
-        let kib = unread::range_kib(request.prev_kv, &request.range_end);
+        let kib = response_memory::range_kib(request.prev_kv, &request.range_end);
         let command = Kind::DeleteRange(request);
         match self.write(&connection, caller, command, kib).await? {
             (permit, Answer::DeleteRange(response)) => {
@@ -134,11 +134,11 @@ impl Kv for Api {
             self.reader.permit_txn(&caller, &request).map_err(refused)?;
             let is_long = self.reader.is_long_txn(&request);
             let weighed = request.clone();
-            let weigh = move |reader: &Reader| reader.weigh_txn(&weighed);
+            let weigh = move |reader: &Reader| reader.estimate_txn_bytes(&weighed);
             let read = move |reader: &Reader| reader.txn(&caller, &request);
             self.read(&connection, is_long, weigh, read).await?
         } else {
-            let kib = unread::txn_kib(&request);
+            let kib = response_memory::txn_kib(&request);
             match self
                 .write(&connection, caller, Kind::Txn(request), kib)
                 .await?

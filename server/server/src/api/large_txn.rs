@@ -17,7 +17,7 @@ use tonic::Status;
 
 use super::Api;
 use crate::port::connections::Connection;
-use crate::port::unfinished::GRPC_HEADER_BYTES;
+use crate::port::request_memory::GRPC_HEADER_BYTES;
 use crate::status::timed_out;
 
 /// The path of the `Txn` method.
@@ -106,10 +106,10 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::api::queue::op;
+    use crate::api::wait_queue::op;
 
     #[test]
-    fn operations_make_a_transaction_large_and_values_do_not() {
+    fn size_depends_on_operations_not_values() {
         let put = op(Op::RequestPut(PutRequest {
             value: vec![2; 500].into(),
             ..PutRequest::default()

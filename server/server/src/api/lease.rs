@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::callers::caller;
 use super::kv::connection;
-use super::{Api, asks_for_leader, random};
+use super::{Api, requires_leader, random};
 use crate::command::Caller;
 use crate::command::command::Kind;
 use crate::status::refused;
@@ -63,7 +63,7 @@ impl Lease for Leases {
         let ending = self
             .0
             .endings
-            .next(asks_for_leader(request.metadata().as_ref()));
+            .next(requires_leader(request.metadata().as_ref()));
         let requests = self.0.admit(request)?;
         let (answers, receiver) = channel(1);
         let api = Arc::clone(&self.0);
@@ -123,7 +123,7 @@ impl Lease for Leases {
         let is_long = self.0.reader.has_many_leases();
         let listed = self
             .0
-            .read(&connection, is_long, Reader::weigh_leases, list);
+            .read(&connection, is_long, Reader::estimate_lease_list_bytes, list);
         let (permit, ids) = listed.await?;
         let ids = ids.into_iter();
         Ok(permit.until_read(LeaseLeasesResponse {

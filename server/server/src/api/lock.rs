@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 
 use super::Api;
 use super::callers::caller;
-use super::queue::Place;
+use super::wait_queue::QueueTicket;
 use crate::command::command::Kind;
 use crate::status::refused;
 use crate::store::{self, Answer};
@@ -23,7 +23,7 @@ impl Lock for Locks {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let caller = caller(&request);
         let LockRequest { name, lease } = self.0.admit(request)?;
-        let place = Place::enter(&self.0, caller, &name, lease, Bytes::new()).await?;
+        let place = QueueTicket::enter(&self.0, caller, &name, lease, Bytes::new()).await?;
         place.wait(&name).await?;
         let own = RangeRequest {
             key: place.key.clone(),

@@ -34,15 +34,15 @@ impl Maintenance for Api {
     ) -> Result<Response<StatusResponse>, Status> {
         let status = self.node.status();
         let header = self.header(self.reader.revision());
-        let mut standing = standing(&status, header);
+        let mut common_status = common_status(&status, header);
         if self.is_out_of_space() {
             let alarm = format!("memberID:{} alarm:NOSPACE", self.id.0);
-            standing.errors.push(alarm);
+            common_status.errors.push(alarm);
         }
         // The status is broadly accessible, so the object store and its error appear only in the
         // log.
         if let Some(since) = self.archive_status().behind_since {
-            standing.errors.push(format!(
+            common_status.errors.push(format!(
                 "the archive has been lagging since {}; see this member's log for the cause",
                 Utc(since)
             ));
@@ -54,7 +54,7 @@ impl Maintenance for Api {
             db_size_quota: signed(self.quota_bytes),
             storage_version: ETCD_VERSION.to_owned(),
             downgrade_info: Some(DowngradeInfo::default()),
-            ..standing
+            ..common_status
         }))
     }
 
@@ -147,7 +147,7 @@ impl Maintenance for Api {
         }))
     }
 
-    type SnapshotStream = backup::Pieces;
+    type SnapshotStream = backup::Chunks;
 
     /// Streams a backup of this member's applied state, so that it works even when the cluster is
     /// unavailable.
@@ -159,7 +159,7 @@ impl Maintenance for Api {
         let place = place.expect("semaphore should never be closed");
         let view = self.reader.view().map_err(backup::unreadable)?;
         let header = self.header(view.revision());
-        let pieces = backup::pieces(view, header, place, backup::PIECE_TIMEOUT);
+        let pieces = backup::pieces(view, header, place, backup::CHUNK_TIMEOUT);
         Ok(Response::new(pieces))
     }
 
@@ -221,7 +221,7 @@ fn check_downgrade(version: &str) -> Result<(), Status> {
 }
 
 /// Returns the status fields that full members and witnesses have in common.
-pub(super) fn standing(
+pub(super) fn common_status(
     status: &little_raft::status::Status,
     header: ResponseHeader,
 ) -> StatusResponse {

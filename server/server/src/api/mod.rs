@@ -6,7 +6,7 @@ mod callers;
 mod cluster;
 pub mod dispatch;
 mod election;
-mod endings;
+mod termination;
 mod gateway;
 mod health;
 mod http;
@@ -15,10 +15,10 @@ mod large_txn;
 mod lease;
 mod lock;
 mod maintenance;
-mod measure;
+mod request_metrics;
 mod members;
-mod newest;
-mod queue;
+mod admission;
+mod wait_queue;
 mod quota;
 mod random;
 mod range_stream;
@@ -59,7 +59,7 @@ use tokio::sync::Semaphore;
 use tonic::{Request, Status};
 
 pub use backup::BACKUPS_MAX;
-pub use endings::Endings;
+pub use termination::Terminator;
 pub use tokens::{Jwt, JwtError, Simple, Tokens};
 
 use crate::command::MemberAttributes;
@@ -113,7 +113,7 @@ pub struct Api {
     /// The watch hub.
     pub hub: Arc<Hub>,
     /// The termination signal for long-running requests.
-    pub endings: Endings,
+    pub endings: Terminator,
     /// This member's ID.
     pub id: ReplicaId,
     /// The TLS configuration for peer traffic, if enabled.
@@ -170,7 +170,7 @@ impl Api {
         }
         let witnesses = WitnessesServer::from_arc(Arc::clone(&self));
         router = router.route_service("/little_raft_group.Witnesses/Add", witnesses);
-        let views = ViewsServer::new(views::Watched::new(&self.views, Some(self.reader.clone())));
+        let views = ViewsServer::new(views::ViewsService::new(&self.views, Some(self.reader.clone())));
         router = router.route_service("/little_raft_group.Views/Watch", views);
         for method in ["Add", "Remove", "Update", "List", "Promote"] {
             let path = format!("/etcdserverpb.Cluster/Member{method}");
@@ -250,14 +250,14 @@ impl Api {
 
     /// Rejects a request immediately if the client requires a leader and there is none.
     fn check_leader(&self, headers: &HeaderMap) -> Result<(), Status> {
-        match asks_for_leader(headers) && self.node.status().leader.is_none() {
+        match requires_leader(headers) && self.node.status().leader.is_none() {
             true => Err(status::no_leader()),
             false => Ok(()),
         }
     }
 }
 
-fn asks_for_leader(headers: &HeaderMap) -> bool {
+fn requires_leader(headers: &HeaderMap) -> bool {
     headers
         .get("hasleader")
         .is_some_and(|value| value == "true")

@@ -12,10 +12,10 @@ use crate::store::RangeStream;
 use crate::work::{Origin, Work};
 
 /// The stream of range chunks.
-pub type Pieces = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
+pub type Chunks = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
 /// Returns a stream that contains the entire range in one chunk.
-pub fn whole(range: RangeResponse) -> Pieces {
+pub fn whole(range: RangeResponse) -> Chunks {
     let range_response = Some(range);
     Box::pin(once(async { Ok(RangeStreamResponse { range_response }) }))
 }
@@ -26,7 +26,7 @@ pub fn pieces(
     header: ResponseHeader,
     work: Arc<Work>,
     origin: Origin,
-) -> Pieces {
+) -> Chunks {
     Box::pin(unfold(Some((range, work)), move |rest| async move {
         let (mut range, work) = rest?;
         let is_long = range.is_long();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use little_raft::cluster::{Member, ReplicaId, Role};
-use little_raft::internals::who_listens;
+use little_raft::internals::identify_peer;
 use little_raft::status::Status as ReplicaStatus;
 use tonic::Status;
 
@@ -68,7 +68,7 @@ impl Api {
             let (id, address, own) = (member.id, member.address.clone(), self.id);
             let tls = self.peer_tls.clone();
             asked.spawn_blocking(move || {
-                let listens = || who_listens(&address, PROBE_TIMEOUT, tls.as_ref());
+                let listens = || identify_peer(&address, PROBE_TIMEOUT, tls.as_ref());
                 let lives = id == own || listens() == Some(id);
                 lives.then_some(id)
             });

@@ -50,7 +50,7 @@ impl Api {
         TimingResponse {
             heartbeat_ns: nanos(timing.heartbeat),
             election_ns: nanos(timing.election),
-            agreed: status.group_timing.is_some(),
+            agreed: status.cluster_timing.is_some(),
         }
     }
 }

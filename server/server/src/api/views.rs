@@ -20,7 +20,7 @@ use crate::views::Views;
 const STREAMS_MAX: usize = 64;
 
 /// The Views service.
-pub struct Watched {
+pub struct ViewsService {
     /// The source of the frames.
     views: Arc<Views>,
     /// The store, for checking the auth state. `None` on a witness.
@@ -28,7 +28,7 @@ pub struct Watched {
     streams: Arc<Semaphore>,
 }
 
-impl Watched {
+impl ViewsService {
     /// Creates the service. A witness has no `reader`.
     pub fn new(views: &Arc<Views>, reader: Option<Reader>) -> Self {
         Self {
@@ -40,7 +40,7 @@ impl Watched {
 }
 
 #[tonic::async_trait]
-impl views_server::Views for Watched {
+impl views_server::Views for ViewsService {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<View, Status>> + Send>>;
 
     async fn watch(
@@ -59,8 +59,8 @@ impl views_server::Views for Watched {
         });
         Ok(Response::new(match self.reader.clone() {
             Some(reader) => {
-                let begun = Rights::of(&reader.auth());
-                Box::pin(until_rights_change(views, reader, begun))
+                let begun = AuthVersion::of(&reader.auth());
+                Box::pin(until_auth_changes(views, reader, begun))
             }
             None => Box::pin(views),
         }))
@@ -69,9 +69,9 @@ impl views_server::Views for Watched {
 
 /// A version of the auth state, used to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rights(bool, u64);
+pub struct AuthVersion(bool, u64);
 
-impl Rights {
+impl AuthVersion {
     /// Returns the current version.
     pub fn of(auth: &Auth) -> Self {
         Self(auth.enabled, auth.revision)
@@ -80,12 +80,12 @@ impl Rights {
 
 /// Ends a stream when the auth state differs from `begun`. Clients that are still authorized
 /// reconnect.
-pub fn until_rights_change<S: Stream>(
+pub fn until_auth_changes<S: Stream>(
     stream: S,
     reader: Reader,
-    begun: Rights,
+    begun: AuthVersion,
 ) -> impl Stream<Item = S::Item> + use<S> {
-    stream.take_while(move |_| future::ready(Rights::of(&reader.auth()) == begun))
+    stream.take_while(move |_| future::ready(AuthVersion::of(&reader.auth()) == begun))
 }
 
 fn view(frames: &[Arc<Frame>], start: u64) -> Result<View, Status> {

@@ -7,8 +7,8 @@ use little_raft_api::etcdserverpb::watch_server::Watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::callers::Credentials;
-use super::{Api, asks_for_leader};
-use crate::store::Wanted;
+use super::{Api, requires_leader};
+use crate::store::EventFilter;
 use crate::watch::{Answers, Stream};
 
 /// The Watch service. Its streams outlive the requests that open them.
@@ -22,12 +22,12 @@ impl Watch for Watches {
         &self,
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Answers>, Status> {
-        let needs_leader = asks_for_leader(request.metadata().as_ref());
+        let needs_leader = requires_leader(request.metadata().as_ref());
         let ending = Box::pin(self.0.endings.next(needs_leader));
         let credentials = Credentials::of(request.metadata().as_ref(), request.extensions());
         let requests = self.0.admit(request)?;
         let api = Arc::clone(&self.0);
-        let permit = Box::new(move |wanted: &Wanted| api.permit_watch(&credentials, wanted));
+        let permit = Box::new(move |wanted: &EventFilter| api.permit_watch(&credentials, wanted));
         let api = Arc::clone(&self.0);
         let header = Box::new(move |revision| api.header(revision));
         let hub = Arc::clone(&self.0.hub);

@@ -17,8 +17,8 @@ use little_raft_api::group::views_server::ViewsServer;
 use tonic::{Request, Response, Status};
 
 use super::dispatch::Routers;
-use super::maintenance::standing;
-use super::views::Watched;
+use super::maintenance::common_status;
+use super::views::ViewsService;
 use super::{backup, http};
 use crate::metrics::Metrics;
 use crate::views::Views;
@@ -50,7 +50,7 @@ impl Maintenance for Witness {
         };
         Ok(Response::new(StatusResponse {
             is_witness: true,
-            ..standing(&status, header)
+            ..common_status(&status, header)
         }))
     }
 
@@ -61,7 +61,7 @@ impl Maintenance for Witness {
         Err(self.no_data())
     }
 
-    type SnapshotStream = backup::Pieces;
+    type SnapshotStream = backup::Chunks;
 
     async fn snapshot(
         &self,
@@ -107,7 +107,7 @@ impl Witness {
     /// Returns the routers for all services and HTTP endpoints.
     pub fn routers(self: Arc<Self>) -> Routers {
         let maintenance = MaintenanceServer::from_arc(Arc::clone(&self));
-        let views = ViewsServer::new(Watched::new(&self.views, None));
+        let views = ViewsServer::new(ViewsService::new(&self.views, None));
         let router = Router::new()
             .route_service("/etcdserverpb.Maintenance/Status", maintenance)
             .route_service("/little_raft_group.Views/Watch", views);

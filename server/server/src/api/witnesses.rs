@@ -6,7 +6,7 @@ use little_raft_api::group::witnesses_server::Witnesses;
 use tonic::{Request, Response, Status};
 
 use super::Api;
-use super::cluster::Part;
+use super::cluster::NewMemberRole;
 use crate::status;
 
 #[tonic::async_trait]
@@ -19,7 +19,7 @@ impl Witnesses for Api {
         if name.is_empty() {
             return Err(status::unnamed_witness());
         }
-        let added = Api::add(self, &peer_urls, Part::Witness(name)).await?;
+        let added = Api::add(self, &peer_urls, NewMemberRole::Witness(name)).await?;
         Ok(Response::new(added))
     }
 }

@@ -10,7 +10,7 @@ use super::Api;
 use crate::command::Caller;
 use crate::command::command::Kind;
 use crate::port::connections::Connection;
-use crate::port::unread::{MemoryPermit, SMALL_BYTES_MAX};
+use crate::port::response_memory::{MemoryPermit, SMALL_BYTES_MAX};
 use crate::status::{self, refused};
 use crate::store::{Answer, Reader};
 use crate::traces::in_this_call;
@@ -33,12 +33,12 @@ impl Api {
         self.permit(&caller, &command).await?;
         self.check_quota(self.reader.cost(&command))?;
         let is_long = self.reader.is_long_command(&command);
-        let is_small = || !is_long && self.reader.weigh_command(&command) <= SMALL_BYTES_MAX;
+        let is_small = || !is_long && self.reader.estimate_command_bytes(&command) <= SMALL_BYTES_MAX;
         let permit = match kib.filter(|kib| *kib == 0 || is_small()) {
             Some(kib) => connection.unread.take_for_keys(kib).await,
             None => {
                 let weighed = command.clone();
-                let weigh = move |reader: &Reader| reader.weigh_command(&weighed);
+                let weigh = move |reader: &Reader| reader.estimate_command_bytes(&weighed);
                 self.read(connection, is_long, weigh, |_| Ok(())).await?.0
             }
         };

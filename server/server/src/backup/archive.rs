@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
 use little_raft_archive::args::KeyArgs;
-use little_raft_archive::{Archive, HistoryId, time};
+use little_raft_archive::{Archive, TimelineId, time};
 use little_raft_cli::client::{ClientError, Connection, GetArgs, print_range};
 
 use super::command::{print, show_warnings};
@@ -35,7 +35,7 @@ pub enum ArchiveCommand {
         since: SystemTime,
         /// Timeline to search; required if it is ambiguous.
         #[arg(long, value_name = "ID")]
-        from_history: Option<HistoryId>,
+        from_timeline: Option<TimelineId>,
         /// The archive.
         #[command(flatten)]
         archive: UrlArgs,
@@ -70,7 +70,7 @@ pub struct UrlArgs {
 /// # Errors
 ///
 /// Returns an error if the command fails.
-pub fn look(connection: &Connection, command: ArchiveCommand) -> Result<(), SnapshotError> {
+pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), SnapshotError> {
     show_warnings();
     match command {
         ArchiveCommand::List {
@@ -86,13 +86,13 @@ pub fn look(connection: &Connection, command: ArchiveCommand) -> Result<(), Snap
         }
         ArchiveCommand::Deletions {
             since,
-            from_history,
+            from_timeline,
             archive,
             key,
         } => {
             let archive = key.open(&archive.archive_url).map_err(PastError::from)?;
             print(&deletions::list(
-                from_history.into_iter().fold(archive, Archive::in_history),
+                from_timeline.into_iter().fold(archive, Archive::in_timeline),
                 since,
             )?)
         }

@@ -133,7 +133,7 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     let finish = || {
         out.sync_all()?;
         let backup = check(&part)?;
-        if args.format == BackupFormat::Etcd && !backup.is_etcds() {
+        if args.format == BackupFormat::Etcd && !backup.is_etcd_format() {
             convert(backup, &part)?;
         }
         data_dir::rename(&part, &args.file)
@@ -204,9 +204,9 @@ fn restored(restored: &Restored) -> String {
     let (next, note) = match origin {
         Origin::Backup => (same_file, ""),
         Origin::Etcd => (same_file, REVISIONS_CONTINUE),
-        Origin::Archive { moment, history } => {
-            let how = match history {
-                Some(history) => format!("`--history {history}` instead of a point in time"),
+        Origin::Archive { moment, timeline } => {
+            let how = match timeline {
+                Some(timeline) => format!("`--timeline {timeline}` instead of a point in time"),
                 None => {
                     "--read-only and the same point in time. All members must print the same \
                      cluster ID"

@@ -14,7 +14,7 @@ use little_raft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine, Stager,
 };
 use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, Moment, WallClock, WorkDir};
+use little_raft_archive::{Archive, RecoveryTarget, WallClock, WorkDir};
 use little_raft_cli::progress;
 use prost::Message;
 
@@ -26,7 +26,7 @@ use crate::command::command::Kind;
 use crate::store::{Store, StoreView};
 
 /// A store wrapper that records deletions.
-struct Watched {
+struct DeletionTracker {
     store: Store,
     since: SystemTime,
     clock: WallClock,
@@ -39,23 +39,23 @@ pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, PastEr
     let _sign = progress::busy("replaying");
     let clock = archive.wall_clock()?;
     let new = || {
-        Ok(Watched {
+        Ok(DeletionTracker {
             store: empty_store(&dir)?,
             since,
             clock: clock.clone(),
             bursts: Bursts::default(),
         })
     };
-    let past = archive.since(since).replay(new, Moment::Newest)?;
+    let past = archive.since(since).replay(new, RecoveryTarget::Newest)?;
     let bursts = past.machine().bursts.clone().finish();
-    let (from, to, history) = (
+    let (from, to, timeline) = (
         Utc(past.replayed_since().max(since)),
         Utc(past.time),
-        past.history,
+        past.timeline,
     );
     let mut text = match bursts.len() {
-        0 => format!("timeline {history} has no deletions from {from} to {to}\n"),
-        _ => format!("largest deletions on timeline {history} from {from} to {to}:\n"),
+        0 => format!("timeline {timeline} has no deletions from {from} to {to}\n"),
+        _ => format!("largest deletions on timeline {timeline} from {from} to {to}:\n"),
     };
     text.extend(bursts.iter().map(describe));
     Ok(text)
@@ -86,7 +86,7 @@ fn cause(command: Bytes) -> Cause {
     }
 }
 
-impl RawStateMachine for Watched {
+impl RawStateMachine for DeletionTracker {
     type Kind = Durable;
     type Command = Bytes;
     type Response = ();
@@ -119,7 +119,7 @@ impl RawStateMachine for Watched {
     }
 }
 
-impl DurableStateMachine for Watched {
+impl DurableStateMachine for DeletionTracker {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         self.store.commit(upto, library)
     }

@@ -81,15 +81,15 @@ impl Backup {
     pub fn open(args: &BackupArgs) -> io::Result<Self> {
         let mut file = File::open(&args.file)?;
         let bytes = file.metadata()?.len();
-        let is_etcds = etcd::Snapshot::is_in(&file)?;
+        let is_etcd_format = etcd::Snapshot::is_in(&file)?;
         let has_hash = bytes % BLOCK_BYTES == HASH_BYTES;
         match has_hash {
-            _ if args.skip_hash_check && is_etcds => {}
+            _ if args.skip_hash_check && is_etcd_format => {}
             true => check_hash(&mut file, bytes)?,
-            false if is_etcds && bytes % BLOCK_BYTES == 0 => return Err(damaged(NO_HASH)),
+            false if is_etcd_format && bytes % BLOCK_BYTES == 0 => return Err(damaged(NO_HASH)),
             false => return Err(damaged("not a backup, or truncated")),
         }
-        let (summary, format) = if is_etcds {
+        let (summary, format) = if is_etcd_format {
             let hash_bytes = if has_hash { HASH_BYTES } else { 0 };
             let snapshot = etcd::Snapshot::open(file, bytes - hash_bytes)?;
             (snapshot.summary(), Format::Etcd(snapshot.into()))
@@ -103,7 +103,7 @@ impl Backup {
     }
 
     /// Returns whether the backup is an etcd snapshot.
-    pub fn is_etcds(&self) -> bool {
+    pub fn is_etcd_format(&self) -> bool {
         matches!(self.format, Format::Etcd(_))
     }
 

@@ -10,7 +10,7 @@ pub mod file;
 mod past;
 mod restore;
 
-pub use archive::{ArchiveCommand, look};
+pub use archive::{ArchiveCommand, inspect};
 pub use command::{SnapshotCommand, SnapshotError, run};
 pub use file::{Backup, BackupArgs, Content};
 pub use past::{PastArgs, PastError};

@@ -6,9 +6,9 @@ use std::{fs, thread};
 
 use clap::Args;
 use little_raft::raw::{RawStateMachine, Snapshot};
-use little_raft_archive::args::MomentArgs;
+use little_raft_archive::args::RecoveryTargetArgs;
 use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, ArchiveError, HistoryId, Moment, Past, WorkDir};
+use little_raft_archive::{Archive, ArchiveError, TimelineId, RecoveryTarget, PastState, WorkDir};
 use little_raft_cli::progress;
 
 use crate::data_dir::{self, store_file};
@@ -21,7 +21,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 pub struct PastArgs {
     /// The flags that select it by timestamp.
     #[command(flatten)]
-    pub moment: MomentArgs,
+    pub moment: RecoveryTargetArgs,
     /// Revision to use instead of --at; selects the last state in which this revision was current.
     #[arg(long, conflicts_with_all = ["at", "at_cluster_time"])]
     pub revision: Option<u64>,
@@ -44,13 +44,13 @@ pub enum PastError {
 
 /// A store at a point in time. Its file is removed on drop.
 pub(super) struct PastStore {
-    pub past: Past<Store>,
+    pub past: PastState<Store>,
     _dir: WorkDir,
 }
 
 impl PastArgs {
     pub(super) fn is_given(&self) -> bool {
-        self.moment.has_time() || self.moment.from_history.is_some() || self.revision.is_some()
+        self.moment.has_time() || self.moment.from_timeline.is_some() || self.revision.is_some()
     }
 
     /// Replays the archive to the selected point in time, or to the start of the timeline
@@ -58,12 +58,12 @@ impl PastArgs {
     pub(super) fn replay(
         &self,
         archive: &Archive,
-        begin_of: Option<HistoryId>,
+        begin_of: Option<TimelineId>,
         parent: &Path,
     ) -> Result<PastStore, PastError> {
         let moment = match (begin_of, self.revision) {
-            (Some(history), _) => Moment::BeginOf(history),
-            (None, Some(revision)) => Moment::Revision(revision, Store::revision),
+            (Some(timeline), _) => RecoveryTarget::BeginOf(timeline),
+            (None, Some(revision)) => RecoveryTarget::Revision(revision, Store::revision),
             (None, None) => self.moment.moment(),
         };
         let dir = WorkDir::temporary(parent).map_err(PastError::Directory)?;
@@ -90,9 +90,9 @@ impl PastStore {
 
     /// Describes the point in time for the user.
     pub fn describe(&self) -> String {
-        let (time, history) = (Utc(self.past.time), self.past.history);
+        let (time, timeline) = (Utc(self.past.time), self.past.timeline);
         format!(
-            "revision {} at {time}, on timeline {history}",
+            "revision {} at {time}, on timeline {timeline}",
             self.revision()
         )
     }

@@ -19,7 +19,7 @@ use clap::Args;
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::DurableStateMachine;
 use little_raft_archive::args::AccessArgs;
-use little_raft_archive::{Branch, HistoryId, WorkDir};
+use little_raft_archive::{Branch, TimelineId, WorkDir};
 use little_raft_tools::restore::{Restoration, restore_group};
 
 use super::bump::{self, BUMP, BUMP_MAX};
@@ -54,8 +54,8 @@ pub struct RestoreArgs {
     pub moment: PastArgs,
     /// Timeline ID printed by the restore of the first member. Pass it for the other members
     /// instead of a point in time.
-    #[arg(long, value_name = "ID", conflicts_with_all = ["at", "at_cluster_time", "revision", "from_history"])]
-    pub history: Option<HistoryId>,
+    #[arg(long, value_name = "ID", conflicts_with_all = ["at", "at_cluster_time", "revision", "from_timeline"])]
+    pub timeline: Option<TimelineId>,
     /// Whether to write the data directory and the archive.
     #[command(flatten)]
     pub access: AccessArgs,
@@ -69,7 +69,7 @@ impl RestoreArgs {
             .to_str()
             .filter(|url| url.contains("://") || source.is_dir())
         {
-            None if self.moment.is_given() || self.history.is_some() => {
+            None if self.moment.is_given() || self.timeline.is_some() => {
                 Err(RestoreError::NoArchive(source.clone()))
             }
             url => Ok(url),
@@ -159,7 +159,7 @@ pub enum Origin {
         /// A description of the point in time.
         moment: String,
         /// The timeline of the new cluster, or `None` if the archive is read-only.
-        history: Option<HistoryId>,
+        timeline: Option<TimelineId>,
     },
 }
 
@@ -223,15 +223,15 @@ fn build(
 
 /// The new cluster's ID, its first revision, the source of its data, and a description of that
 /// data.
-type Made = (u64, i64, Origin, String);
+type RestoreOutcome = (u64, i64, Origin, String);
 
 fn from_file(
     args: &RestoreArgs,
     member: impl Fn(&str) -> Restoration,
     dir: &Path,
-) -> Result<Made, RestoreError> {
+) -> Result<RestoreOutcome, RestoreError> {
     let backup = Backup::open(&args.backup).map_err(|error| args.of_file(error))?;
-    let usual = if backup.is_etcds() { None } else { Some(BUMP) };
+    let usual = if backup.is_etcd_format() { None } else { Some(BUMP) };
     let (bump, summary) = (args.bump_revision.or(usual), backup.content.summary);
     let mut member = member(&format!("{:x}-{:x}", summary.revision, summary.hash));
     if let Some(by) = bump {
@@ -252,26 +252,26 @@ fn from_archive(
     url: &str,
     member: Restoration,
     dir: &Path,
-) -> Result<Made, RestoreError> {
+) -> Result<RestoreOutcome, RestoreError> {
     let archive = args.moment.moment.open(url);
-    let archive = archive.and_then(|archive| args.access.apply(archive, args.history.is_none()));
+    let archive = archive.and_then(|archive| args.access.apply(archive, args.timeline.is_none()));
     let archive = archive.map_err(PastError::from)?;
-    let old = args.moment.replay(&archive, args.history, dir)?;
+    let old = args.moment.replay(&archive, args.timeline, dir)?;
     let headroom = args.bump_revision.unwrap_or(BUMP);
     let branch = old.past.branch(&member, old.revision(), headroom);
     let Branch {
-        id: history,
+        id: timeline,
         revision,
     } = branch.map_err(PastError::from)?;
     let raise = bump::raise(revision.saturating_sub(old.revision()));
-    let member = member.cluster_id(history.0).first_command(raise);
+    let member = member.cluster_id(timeline.0).first_command(raise);
     let cluster = make(args, dir, &member, |store| old.copy_into(store))?;
-    let (moment, history) = (old.describe(), Some(history));
-    let history = history.filter(|_| args.history.is_some() || !args.access.read_only);
+    let (moment, timeline) = (old.describe(), Some(timeline));
+    let timeline = timeline.filter(|_| args.timeline.is_some() || !args.access.read_only);
     Ok((
         cluster,
         revision.cast_signed(),
-        Origin::Archive { moment, history },
+        Origin::Archive { moment, timeline },
         old.describe(),
     ))
 }

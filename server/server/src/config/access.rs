@@ -12,7 +12,7 @@ pub struct AccessArgs {
     #[arg(long)]
     pub cors: Option<String>,
     /// Comma-separated host names accepted in HTTP requests without TLS; * allows all [default:
-    /// all; for --listen-page-urls, the hosts in this member's URLs]
+    /// all; for --listen-dashboard-urls, the hosts in this member's URLs]
     #[arg(long)]
     pub host_whitelist: Option<String>,
     /// Enable the JSON gateway at /v3/.

@@ -53,7 +53,7 @@ mod tests {
     use crate::config::urls::parse;
 
     #[test]
-    fn nobody_is_told_to_connect_to_all_addresses() {
+    fn wildcard_address_is_never_advertised() {
         let own = |peer_address: &str| InitialMember {
             id: replica_id(peer_address),
             name: "default".into(),

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_options_are_etcds() {
+    fn options_match_etcd() {
         let text = "jwt,pub-key=app.pub,priv-key=app.key,sign-method=RS512,ttl=10m";
         let expected = JwtArgs {
             sign_method: Algorithm::RS512,

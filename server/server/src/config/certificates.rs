@@ -73,7 +73,7 @@ pub struct Certificates {
     /// The IDs of the enabled cipher suites.
     pub cipher_suites: Vec<u16>,
     /// Whether the server generates its certificate and key if they are missing.
-    pub is_made: bool,
+    pub is_self_signed: bool,
 }
 
 impl ClientCertificateArgs {
@@ -84,7 +84,7 @@ impl ClientCertificateArgs {
         cipher_suites: &[u16],
     ) -> Option<Certificates> {
         let made = data_dir.join("fixtures/client");
-        let (own, key, is_made) = match (&self.cert_file, &self.key_file) {
+        let (own, key, is_self_signed) = match (&self.cert_file, &self.key_file) {
             (Some(own), Some(key)) => (own.clone(), key.clone(), false),
             _ if self.auto_tls => (made.join("cert.pem"), made.join("key.pem"), true),
             _ => return None,
@@ -101,7 +101,7 @@ impl ClientCertificateArgs {
             revoked: self.client_crl_file.clone(),
             allowed: common.or(hosts.map(AllowedNames::Hosts)),
             cipher_suites: cipher_suites.into(),
-            is_made,
+            is_self_signed,
         })
     }
 }

@@ -39,7 +39,7 @@ pub(super) fn of(
     let client = ports.iter().find_map(|port| port.certificates.as_ref());
     let mut sources = Vec::new();
     if let Some(client) = client {
-        let flag = match client.is_made {
+        let flag = match client.is_self_signed {
             true => "--auto-tls",
             false => "--cert-file",
         };

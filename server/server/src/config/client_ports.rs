@@ -52,7 +52,7 @@ pub(super) fn of(
              need no certificate"
         );
     }
-    if args.witness && args.listen_page_urls.is_some() {
+    if args.witness && args.listen_dashboard_urls.is_some() {
         return Err(ConfigError::WitnessPage);
     }
     let (http, metrics) = (&args.listen_client_http_urls, &args.listen_metrics_urls);
@@ -68,7 +68,7 @@ pub(super) fn of(
     for (flag, urls, content) in [
         ("--listen-client-http-urls", http, Content::Http),
         ("--listen-metrics-urls", metrics, Content::Metrics),
-        ("--listen-page-urls", &args.listen_page_urls, Content::Page),
+        ("--listen-dashboard-urls", &args.listen_dashboard_urls, Content::Page),
     ] {
         for url in urls.iter().flat_map(|list| listed(list)) {
             ports.push(client_port(flag, url, content, certificates.as_ref())?);

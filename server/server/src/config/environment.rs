@@ -13,7 +13,7 @@ const ETCDS: &str = "ETCD_";
 const UNSUPPORTED_ARCH: &str = "ETCD_UNSUPPORTED_ARCH";
 /// The minimum similarity for a "did you mean" suggestion. Kubernetes sets unrelated variables with
 /// the `ETCD_` prefix.
-const ALIKE: f64 = 0.75;
+const SIMILARITY_MIN: f64 = 0.75;
 
 /// Binds every flag of `serve` to its environment variable.
 pub fn read_by(serve: Command) -> Command {
@@ -60,7 +60,7 @@ fn variable(arg: &Arg) -> Option<String> {
 /// Returns the setting most similar to `name`, if any is similar enough.
 pub(crate) fn nearest<'a>(name: &str, settings: &'a [String]) -> Option<&'a String> {
     let likeness = settings.iter().map(|flag| (strsim::jaro(name, flag), flag));
-    let alike = likeness.filter(|(likeness, _)| *likeness > ALIKE);
+    let alike = likeness.filter(|(likeness, _)| *likeness > SIMILARITY_MIN);
     let nearest = alike.max_by(|one, other| one.0.total_cmp(&other.0));
     nearest.map(|(_, flag)| flag)
 }
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_misspelt_variable_is_named_with_the_nearest_one() {
+    fn misspelled_variable_gets_a_suggestion() {
         let names = [
             "ETCD_NAME",
             "ETCD_NMAE",

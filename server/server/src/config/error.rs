@@ -140,7 +140,7 @@ pub enum ConfigError {
         "--initial-witnesses lists all of --initial-cluster, so no member could become leader; \
          keep two full members"
     )]
-    NobodyToLead,
+    NoEligibleLeader,
     /// This member is in `--initial-witnesses` but was started without `--witness`.
     #[error("--initial-witnesses lists this member, {name:?}; start it with --witness")]
     IsWitness {
@@ -157,7 +157,7 @@ pub enum ConfigError {
         name: String,
     },
     /// A witness cannot serve the dashboard, because it stores neither users nor member names.
-    #[error("--listen-page-urls: a witness cannot serve the dashboard; set this flag on another member")]
+    #[error("--listen-dashboard-urls: a witness cannot serve the dashboard; set this flag on another member")]
     WitnessPage,
     /// None of the listed cipher suites is supported.
     #[error("--cipher-suites contains no supported suite (supported: {known})")]

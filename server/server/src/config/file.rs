@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_groups_are_etcds() {
+    fn keys_and_sections_match_etcd() {
         let text = "
 # This is the configuration file for the etcd server.
 name: 'db1'
@@ -206,7 +206,7 @@ nmae: db2
     }
 
     #[test]
-    fn a_wrong_file_is_named_with_its_reason() {
+    fn invalid_file_reports_the_reason() {
         for (text, reason) in [
             ("just text", "expected a mapping"),
             ("name: [", "while parsing"),

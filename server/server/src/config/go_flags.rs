@@ -54,7 +54,7 @@ mod tests {
     use crate::config::ServeArgs;
 
     #[test]
-    fn flags_are_read_as_in_go() {
+    fn flags_are_parsed_as_in_go() {
         let serve = ServeArgs::augment_args(Command::new("serve"));
         let rewritten = |line: &[&str]| for_clap(&serve, line.iter().map(Into::into));
         let cases: &[(&[&str], &[&str])] = &[

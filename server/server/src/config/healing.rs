@@ -24,7 +24,7 @@ pub struct HealingArgs {
         require_equals = true,
         action = ArgAction::Set
     )]
-    pub heal: bool,
+    pub self_healing: bool,
     /// Maximum number of repairs per day. Beyond this limit, corruption stops the server.
     #[arg(long, default_value_t = 3)]
     pub repairs_per_day: u32,
@@ -42,7 +42,7 @@ impl HealingArgs {
     /// Converts the flags to the library's options.
     pub(super) fn options(&self) -> HealingOptions {
         let mut options = HealingOptions::default();
-        options.enabled = self.heal;
+        options.enabled = self.self_healing;
         options.repairs_per_day = self.repairs_per_day;
         options.scrub_interval = self.scrub_interval().unwrap_or(Duration::MAX);
         options
@@ -50,7 +50,7 @@ impl HealingArgs {
 
     /// Returns the identity recorded in the member file, or `None` if self-healing is disabled.
     pub(super) fn former_member(&self, data_dir: &Path) -> Result<Option<Identity>, StartError> {
-        match self.heal {
+        match self.self_healing {
             true => Healing::new(data_dir)
                 .log_dir(log_dir(data_dir))
                 .former_member(),
@@ -60,6 +60,6 @@ impl HealingArgs {
 
     /// Returns the scrub interval, or `None` if scrubbing is disabled.
     pub(super) fn scrub_interval(&self) -> Option<Duration> {
-        Some(self.scrub_interval).filter(|interval| self.heal && !interval.is_zero())
+        Some(self.scrub_interval).filter(|interval| self.self_healing && !interval.is_zero())
     }
 }

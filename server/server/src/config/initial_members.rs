@@ -8,7 +8,7 @@ use clap::Args;
 use little_raft::cluster::ReplicaId;
 use little_raft::storage::Identity;
 
-use super::spelling::{is_same, is_same_place, usual};
+use super::addresses::{is_same, is_same_place, usual};
 use super::{ConfigError, authority, listed, single};
 
 /// The member's identity and the initial cluster.

@@ -74,7 +74,7 @@ impl PeerCertificateArgs {
         let (own, key) = (&self.peer_cert_file, &self.peer_key_file);
         let tls = match (own, key, &self.peer_trusted_ca_file) {
             (Some(own), Some(key), Some(trusted)) => Tls::from_files(own, key, trusted),
-            _ if self.peer_auto_tls => for_everybody(),
+            _ if self.peer_auto_tls => unauthenticated_tls(),
             _ => return None,
         };
         let tls = match (&self.peer_client_cert_file, &self.peer_client_key_file) {
@@ -96,7 +96,7 @@ impl PeerCertificateArgs {
 
 /// Returns certificates signed by a CA with a publicly known key. They provide encryption but no
 /// authentication.
-fn for_everybody() -> Tls {
+fn unauthenticated_tls() -> Tls {
     Tls::new(|| make().map_err(io::Error::other)).for_name(NAME)
 }
 

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bare_number_is_hours_or_revisions() {
+    fn bare_number_means_hours_or_revisions() {
         use CompactionMode::{Periodic, Revision};
         let time = |seconds| Some(Retention::Time(Duration::from_secs(seconds)));
         for (mode, text, expected) in [

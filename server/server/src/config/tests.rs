@@ -14,7 +14,7 @@ fn config(flags: &[&str]) -> Result<Config, ConfigError> {
 }
 
 #[test]
-fn without_flags_it_is_one_replica_with_etcds_ports() {
+fn defaults_are_one_member_on_etcd_ports() {
     let config = config(&[]).unwrap();
     assert_eq!(config.initial_members.len(), 1);
     let port = config.client_ports[0].address.to_string();
@@ -25,7 +25,7 @@ fn without_flags_it_is_one_replica_with_etcds_ports() {
 }
 
 #[test]
-fn ids_are_the_same_for_ever_whatever_the_token() {
+fn member_id_is_stable_and_independent_of_token() {
     let one = config(&[]).unwrap();
     assert_eq!(format!("{:016x}", one.id.0), "ca2a671d4e546bdf");
     let other = config(&["--initial-cluster-token", "other"]).unwrap();
@@ -33,7 +33,7 @@ fn ids_are_the_same_for_ever_whatever_the_token() {
 }
 
 #[test]
-fn a_limit_out_of_range_counts_as_the_nearest_or_the_default() {
+fn out_of_range_limit_is_clamped_or_defaulted() {
     let with = |flags: &[&str]| config(flags).expect("any number should be accepted");
     let none = with(&["--max-request-bytes=0", "--auth-token-ttl=0"]);
     assert_eq!(none.request_bytes_max, 1_572_864);
@@ -43,7 +43,7 @@ fn a_limit_out_of_range_counts_as_the_nearest_or_the_default() {
 }
 
 #[test]
-fn a_client_url_may_name_a_socket() {
+fn client_url_can_be_a_unix_socket() {
     let urls = "--listen-client-urls=unix:///run/db.sock,http://localhost:1,unix://db:2379";
     let config = config(&[urls]).expect("flags should be valid");
     let listens = config.client_ports.iter().map(|port| port.address.to_string());
@@ -54,12 +54,12 @@ fn a_client_url_may_name_a_socket() {
 
 /// Otherwise, an existing cluster could not migrate to TLS.
 #[test]
-fn a_member_keeps_its_id_under_tls() {
+fn member_id_is_independent_of_tls() {
     assert_eq!(replica_id("https://h:1"), replica_id("http://h:1"));
 }
 
 #[test]
-fn all_spellings_of_an_address_give_one_id() {
+fn equivalent_addresses_yield_the_same_id() {
     for (usual, other) in [
         ("http://[::1]:1", "http://[0:0:0:0:0:0:0:01]:1"),
         ("http://[fe80::a]:1", "http://[FE80::A]:01/"),
@@ -73,7 +73,7 @@ fn all_spellings_of_an_address_give_one_id() {
 }
 
 #[test]
-fn the_own_url_may_be_spelled_otherwise_and_the_id_comes_from_the_list_of_initial_members() {
+fn id_comes_from_initial_cluster_when_own_url_is_equivalent() {
     let with = |listed: &str, own: &str| {
         let listed = format!("--initial-cluster=default={listed}");
         config(&[&listed, "--initial-advertise-peer-urls", own])
@@ -92,7 +92,7 @@ fn the_own_url_may_be_spelled_otherwise_and_the_id_comes_from_the_list_of_initia
 }
 
 #[test]
-fn a_port_with_two_names_is_opened_once() {
+fn duplicate_listen_address_is_bound_once() {
     let config = config(&[
         "--listen-peer-urls=http://localhost:1,http://127.0.0.1:1",
         "--listen-client-urls=http://[::1]:2,http://[0::1]:2",
@@ -105,13 +105,13 @@ fn a_port_with_two_names_is_opened_once() {
 }
 
 #[test]
-fn an_authority_that_would_keep_no_peer_out_is_refused() {
+fn peer_ca_with_auto_tls_is_rejected() {
     let refused = config(&["--peer-auto-tls", "--peer-trusted-ca-file=ca.pem"]);
     assert_eq!(refused.err(), Some(ConfigError::UnusedAuthority));
 }
 
 #[test]
-fn a_comma_too_many_does_no_harm() {
+fn extra_commas_are_ignored() {
     let config = config(&[
         "--initial-cluster=default=http://localhost:2380/, b=http://h:1,",
         "--listen-client-urls=http://localhost:1,,http://localhost:2,",
@@ -128,7 +128,7 @@ fn a_comma_too_many_does_no_harm() {
 
 /// `member add` prints an empty name for a member that hasn't started.
 #[test]
-fn who_was_added_and_has_not_started_has_no_name() {
+fn unstarted_members_may_have_no_name() {
     let all = "a=http://h:1,=http://h:2,=http://h:3,d=http://h:4";
     let flags = ["--name", "d", "--initial-cluster-state", "existing"];
     let peer = ["--initial-advertise-peer-urls", "http://h:4"];
@@ -137,7 +137,7 @@ fn who_was_added_and_has_not_started_has_no_name() {
 }
 
 #[test]
-fn witnesses_are_named_by_all_initial_members_and_only_by_them() {
+fn initial_witnesses_are_needed_only_for_bootstrap() {
     let initial_members = [
         "--initial-cluster",
         "default=http://localhost:2380,b=http://h:1,c=http://h:2",
@@ -152,7 +152,7 @@ fn witnesses_are_named_by_all_initial_members_and_only_by_them() {
 }
 
 #[test]
-fn bad_settings_say_what_is_wrong() {
+fn invalid_flags_report_the_reason() {
     let three = "a=http://h1:2380,b=http://h2:2380";
     let cases: &[(&[&str], &str)] = &[
         (

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_flags_for_traces_have_etcds_defaults_and_both_of_its_spellings() {
+    fn flags_have_etcd_defaults_and_experimental_aliases() {
         let read = |line: &str| config(line).expect("flags should be valid");
         assert_eq!(read("--distributed-tracing-sampling-rate=5"), None);
         let defaults = ("http://localhost:4317/".into(), "etcd".into(), None, 0.0);

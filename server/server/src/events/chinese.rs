@@ -3,7 +3,7 @@
 use little_raft::cluster::{Member, Role};
 use little_raft::error::StopReason;
 
-use little_raft::internals::{Campaign, IgnoreReason, StepDown, VoteRefusal};
+use little_raft::internals::{Campaign, IgnoreReason, StepDown, VoteRejection};
 use little_raft::status::{Event, RaftEvent, Repair, State};
 
 /// Describes an event without naming the replica. Falls back to English if there is no translation.
@@ -83,7 +83,7 @@ fn raft(event: &RaftEvent) -> String {
         RaftEvent::Campaigns(Campaign::Transfer(leader)) => {
             format!("发起竞选：{leader} 把领导权转交给它")
         }
-        RaftEvent::VoteRefused(candidate, reason) => {
+        RaftEvent::VoteRejected(candidate, reason) => {
             format!("拒绝投票给 {candidate}：{}", refused(*reason))
         }
         RaftEvent::SteppedDown(reason) => format!("不再担任领导者：{}", stepped_down(*reason)),
@@ -108,13 +108,13 @@ fn raft(event: &RaftEvent) -> String {
     }
 }
 
-fn refused(reason: VoteRefusal) -> String {
+fn refused(reason: VoteRejection) -> String {
     match reason {
-        VoteRefusal::HasLeader(Some(leader)) => format!("{leader} 是领导者"),
-        VoteRefusal::HasLeader(None) => "它答应过一位领导者要等待".to_owned(),
-        VoteRefusal::OldLog(last) => format!("对方的日志到 {last} 为止，缺少更新的条目"),
-        VoteRefusal::OldTerm => "对方的任期已经过去".to_owned(),
-        VoteRefusal::Voted(other) => format!("它已经投票给 {other}"),
+        VoteRejection::HasLeader(Some(leader)) => format!("{leader} 是领导者"),
+        VoteRejection::HasLeader(None) => "它答应过一位领导者要等待".to_owned(),
+        VoteRejection::StaleLog(last) => format!("对方的日志到 {last} 为止，缺少更新的条目"),
+        VoteRejection::StaleTerm => "对方的任期已经过去".to_owned(),
+        VoteRejection::Voted(other) => format!("它已经投票给 {other}"),
         other => format!("{other:?}"),
     }
 }
@@ -142,7 +142,7 @@ fn ignored(reason: IgnoreReason) -> &'static str {
             "它记录的是这个副本的另一个数据目录；空目录会被自动更新，除非关闭了自我修复；否则请把这个副本移出组，\
              挪开它的目录，再重新加入；如果多数成员的目录都被清空了，对方可能有唯一的数据：请全部停止，并从它的目录恢复组"
         }
-        IgnoreReason::FormerBoot => {
+        IgnoreReason::StaleIncarnation => {
             "它的消息来自它上一次启动之前，或者另一个副本正在使用它的数据目录的拷贝：请停止那个拷贝"
         }
         IgnoreReason::DistantTerm => {

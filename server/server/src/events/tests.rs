@@ -26,11 +26,11 @@ fn leadership(state: State, leader: Option<ReplicaId>) -> RaftEvent {
 /// Returns every Raft event, with every cause.
 fn of_the_algorithm() -> Vec<RaftEvent> {
     let refusals = [
-        VoteRefusal::HasLeader(Some(ReplicaId(3))),
-        VoteRefusal::HasLeader(None),
-        VoteRefusal::OldLog(AT),
-        VoteRefusal::OldTerm,
-        VoteRefusal::Voted(ReplicaId(3)),
+        VoteRejection::HasLeader(Some(ReplicaId(3))),
+        VoteRejection::HasLeader(None),
+        VoteRejection::StaleLog(AT),
+        VoteRejection::StaleTerm,
+        VoteRejection::Voted(ReplicaId(3)),
     ];
     let step_downs = [
         StepDown::Transferred(OTHER),
@@ -44,7 +44,7 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
         IgnoreReason::OtherRecipient,
         IgnoreReason::SenderDirectoryId,
         IgnoreReason::RecipientDirectoryId,
-        IgnoreReason::FormerBoot,
+        IgnoreReason::StaleIncarnation,
         IgnoreReason::DistantTerm,
     ];
     let mut all = vec![
@@ -61,7 +61,7 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
         RaftEvent::LostEntries(OTHER, AT),
         RaftEvent::WitnessMismatch,
     ];
-    all.extend(refusals.map(|why| RaftEvent::VoteRefused(OTHER, why)));
+    all.extend(refusals.map(|why| RaftEvent::VoteRejected(OTHER, why)));
     all.extend(step_downs.map(RaftEvent::SteppedDown));
     all.extend(ignored.map(|why| RaftEvent::Ignored(OTHER, why)));
     all
@@ -120,7 +120,7 @@ fn figures(text: &str) -> Vec<&str> {
 }
 
 #[test]
-fn both_languages_have_the_same_ids_positions_and_times() {
+fn translations_contain_the_same_numbers() {
     for event in told() {
         let told = page_event(|| 1.5, ReplicaId(1), &event).expect("event should be shown");
         assert_eq!(told.replica.as_deref(), Some("1"));
@@ -131,7 +131,7 @@ fn both_languages_have_the_same_ids_positions_and_times() {
 }
 
 #[test]
-fn what_comes_all_the_time_is_not_told() {
+fn high_frequency_events_are_hidden() {
     let constant = [
         Event::Stage(Stage::Queued, TIME),
         Event::Flushed(Duration::from_millis(3)),
@@ -142,7 +142,7 @@ fn what_comes_all_the_time_is_not_told() {
         Event::Raft(RaftEvent::Matches(OTHER)),
         Event::Raft(leadership(State::Follower, None)),
         Event::Raft(leadership(State::PreCandidate, None)),
-        Event::Raft(RaftEvent::VoteRefused(OTHER, VoteRefusal::MayNotVote)),
+        Event::Raft(RaftEvent::VoteRejected(OTHER, VoteRejection::MayNotVote)),
     ];
     for event in constant {
         assert_eq!(page_event(|| 0.0, ReplicaId(1), &event), None, "{event}");

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_oldest_anonymous_connection_makes_way_after_its_time_for_a_login() {
+    async fn oldest_connection_is_evicted_after_grace_period() {
         let (all, begun) = (Anonymous::new(), Instant::now());
         let user = all.add(None).await;
         user.succeed();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_flood_from_one_address_closes_its_own_connections_at_once() {
+    async fn flooding_address_evicts_its_own_connections() {
         let (all, begun) = (Anonymous::new(), Instant::now());
         let other = all.add(address(1)).await;
         let mut flood = Vec::new();
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_too_many_closes_the_busiest_anonymous_connection() {
+    async fn request_limit_closes_the_busiest_connection() {
         let all = Anonymous::new();
         let [user, modest, busy] = [
             all.add(None).await,

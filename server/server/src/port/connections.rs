@@ -19,10 +19,10 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 
 use crate::port::anonymous::{Anonymous, Login};
 use crate::port::listener::{Listener, Stream};
-use crate::port::names::Names;
+use crate::port::authority::AuthorityFilter;
 use crate::port::tls::{self, Handshakes};
-use crate::port::unfinished::Unfinished;
-use crate::port::unread::MemoryBudget;
+use crate::port::request_memory::RequestBudget;
+use crate::port::response_memory::MemoryBudget;
 use crate::work::Origin;
 
 /// The open file limit on macOS when the system reports no limit.
@@ -45,27 +45,27 @@ pub(crate) type Clients = ReceiverStream<Client>;
 
 /// The resource limits shared by all clients.
 #[derive(Clone)]
-pub(crate) struct Places {
+pub(crate) struct ClientLimits {
     connections: Arc<Semaphore>,
     anonymous: Arc<Anonymous>,
-    unfinished: Unfinished,
+    unfinished: RequestBudget,
     unread: MemoryBudget,
 }
 
 /// Raises the open file limit to the maximum and allots half of it to client connections. The other
 /// half is reserved for the replica, whose log must always be able to open files. Authenticated
 /// clients may send messages of up to `message_bytes_max` bytes.
-pub(crate) fn places(message_bytes_max: usize) -> Places {
+pub(crate) fn places(message_bytes_max: usize) -> ClientLimits {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let current = Some(maximum.unwrap_or(FILES_MAX));
     // On failure, the old limit remains in effect.
     let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
     let files = getrlimit(Resource::Nofile).current.unwrap_or(FILES_MAX);
     let places = usize::try_from(files / 2).unwrap_or(usize::MAX);
-    Places {
+    ClientLimits {
         connections: Arc::new(Semaphore::new(places.min(Semaphore::MAX_PERMITS))),
         anonymous: Anonymous::new(),
-        unfinished: Unfinished::new(message_bytes_max),
+        unfinished: RequestBudget::new(message_bytes_max),
         unread: MemoryBudget::new(),
     }
 }
@@ -76,7 +76,7 @@ pub(crate) fn places(message_bytes_max: usize) -> Places {
 pub(crate) fn accept(
     port: impl Into<Listener>,
     handshakes: Option<Handshakes>,
-    places: Places,
+    places: ClientLimits,
 ) -> Clients {
     let port = port.into();
     let handshakes = handshakes.map(Arc::new);
@@ -93,7 +93,7 @@ pub(crate) fn accept(
 async fn accept_all(
     mut port: Listener,
     handshakes: Option<Arc<Handshakes>>,
-    places: Places,
+    places: ClientLimits,
     clients: &Sender<Client>,
 ) -> Option<()> {
     let mut has_warned = false;
@@ -137,7 +137,7 @@ async fn accept_all(
     }
 }
 
-impl Places {
+impl ClientLimits {
     /// Registers an anonymous connection, waiting for a free slot if necessary.
     async fn connection(&self, stream: &Stream) -> Connection {
         let address = match stream {
@@ -167,7 +167,7 @@ pub(crate) struct Connection {
     /// The authentication state.
     pub login: Arc<Login>,
     /// The memory budget for incoming messages.
-    pub unfinished: Unfinished,
+    pub unfinished: RequestBudget,
     /// The memory budget for unread responses.
     pub unread: MemoryBudget,
     /// The common name in the client certificate, which may identify a user.
@@ -186,7 +186,7 @@ impl Connection {
 /// A client's connection.
 pub(crate) struct Client {
     stream: Bytes,
-    names: Names,
+    names: AuthorityFilter,
     /// The bytes read since the last pause, counted only while the client is anonymous.
     portion_bytes: usize,
     pause: Option<Pin<Box<Sleep>>>,
@@ -209,7 +209,7 @@ impl Client {
         }
         Self {
             stream,
-            names: Names::new(),
+            names: AuthorityFilter::new(),
             portion_bytes: 0,
             pause: None,
             _place: place,
@@ -220,7 +220,7 @@ impl Client {
 
     /// Waits for the first bytes and returns whether the client uses HTTP/1. gRPC requires HTTP/2,
     /// whose preface starts with `PRI`.
-    pub async fn asks_for_pages(&self) -> bool {
+    pub async fn is_http1(&self) -> bool {
         let mut begin = [0; 3];
         match &self.stream {
             Either::Left(Either::Left(stream)) => match stream.peek(&mut begin).await {
@@ -300,7 +300,7 @@ mod tests {
     use crate::config::Certificates;
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_never_ends_its_handshake_loses_its_place() {
+    async fn stalled_handshake_is_disconnected() {
         let dir = std::env::temp_dir().join(format!("little-raft-silent-{}", std::process::id()));
         let certificates = Certificates {
             own: dir.join("cert.pem"),
@@ -309,7 +309,7 @@ mod tests {
             revoked: None,
             allowed: None,
             cipher_suites: vec![0x1301],
-            is_made: true,
+            is_self_signed: true,
         };
         let handshakes = Handshakes::new(certificates, vec!["localhost".into()], false);
         let port = TcpListener::bind("127.0.0.1:0").await.expect("a port should be available");

@@ -26,7 +26,7 @@ use tonic::codegen::tokio_stream::StreamExt;
 use super::anonymous::Call;
 use super::connections::{Client, Clients, Connection};
 use super::listener::KEEPALIVE;
-use super::unfinished::{Framing, Json};
+use super::request_memory::{Framing, Json};
 
 /// The maximum number of concurrent requests per connection. Clients queue any further requests
 /// themselves.
@@ -222,17 +222,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_never_ends_its_first_request_loses_its_place() {
+    async fn incomplete_first_request_is_disconnected() {
         assert!(is_cut_off(b"GET /hea", 0).await);
     }
 
     #[tokio::test]
-    async fn whoever_begins_http_2_and_asks_nothing_loses_its_place() {
+    async fn idle_http2_connection_is_disconnected() {
         assert!(is_cut_off(HTTP_2, 1).await);
     }
 
     #[tokio::test]
-    async fn whoever_was_answered_may_be_silent() {
+    async fn connection_may_idle_after_first_request() {
         assert!(!is_cut_off(b"GET / HTTP/1.1\r\nHost: test\r\n\r\n", 1).await);
     }
 }

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_a_socket_that_nobody_uses_is_replaced() {
+    async fn only_stale_socket_is_replaced() {
         let dir = std::env::temp_dir().join(format!("little-raft-socket-{}", std::process::id()));
         fs::create_dir_all(&dir).expect("temp dir should be writable");
         let (socket, file) = (dir.join("socket"), dir.join("file"));

@@ -97,7 +97,7 @@ impl Handshakes {
         names: Vec<String>,
         are_optional: bool,
     ) -> Result<Self, TlsError> {
-        if certificates.is_made && !certificates.own.exists() {
+        if certificates.is_self_signed && !certificates.own.exists() {
             make(&certificates, names)?;
         }
         server_config(&certificates)?;

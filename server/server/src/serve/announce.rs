@@ -17,12 +17,12 @@ use crate::data_dir;
 /// The interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before the first warning, which gives the member time to contact the cluster.
-const FIRST_COMPLAINT: Duration = Duration::from_secs(2);
+const FIRST_WARNING_DELAY: Duration = Duration::from_secs(2);
 /// How long the member may be without a leader before a warning. Elections take less time, even
 /// with split votes.
 const LEADERLESS: Duration = Duration::from_secs(5);
 /// The interval between warnings.
-const COMPLAINT_INTERVAL: Duration = Duration::from_secs(30);
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// A new member learns of its membership only from the leader's snapshot.
 const ARRIVING: &str =
     "waiting for a snapshot from the leader; this member becomes active once it is installed";
@@ -30,7 +30,7 @@ const ARRIVING: &str =
 /// Publishes this member's attributes whenever the store lacks them, until the replica stops. The
 /// cluster discards them when a member is added again under the same ID.
 pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>) {
-    let mut complain_at = Instant::now() + FIRST_COMPLAINT;
+    let mut warn_at = Instant::now() + FIRST_WARNING_DELAY;
     let mut lost_at = Instant::now();
     let (mut has_heard_leader, mut has_published) = (false, false);
     loop {
@@ -45,14 +45,14 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
             if status.term > 0 && !std::mem::replace(&mut has_heard_leader, true) {
                 tracing::info!("{ARRIVING}");
             }
-            if !has_heard_leader && Instant::now() >= complain_at {
-                complain_at += COMPLAINT_INTERVAL;
-                complain(&own.name, &peer_url, &listens);
+            if !has_heard_leader && Instant::now() >= warn_at {
+                warn_at += WARNING_INTERVAL;
+                warn_not_a_member(&own.name, &peer_url, &listens);
             }
         } else if status.leader.is_none() {
-            if Instant::now() >= complain_at.max(lost_at + LEADERLESS) {
-                complain_at = Instant::now() + COMPLAINT_INTERVAL;
-                complain_of_silence(&status.members);
+            if Instant::now() >= warn_at.max(lost_at + LEADERLESS) {
+                warn_at = Instant::now() + WARNING_INTERVAL;
+                warn_no_leader(&status.members);
             }
         } else if api.node.catch_up().await.is_ok() {
             lost_at = Instant::now();
@@ -86,7 +86,7 @@ fn missing_attributes(
     own.into_iter().chain(unnamed).cloned().collect()
 }
 
-fn complain(name: &str, peer_url: &str, listens: &[SocketAddr]) {
+fn warn_not_a_member(name: &str, peer_url: &str, listens: &[SocketAddr]) {
     let listens: Vec<_> = listens.iter().map(SocketAddr::to_string).collect();
     tracing::warn!(
         "waiting to be added to the cluster; run `little-raft member add {name} \
@@ -96,7 +96,7 @@ fn complain(name: &str, peer_url: &str, listens: &[SocketAddr]) {
     );
 }
 
-fn complain_of_silence(members: &[Member]) {
+fn warn_no_leader(members: &[Member]) {
     let addresses: Vec<_> = members.iter().map(|member| member.address.as_str()).collect();
     tracing::warn!(
         "there is no leader; a majority of the members must be running and able to reach each \
@@ -107,10 +107,10 @@ fn complain_of_silence(members: &[Member]) {
 
 /// Saves the member names from the flags. Only `replay` needs them, so a failure such as a full
 /// disk does not abort startup.
-pub(super) fn note_names(config: &Config) {
+pub(super) fn save_names(config: &Config) {
     let others = config.initial_members.iter().map(|member| (member.id, &*member.name));
     let names = others.chain([(config.id, &*config.name)]);
-    if let Err(error) = data_dir::note_names(&config.data_dir, names) {
+    if let Err(error) = data_dir::save_names(&config.data_dir, names) {
         tracing::warn!(%error, "cannot save member names; `replay` may show IDs instead");
     }
 }

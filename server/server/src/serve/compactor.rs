@@ -17,20 +17,20 @@ use crate::config::Retention;
 /// The maximum interval between periodic compactions.
 const PERIOD_MAX: Duration = Duration::from_secs(3600);
 /// The number of revision samples per period.
-const LOOKS: u32 = 10;
+const SAMPLES_PER_PERIOD: u32 = 10;
 /// The minimum interval between samples.
-const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(10);
+const SAMPLE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// The interval between compactions in revision mode.
 const NUMBER_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Runs automatic compaction until the future is dropped.
 pub async fn run(api: Arc<Api>, retention: Retention) {
     let mut history = History::new(retention);
-    let mut looks = interval(history.interval);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut samples = interval(history.interval);
+    samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        looks.tick().await;
-        let Some(revision) = history.look(api.reader.revision()) else {
+        samples.tick().await;
+        let Some(revision) = history.sample(api.reader.revision()) else {
             continue;
         };
         if api.node.status().state != State::Leader {
@@ -67,11 +67,11 @@ impl History {
         let (interval, seen_max) = match retention {
             Retention::Revisions(_) => (NUMBER_INTERVAL, 1),
             Retention::Time(time) => {
-                let interval = (time.min(PERIOD_MAX) / LOOKS).max(LOOK_INTERVAL_MIN);
-                let looks = time.as_nanos().div_ceil(interval.as_nanos());
+                let interval = (time.min(PERIOD_MAX) / SAMPLES_PER_PERIOD).max(SAMPLE_INTERVAL_MIN);
+                let samples = time.as_nanos().div_ceil(interval.as_nanos());
                 (
                     interval,
-                    usize::try_from(looks)
+                    usize::try_from(samples)
                         .unwrap_or(usize::MAX)
                         .saturating_add(1),
                 )
@@ -87,7 +87,7 @@ impl History {
     }
 
     /// Records the current revision and returns the revision to compact to, if a compaction is due.
-    fn look(&mut self, newest: i64) -> Option<i64> {
+    fn sample(&mut self, newest: i64) -> Option<i64> {
         self.seen.push_back(newest);
         if self.seen.len() > self.seen_max {
             self.seen.pop_front();
@@ -105,7 +105,7 @@ impl History {
     /// Records that a compaction has completed.
     fn compacted(&mut self) {
         if let Retention::Time(_) = self.retention {
-            self.wait = LOOKS;
+            self.wait = SAMPLES_PER_PERIOD;
         }
     }
 }
@@ -116,40 +116,40 @@ mod tests {
 
     /// Returns the sample number and revision of each compaction, assuming ten new revisions per
     /// sample.
-    fn compactions(retention: Retention, looks: i64) -> Vec<(i64, i64)> {
+    fn compactions(retention: Retention, samples: i64) -> Vec<(i64, i64)> {
         let mut history = History::new(retention);
         let mut compactions = Vec::new();
-        for look in 0..looks {
-            if let Some(revision) = history.look(look * 10) {
+        for sample in 0..samples {
+            if let Some(revision) = history.sample(sample * 10) {
                 history.compacted();
-                compactions.push((look, revision));
+                compactions.push((sample, revision));
             }
         }
         compactions
     }
 
     #[test]
-    fn a_time_passes_before_the_first_compaction_and_between_them() {
+    fn periodic_compaction_runs_once_per_period() {
         let hour = Retention::Time(Duration::from_secs(3600));
         assert_eq!(History::new(hour).interval, Duration::from_secs(360));
         assert_eq!(compactions(hour, 35), [(10, 0), (20, 100), (30, 200)]);
     }
 
     #[test]
-    fn a_long_time_is_kept_and_compacted_every_hour() {
+    fn long_retention_is_compacted_hourly() {
         let day = Retention::Time(Duration::from_secs(24 * 3600));
         assert_eq!(compactions(day, 255), [(240, 0), (250, 100)]);
     }
 
     #[test]
-    fn a_number_of_revisions_is_kept_once_there_are_more() {
+    fn revision_mode_retains_the_configured_count() {
         let number = Retention::Revisions(25);
         assert_eq!(compactions(number, 5), [(3, 5), (4, 15)]);
     }
 
     #[test]
-    fn the_shortest_time_leaves_time_between_the_looks() {
+    fn sample_interval_has_a_minimum() {
         let history = History::new(Retention::Time(Duration::from_nanos(1)));
-        assert_eq!(history.interval, LOOK_INTERVAL_MIN);
+        assert_eq!(history.interval, SAMPLE_INTERVAL_MIN);
     }
 }

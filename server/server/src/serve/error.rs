@@ -34,7 +34,7 @@ pub enum ServeError {
     #[error(transparent)]
     Jwt(#[from] JwtError),
     /// A port cannot be bound.
-    #[error("cannot listen on {address}: {source}; {}", where_else(source, flag))]
+    #[error("cannot listen on {address}: {source}; {}", listen_hint(source, flag))]
     Listen {
         /// The address.
         address: Address,
@@ -150,7 +150,7 @@ fn start_hint(error: &StartError) -> String {
 }
 
 /// Returns a hint for a port that cannot be bound.
-fn where_else(refused: &io::Error, flag: &str) -> String {
+fn listen_hint(refused: &io::Error, flag: &str) -> String {
     match data_dir::is_out_of_files(refused) {
         true => data_dir::remedy(refused).into(),
         false => format!("choose another address with {flag}"),

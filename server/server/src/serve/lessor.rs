@@ -1,6 +1,6 @@
 //! Lease expiry on the leader.
 //!
-//! Keep-alives only update the leader's memory (`store/lease_ends.rs`). Expiring a lease is a
+//! Keep-alives only update the leader's memory (`store/lease_deadlines.rs`). Expiring a lease is a
 //! command that takes effect only in the same term, because the next leader resets every lease to
 //! its full TTL.
 
@@ -78,7 +78,7 @@ impl Lessor {
             // The command is still in the log, so either it takes effect or this term ends.
             Err(error) if error.is_unknown() => Ok(()),
             Err(error) => {
-                self.reader.lease_goes_on(id);
+                self.reader.reschedule_lease(id);
                 Err(error)
             }
             Ok(()) => Ok(()),

@@ -7,7 +7,7 @@ use little_raft::internals::Partition;
 /// Makes this process exit when its parent does. Even a parent killed with SIGKILL closes its end
 /// of the pipe. As with SIGKILL, no acknowledged write is lost. The parent can also partition this
 /// replica by writing a line to stdin.
-pub fn obey() -> Partition {
+pub fn watch_parent() -> Partition {
     // A stopped process does not notice that the pipe was closed, but on Linux the kernel can still
     // kill it. Other systems rely on the pipe alone.
     #[cfg(target_os = "linux")]

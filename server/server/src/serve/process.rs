@@ -4,7 +4,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
 use super::{
-    Monitoring, ServeError, conclude, expected, expiry, full, log_settings, parent, witness,
+    Monitoring, ServeError, conclude, member_id, certificate_expiry, full_member, log_settings, parent, witness,
 };
 use crate::config::{Config, ServeArgs};
 
@@ -14,7 +14,7 @@ const RUNTIME_THREADS_MIN: usize = 4;
 
 /// Serves until a shutdown signal arrives or an unrepairable failure occurs.
 pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
-    let partition = args.exit_with_stdin.then(parent::obey);
+    let partition = args.exit_with_stdin.then(parent::watch_parent);
     // Unlike the API's runtime, this one lives as long as the process.
     let outer = runtime(1)?;
     let stopping = outer.block_on(async { stop_signal() })?;
@@ -22,13 +22,13 @@ pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
         partition,
         ..Config::new(args)?
     };
-    expected::take_id(&mut config);
+    member_id::take_id(&mut config);
     log_settings(&config);
     let monitoring = Monitoring::new(&config);
-    outer.block_on(async { expiry::watch(&config, &monitoring.metrics) });
+    outer.block_on(async { certificate_expiry::watch(&config, &monitoring.metrics) });
     let ended = match config.is_witness {
         true => api_runtime()?.block_on(witness(&config, &monitoring, stopping))?,
-        false => full::serve(&config, &monitoring, full::opener(&config), &stopping)?,
+        false => full_member::serve(&config, &monitoring, full_member::opener(&config), &stopping)?,
     };
     conclude(&config, ended)
 }

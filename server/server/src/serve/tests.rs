@@ -8,7 +8,7 @@ use little_raft_api::etcdserverpb::{PutRequest, RangeRequest};
 use super::*;
 use crate::command::command::Kind;
 use crate::store::StoreError;
-use crate::store::tests::damage::{self, File};
+use crate::store::tests::corruption::{self, File};
 use crate::store::{Refusal, encode};
 
 #[derive(Parser)]
@@ -36,7 +36,7 @@ fn one_of_two(data_dir: &std::path::Path) -> Config {
 
 /// Returns a store containing a key that predates the log.
 fn with_a_key(file: &File, key: &Bytes) -> Store {
-    let mut store = damage::open(file).unwrap();
+    let mut store = corruption::open(file).unwrap();
     let put = encode(Kind::Put(PutRequest {
         key: key.clone(),
         ..PutRequest::default()
@@ -49,7 +49,7 @@ fn with_a_key(file: &File, key: &Bytes) -> Store {
 }
 
 #[test]
-fn damage_that_a_read_meets_ends_the_server() {
+fn corruption_found_by_a_read_stops_the_server() {
     let data_dir = format!("little-raft-serve-{}", std::process::id());
     let data_dir = std::env::temp_dir().join(data_dir);
     let mut config = one_of_two(&data_dir);
@@ -63,7 +63,7 @@ fn damage_that_a_read_meets_ends_the_server() {
     std::thread::spawn(move || {
         let mut store = Some(store);
         let open = move || Ok(store.take().expect("store should be opened only once"));
-        sender.send(full::serve(
+        sender.send(full_member::serve(
             &config,
             &Monitoring::new(&config),
             open,
@@ -86,7 +86,7 @@ fn damage_that_a_read_meets_ends_the_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_that_nobody_reads_is_found_by_a_slow_pass() {
+async fn scrub_finds_corruption_in_unread_data() {
     let file = File::default();
     let store = with_a_key(&file, &Bytes::from_static(b"key"));
     let reader = store.reader();

@@ -9,7 +9,7 @@ use prost::Message;
 
 use super::error::Refusal;
 use super::execute::Execution;
-use super::rights::{AuthRefusal, ROOT};
+use super::permissions::{AuthRefusal, ROOT};
 use super::span::span;
 use crate::command::command::Kind;
 use crate::command::{Auth, Role, User};
@@ -107,7 +107,7 @@ impl Auth {
         }
         let root = self.user(ROOT).ok_or(AuthRefusal::NoRoot)?;
         if !root.roles.iter().any(|role| role == ROOT) {
-            return Err(AuthRefusal::PowerlessRoot);
+            return Err(AuthRefusal::RootLacksRootRole);
         }
         (self.enabled, self.since) = (true, self.revision);
         Ok(true)

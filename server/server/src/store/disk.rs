@@ -16,8 +16,8 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use super::error::StoreError;
-use super::health::{Contained, Health};
-use super::point::{FORMAT, Point};
+use super::health::{CatchDropPanic, Health};
+use super::checkpoint::{FORMAT, Checkpoint};
 use super::record::{Record, Revision};
 use super::registry::Registry;
 use super::space::Space;
@@ -37,9 +37,9 @@ pub const CACHE_BYTES: usize = 128 << 20;
 #[derive(Debug)]
 pub struct Disk {
     /// Replaced when a defragmented or received file is swapped in.
-    database: RwLock<Arc<Contained<Database>>>,
+    database: RwLock<Arc<CatchDropPanic<Database>>>,
     /// The view that readers use while a snapshot is replacing all records.
-    before: Mutex<Option<Contained<ReadTransaction>>>,
+    before: Mutex<Option<CatchDropPanic<ReadTransaction>>>,
     /// Held for the duration of that replacement.
     exchange: Mutex<()>,
     space: Space,
@@ -48,9 +48,9 @@ pub struct Disk {
 
 /// A consistent view of the file.
 pub struct DiskView {
-    records: Contained<ReadOnlyTable<(i64, u32), &'static [u8]>>,
+    records: CatchDropPanic<ReadOnlyTable<(i64, u32), &'static [u8]>>,
     /// Keeps the database open, because redb cannot read from a closed file.
-    _database: Arc<Contained<Database>>,
+    _database: Arc<CatchDropPanic<Database>>,
     health: Arc<Health>,
 }
 
@@ -68,10 +68,10 @@ impl Drop for Exchange<'_> {
 
 /// An atomic write transaction.
 pub struct DiskWrite {
-    transaction: Contained<WriteTransaction>,
+    transaction: CatchDropPanic<WriteTransaction>,
     /// The checksum of all records after these changes.
     sum: Cell<Sum>,
-    _database: Arc<Contained<Database>>,
+    _database: Arc<CatchDropPanic<Database>>,
     health: Arc<Health>,
 }
 
@@ -79,7 +79,7 @@ pub struct DiskWrite {
 /// file left half-initialized by a crash would look corrupt.
 fn open_or_make(builder: &redb::Builder, path: &Path) -> Result<Database, DatabaseError> {
     if path.exists() {
-        data_dir::keep_name(path)?;
+        data_dir::sync_parent_dir(path)?;
         return builder.create(path);
     }
     let half_made = path.with_extension("new");
@@ -150,7 +150,7 @@ impl Disk {
             Ok(open(&builder)?)
         })?;
         let disk = Self {
-            database: RwLock::new(Arc::new(Contained::new(database))),
+            database: RwLock::new(Arc::new(CatchDropPanic::new(database))),
             before: Mutex::default(),
             exchange: Mutex::default(),
             space,
@@ -163,7 +163,7 @@ impl Disk {
         Ok(disk)
     }
 
-    fn database(&self) -> Arc<Contained<Database>> {
+    fn database(&self) -> Arc<CatchDropPanic<Database>> {
         let database = self.database.read();
         Arc::clone(&database.unwrap_or_else(PoisonError::into_inner))
     }
@@ -186,9 +186,9 @@ impl Disk {
     /// # Errors
     ///
     /// Returns an error if it is unreadable, is corrupt or has a newer format.
-    pub fn point(&self) -> Result<Point, StoreError> {
+    pub fn point(&self) -> Result<Checkpoint, StoreError> {
         let Some(stored) = self.read_meta(POINT)? else {
-            return Ok(Point::default());
+            return Ok(Checkpoint::default());
         };
         let mut point = self.decode_point(&stored)?;
         if let Some(stored) = self.read_meta(REGISTRY)? {
@@ -199,15 +199,15 @@ impl Disk {
         Ok(point)
     }
 
-    fn decode_point(&self, stored: &[u8]) -> Result<Point, StoreError> {
-        match Point::format(stored) {
+    fn decode_point(&self, stored: &[u8]) -> Result<Checkpoint, StoreError> {
+        match Checkpoint::format(stored) {
             Some(found) if found > FORMAT => Err(StoreError::NewerFormat {
                 path: self.health.path.clone(),
                 found,
                 known: FORMAT,
             }),
             _ => {
-                Point::decode(stored).ok_or_else(|| self.wrong_checksum("applied position"))
+                Checkpoint::decode(stored).ok_or_else(|| self.wrong_checksum("applied position"))
             }
         }
     }
@@ -257,13 +257,13 @@ impl Disk {
         };
         let records = self.health.attempt("read", open)?;
         Ok(DiskView {
-            records: Contained::new(records),
+            records: CatchDropPanic::new(records),
             _database: database,
             health: self.health.clone(),
         })
     }
 
-    fn before(&self) -> MutexGuard<'_, Option<Contained<ReadTransaction>>> {
+    fn before(&self) -> MutexGuard<'_, Option<CatchDropPanic<ReadTransaction>>> {
         self.before.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -278,11 +278,11 @@ impl Disk {
     /// # Errors
     ///
     /// On an I/O error, returns the error and leaves the file unchanged.
-    pub fn exchange(&self, write: DiskWrite, point: &Point) -> Result<Exchange<'_>, StoreError> {
+    pub fn exchange(&self, write: DiskWrite, point: &Checkpoint) -> Result<Exchange<'_>, StoreError> {
         let _turn = self.turn();
         let database = self.database();
         let before = self.health.attempt("read", || Ok(database.begin_read()?))?;
-        *self.before() = Some(Contained::new(before));
+        *self.before() = Some(CatchDropPanic::new(before));
         let exchange = Exchange { disk: self, _turn };
         write.commit(point)?;
         Ok(exchange)
@@ -305,7 +305,7 @@ impl Disk {
         }
     }
 
-    fn write_to(&self, database: &Arc<Contained<Database>>) -> Result<DiskWrite, StoreError> {
+    fn write_to(&self, database: &Arc<CatchDropPanic<Database>>) -> Result<DiskWrite, StoreError> {
         let (transaction, sum) = self.health.attempt("write", || {
             let mut transaction = database.begin_write()?;
             // Without two-phase commit, redb would mistake corruption in the latest commit for a
@@ -318,7 +318,7 @@ impl Disk {
             Ok((transaction, sum))
         })?;
         Ok(DiskWrite {
-            transaction: Contained::new(transaction),
+            transaction: CatchDropPanic::new(transaction),
             sum: Cell::new(sum),
             _database: Arc::clone(database),
             health: self.health.clone(),
@@ -336,7 +336,7 @@ impl Disk {
         let path = &self.health.path;
         let failed = |error: io::Error| StoreError::of(path, "replace", redb::Error::Io(error));
         fs::rename(from, path).map_err(failed)?;
-        data_dir::keep_name(path).map_err(|error| self.health.fail(failed(error)))?;
+        data_dir::sync_parent_dir(path).map_err(|error| self.health.fail(failed(error)))?;
         let mut database = self
             .database
             .write()
@@ -553,7 +553,7 @@ impl DiskWrite {
     /// # Errors
     ///
     /// On an I/O error, returns the error and leaves the file unchanged.
-    pub fn commit(self, point: &Point) -> Result<(), StoreError> {
+    pub fn commit(self, point: &Checkpoint) -> Result<(), StoreError> {
         self.change(|transaction| {
             let mut meta = transaction.open_table(META)?;
             meta.insert(POINT, &point.encode()[..])?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use little_raft::raw::Position;
 
-use super::rights::AuthRefusal;
+use super::permissions::AuthRefusal;
 use crate::data_dir;
 
 /// The reason why a request was rejected. A rejected request has no effect.
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_errors_about_the_file_content_are_corruption() {
+    fn only_content_errors_are_corruption() {
         let is_corruption = |error| {
             let error = StoreError::of(Path::new("store"), "read", error);
             matches!(error, StoreError::Damaged { .. })

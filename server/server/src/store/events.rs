@@ -26,7 +26,7 @@ const SHORT_MAX: i64 = 100;
 
 /// The filter that selects a watch's events.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct EventFilter {
     /// The first key.
     pub key: Bytes,
     /// The end of the range, in etcd's notation.
@@ -39,7 +39,7 @@ pub struct Wanted {
     pub prev_kv: bool,
 }
 
-impl Wanted {
+impl EventFilter {
     /// Returns a filter that matches every event.
     pub fn all() -> Self {
         let zero = Bytes::from_static(&[0]);
@@ -122,7 +122,7 @@ impl Reader {
     /// Returns whether the next events are cheap to read, because they are few or in memory. On a
     /// busy host, moving to a blocking thread costs far more than such a read, and a client with
     /// hundreds of watches would pay that for each one.
-    pub fn is_short(&self, wanted: &Wanted, from: i64) -> bool {
+    pub fn is_short(&self, wanted: &EventFilter, from: i64) -> bool {
         let state = self.shared.read();
         let bytes = |found: &[Version]| found.iter().map(|version| version.bytes as usize).sum::<usize>();
         let few = |found: Vec<Version>| bytes(&found) <= PAGE_BYTES;
@@ -137,7 +137,7 @@ impl Reader {
     /// Returns an error if `from` has been compacted or the store is corrupt.
     pub fn events(
         &self,
-        wanted: &Wanted,
+        wanted: &EventFilter,
         from: i64,
         may_be_large: bool,
     ) -> Result<Events, Refusal> {
@@ -158,7 +158,7 @@ impl Reader {
     }
 
     /// Returns roughly one batch of matching records, and the last revision scanned.
-    fn written(&self, wanted: &Wanted, from: i64) -> Result<(Vec<Written>, i64), Refusal> {
+    fn written(&self, wanted: &EventFilter, from: i64) -> Result<(Vec<Written>, i64), Refusal> {
         let state = self.shared.read();
         if from < state.committed.compacted {
             return Err(Refusal::Compacted);
@@ -217,7 +217,7 @@ impl Reader {
 
 /// Looks up the committed versions of the watched keys in the index, if there are few. This saves a
 /// watch on a few keys from scanning the writes to all other keys.
-fn look_up(state: &State, wanted: &Wanted, from: i64, count_max: i64) -> Option<Vec<Version>> {
+fn look_up(state: &State, wanted: &EventFilter, from: i64, count_max: i64) -> Option<Vec<Version>> {
     let upto = state.committed.revision;
     // If only a few revisions were written, scanning them is faster.
     let count_max = usize::try_from(count_max.min(upto - from + 2)).ok()?;
@@ -226,7 +226,7 @@ fn look_up(state: &State, wanted: &Wanted, from: i64, count_max: i64) -> Option<
 
 /// Returns the matching records up to revision `upto`, and the last revision scanned.
 fn page(
-    wanted: &Wanted,
+    wanted: &EventFilter,
     records: impl Iterator<Item = Result<(Revision, Record), StoreError>>,
     upto: i64,
 ) -> Result<(Vec<Written>, i64), StoreError> {

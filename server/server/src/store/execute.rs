@@ -15,7 +15,7 @@ use super::check;
 use super::disk::Disk;
 use super::error::Refusal;
 use super::index::KeyRange;
-use super::look::{LazyView, Look, Plan, Step, header};
+use super::lookup::{LazyView, RequestView, Plan, Step, header};
 use super::range::{Horizon, Selection};
 use super::record::{Record, Revision};
 use super::state::State;
@@ -182,8 +182,8 @@ impl Execution<'_> {
         header(self.revision())
     }
 
-    fn look(&self) -> Look<'_> {
-        Look {
+    fn look(&self) -> RequestView<'_> {
+        RequestView {
             state: self.state,
             view: &self.view,
             horizon: Horizon {

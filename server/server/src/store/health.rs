@@ -98,9 +98,9 @@ impl Health {
 
 /// Wraps a redb object and catches panics from its destructor, which corruption can cause.
 #[derive(Debug)]
-pub struct Contained<T>(Option<T>);
+pub struct CatchDropPanic<T>(Option<T>);
 
-impl<T> Contained<T> {
+impl<T> CatchDropPanic<T> {
     /// Wraps `part`.
     pub fn new(part: T) -> Self {
         Self(Some(part))
@@ -112,7 +112,7 @@ impl<T> Contained<T> {
     }
 }
 
-impl<T> Deref for Contained<T> {
+impl<T> Deref for CatchDropPanic<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -120,13 +120,13 @@ impl<T> Deref for Contained<T> {
     }
 }
 
-impl<T> DerefMut for Contained<T> {
+impl<T> DerefMut for CatchDropPanic<T> {
     fn deref_mut(&mut self) -> &mut T {
         self.0.as_mut().expect("value should be present until dropped")
     }
 }
 
-impl<T> Drop for Contained<T> {
+impl<T> Drop for CatchDropPanic<T> {
     fn drop(&mut self) {
         let part = self.0.take();
         // Any cleanup that redb skipped is checked on the next start.

@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_etcds() {
+    fn ranges_follow_etcd_semantics() {
         let index = index(&[("a", 2, 1), ("b", 3, 1), ("c", 4, 1)]);
         assert_eq!(keys(&index, "b", "", 9), [("b".into(), 3)]);
         assert_eq!(
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn compaction_keeps_the_newest_version_up_to_the_revision() {
+    fn compaction_keeps_the_version_current_at_its_revision() {
         let history = [
             ("a", 2, 1),
             ("b", 3, 1),
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compaction_costs_no_more_than_the_writes_before_it() {
+    fn compaction_cost_is_proportional_to_writes() {
         const WRITES: usize = 100;
         let mut index = Index::default();
         for key in 0..10_000_i64 {

@@ -8,7 +8,7 @@ use rpds::RedBlackTreeMapSync;
 use tokio::sync::watch;
 
 use super::Reader;
-use super::lease_ends::Ends;
+use super::lease_deadlines::Deadlines;
 use super::record::Record;
 use super::span::Edge;
 use crate::command::Lease;
@@ -23,7 +23,7 @@ const LEASE_BYTES: u64 = 400;
 pub struct Leases {
     all: RedBlackTreeMapSync<i64, Lease>,
     /// The lease deadlines as known to this replica.
-    pub(super) ends: Ends,
+    pub(super) ends: Deadlines,
     /// The keys attached to each lease. Leases without keys are omitted.
     keys: BTreeMap<i64, BTreeSet<Bytes>>,
     /// The lease of each attached key.
@@ -34,7 +34,7 @@ impl Leases {
     /// Creates the table from existing leases. Their keys are added later with
     /// [`note`](Self::note).
     pub fn new(all: RedBlackTreeMapSync<i64, Lease>) -> Self {
-        let mut ends = Ends::default();
+        let mut ends = Deadlines::default();
         all.values().for_each(|lease| ends.begin(lease, 0));
         Self {
             ends,

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::Shared;
 use super::error::StoreError;
-use super::point::Point;
-use super::shrink::{Answer, Shrinking};
+use super::checkpoint::Checkpoint;
+use super::shrink::{ShrinkReply, Shrinking};
 use super::space::SPACE_BYTES_MIN;
 
 /// New records are flushed after this interval, or sooner once they reach `FLUSH_BYTES`.
@@ -40,18 +40,18 @@ pub struct Maintenance {
 /// Requests to the maintenance thread.
 #[derive(Default)]
 pub struct Signal {
-    orders: Mutex<Orders>,
+    orders: Mutex<PendingWork>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct Orders {
+struct PendingWork {
     /// Whether anything was committed since the last round.
     dirty: bool,
     /// Whether the next round must start immediately.
     urgent: bool,
     /// Pending defragmentation requests.
-    shrink: Vec<Answer>,
+    shrink: Vec<ShrinkReply>,
     stop: bool,
     rounds: u64,
     /// Whether the thread has exited.
@@ -59,7 +59,7 @@ struct Orders {
 }
 
 impl Signal {
-    fn orders(&self) -> MutexGuard<'_, Orders> {
+    fn orders(&self) -> MutexGuard<'_, PendingWork> {
         self.orders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -68,7 +68,7 @@ impl Signal {
     fn wait(&self, is_more: bool) -> Option<bool> {
         let mut orders = self.orders();
         if !is_more {
-            let idle = |orders: &mut Orders| !orders.dirty && !orders.stop;
+            let idle = |orders: &mut PendingWork| !orders.dirty && !orders.stop;
             let waited = self.changed.wait_timeout_while(orders, IDLE_INTERVAL, idle);
             let (woken, waited) = waited.unwrap_or_else(PoisonError::into_inner);
             if waited.timed_out() {
@@ -77,7 +77,7 @@ impl Signal {
             orders = woken;
         }
         if !is_more && !orders.urgent && !orders.stop {
-            let idle = |orders: &mut Orders| !orders.urgent && !orders.stop;
+            let idle = |orders: &mut PendingWork| !orders.urgent && !orders.stop;
             let waited = self
                 .changed
                 .wait_timeout_while(orders, FLUSH_INTERVAL, idle);
@@ -89,7 +89,7 @@ impl Signal {
     }
 
     /// Requests an immediate defragmentation. Drops `answer` if the thread has exited.
-    pub fn shrink(&self, answer: Answer) {
+    pub fn shrink(&self, answer: ShrinkReply) {
         let mut orders = self.orders();
         if !orders.ended {
             orders.shrink.push(answer);
@@ -99,7 +99,7 @@ impl Signal {
     }
 
     /// Takes the pending defragmentation requests.
-    pub fn asked_to_shrink(&self) -> Vec<Answer> {
+    pub fn asked_to_shrink(&self) -> Vec<ShrinkReply> {
         mem::take(&mut self.orders().shrink)
     }
 
@@ -118,7 +118,7 @@ impl Signal {
 
 impl Maintenance {
     /// Creates a handle without a thread. The owner must call [`run`] itself.
-    pub fn by_hand(shared: &Arc<Shared>) -> Self {
+    pub fn without_thread(shared: &Arc<Shared>) -> Self {
         shared.signal.end();
         Self {
             shared: Arc::clone(shared),
@@ -149,7 +149,7 @@ impl Maintenance {
         }
         if recent_bytes >= RECENT_BYTES_MAX {
             let round = orders.rounds;
-            let waiting = |orders: &mut Orders| orders.rounds == round && !orders.ended;
+            let waiting = |orders: &mut PendingWork| orders.rounds == round && !orders.ended;
             drop(signal.changed.wait_while(orders, waiting));
         }
     }
@@ -171,7 +171,7 @@ fn work(shared: &Shared, signal: &Signal, mut shrinking: Shrinking) {
     let (mut goes_on, mut is_more) = (true, false);
     while goes_on {
         if !is_more {
-            shared.disk.space().tend_reserve();
+            shared.disk.space().maintain_reserve();
         }
         match signal.wait(is_more) {
             Some(more) => goes_on = more,
@@ -247,7 +247,7 @@ pub fn flush(shared: &Shared) -> Result<(), StoreError> {
 
 /// Writes all committed records to the file. Returns the new checkpoint, or `None` if the file was
 /// already up to date.
-pub fn write_committed(shared: &Shared) -> Result<Option<Point>, StoreError> {
+pub fn write_committed(shared: &Shared) -> Result<Option<Checkpoint>, StoreError> {
     // Begin the write before collecting the records, so that a restore cannot replace them in
     // between.
     let write = shared.disk.write()?;

@@ -3,7 +3,7 @@
 //!
 //! The Raft log serves as the store's journal. Applying a command changes only the in-memory index
 //! and recent records. A background thread later writes those records to the file in batches,
-//! together with a checkpoint ([`Point`]) that records their log position. After a crash, the log
+//! together with a checkpoint ([`Checkpoint`]) that records their log position. After a crash, the log
 //! is replayed from the checkpoint.
 //!
 //! Reads bypass the applier. They briefly hold a lock to select versions in the index and open a
@@ -21,17 +21,17 @@ mod hash;
 mod health;
 mod index;
 mod lease_commands;
-mod lease_ends;
+mod lease_deadlines;
 mod leases;
-mod look;
+mod lookup;
 mod maintenance;
-mod point;
+mod checkpoint;
 mod range;
 mod range_stream;
 mod record;
 mod registry;
 mod restore;
-mod rights;
+mod permissions;
 mod scrub;
 mod shrink;
 mod snapshot;
@@ -42,8 +42,8 @@ mod state;
 mod sum;
 #[cfg(test)]
 pub(crate) mod tests;
-mod walks;
-mod weight;
+mod scans;
+mod estimates;
 
 use std::io;
 use std::path::Path;
@@ -67,17 +67,17 @@ pub use check::{
     range_stream as check_range_stream, reads_only, serializable, txn as check_txn, txn_cost,
 };
 pub use error::{Refusal, ShrinkError, StoreError};
-pub use events::{Events, Wanted};
+pub use events::{Events, EventFilter};
 pub use execute::{Answer, REVISION_MAX};
 pub use hash::Hash;
 pub use lease_commands::TTL_MAX;
-pub use lease_ends::{LeaseAnswer, LeaseQuestion, LeaseTime};
-pub use point::Point;
+pub use lease_deadlines::{LeaseAnswer, LeaseQuestion, LeaseTime};
+pub use checkpoint::Checkpoint;
 pub use range::Page;
-pub use range_stream::{PIECE_BYTES, RangeStream};
+pub use range_stream::{CHUNK_BYTES, RangeStream};
 pub use record::{Record, Revision};
 pub use registry::{Attributes, Registry};
-pub use rights::{AuthRefusal, ROOT};
+pub use permissions::{AuthRefusal, ROOT};
 pub use snapshot::{SnapshotReader, StoreView, Summary, summary};
 pub use span::{Edge, one_key, span};
 
@@ -87,14 +87,14 @@ use budget::{Budget, LIMITS};
 use disk::Disk;
 use health::Health;
 use index::KeyRange;
-use look::{LazyView, Look, header};
+use lookup::{LazyView, RequestView, header};
 use maintenance::{Maintenance, Signal};
 use range::{Horizon, Selection};
 use restore::Restored;
 use space::Space;
 use staging::Staging;
 use state::State;
-use walks::LongWalks;
+use scans::LongWalks;
 
 /// The size of an empty store's two tables, one page each.
 const TABLES_BYTES: u64 = 2 * 4096;
@@ -225,7 +225,7 @@ impl Store {
     }
 
     fn without_thread(disk: Disk) -> Result<Self, StoreError> {
-        Self::load(disk, Maintenance::by_hand)
+        Self::load(disk, Maintenance::without_thread)
     }
 
     fn load(
@@ -303,7 +303,7 @@ impl Store {
             let unknown = StoreError::UnknownCommand { position };
             return Err(shared.health().fail(unknown).into());
         };
-        rights::permit(&state, &caller.unwrap_or_default(), &kind)?;
+        permissions::permit(&state, &caller.unwrap_or_default(), &kind)?;
         execute::apply(&mut state, &shared.disk, time, kind, Budget::new(limits))
     }
 
@@ -448,11 +448,11 @@ impl Reader {
         let permit = |state: &State| state.auth.rights(caller)?.txn(state, request);
         let view = LazyView::new(&self.shared.disk);
         let budget = Budget::new(Some(LIMITS));
-        let turn = self.shared.turn(&walks::ranges(request));
+        let turn = self.shared.turn(&scans::ranges(request));
         let state = self.shared.read();
         permit(&state)?;
         let horizon = Horizon::at(&state.committed);
-        let look = Look {
+        let look = RequestView {
             state: &state,
             view: &view,
             horizon,

@@ -9,8 +9,8 @@ use super::budget::Budget;
 use super::disk::DiskView;
 use super::error::{Refusal, StoreError};
 use super::index::{KeyRange, Version};
-use super::look::header;
-use super::point::Point;
+use super::lookup::header;
+use super::checkpoint::Checkpoint;
 use super::record::{HEADER_BYTES, Record, Revision};
 use super::state::State;
 
@@ -28,7 +28,7 @@ pub struct Horizon {
 
 impl Horizon {
     /// Returns the revisions visible at `point`.
-    pub fn at(point: &Point) -> Self {
+    pub fn at(point: &Checkpoint) -> Self {
         Self {
             revision: point.revision,
             nameable: point.revision,

@@ -8,12 +8,12 @@ use super::Reader;
 use super::disk::DiskView;
 use super::error::Refusal;
 use super::index::KeyRange;
-use super::look::header;
+use super::lookup::header;
 use super::range::{Found, Horizon, limit};
 use crate::command::Caller;
 
 /// The target size of a chunk in bytes.
-pub const PIECE_BYTES: usize = 256 << 10;
+pub const CHUNK_BYTES: usize = 256 << 10;
 
 /// A range that is read in chunks.
 pub struct RangeStream {
@@ -122,7 +122,7 @@ impl RangeStream {
             let Some((key, version)) = keys.next() else {
                 break None;
             };
-            if found.len() == self.left || bytes >= PIECE_BYTES {
+            if found.len() == self.left || bytes >= CHUNK_BYTES {
                 break Some(Bytes::copy_from_slice(key));
             }
             let one = match self.rest.keys_only {

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_read_back_and_any_flipped_bit_is_noticed() {
+    fn round_trips_and_detects_any_bit_flip() {
         let revision = Revision { main: 7, sub: 2 };
         let record = Record {
             key: Bytes::from_static(b"key"),

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_read_back_and_any_flipped_bit_is_noticed() {
+    fn round_trips_and_detects_any_bit_flip() {
         let one = |id: u64| MemberAttributes {
             id,
             name: format!("m{id}"),

@@ -8,7 +8,7 @@ use little_raft::raw::{LibraryState, Position};
 
 use super::Store;
 use super::disk::DiskWrite;
-use super::point::Point;
+use super::checkpoint::Checkpoint;
 use super::record::{Record, Revision};
 use super::snapshot::{SnapshotReader, fill};
 use super::staging::{NewFile, RECEIVED};
@@ -35,7 +35,7 @@ impl Store {
     /// Returns an error if a record cannot be read or the file cannot be written.
     pub fn replace(
         &mut self,
-        point: Point,
+        point: Checkpoint,
         records: impl Iterator<Item = io::Result<(Revision, Record)>>,
     ) -> io::Result<()> {
         // Only one write transaction can be open at a time.

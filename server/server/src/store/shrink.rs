@@ -29,13 +29,13 @@ pub(super) const ROOM_BYTES: u64 = 32 << 20;
 const REST: Duration = Duration::from_secs(600);
 
 /// The reply channel of a defragmentation request.
-pub type Answer = oneshot::Sender<Result<(), ShrinkError>>;
+pub type ShrinkReply = oneshot::Sender<Result<(), ShrinkError>>;
 
 /// Defragments the file on request, or automatically when enough space is wasted.
 pub struct Shrinking {
     copy: Option<Copy>,
     /// Pending defragmentation requests.
-    pub(super) waiting: Vec<Answer>,
+    pub(super) waiting: Vec<ShrinkReply>,
     /// The file size after the last defragmentation. The next automatic one waits until the size
     /// has doubled.
     bytes_after: u64,

@@ -10,7 +10,7 @@ use std::io::{self, Read, Write};
 use little_raft::raw::Snapshot;
 
 use super::disk::DiskView;
-use super::point::Point;
+use super::checkpoint::Checkpoint;
 use super::record::{Record, Revision};
 use super::registry::Registry;
 use super::state::State;
@@ -119,7 +119,7 @@ impl Snapshot for StoreView {
 /// Builds the state from `point` and `records`, which must be ordered oldest first. Passes the
 /// records to `write` in batches.
 pub(super) fn fill(
-    point: Point,
+    point: Checkpoint,
     records: impl Iterator<Item = io::Result<(Revision, Record)>>,
     mut write: impl FnMut(&[(Revision, Record)]) -> io::Result<()>,
 ) -> io::Result<State> {
@@ -176,7 +176,7 @@ pub fn summary(snapshot: &mut dyn Read) -> io::Result<Summary> {
 /// last record and ends after the first error.
 pub struct SnapshotReader<'a> {
     snapshot: Summed<&'a mut dyn Read>,
-    point: Point,
+    point: Checkpoint,
     newest: Revision,
     ended: bool,
 }
@@ -196,12 +196,12 @@ impl<'a> SnapshotReader<'a> {
         if &magic != MAGIC {
             return Err(invalid("invalid magic number"));
         }
-        let point = Point {
+        let point = Checkpoint {
             revision: i64::from_le_bytes(snapshot.array()?),
             compacted: i64::from_le_bytes(snapshot.array()?),
             history: u32::from_le_bytes(snapshot.array()?),
             registry: read_registry(&mut snapshot)?,
-            ..Point::default()
+            ..Checkpoint::default()
         };
         Ok(Self {
             snapshot,
@@ -212,7 +212,7 @@ impl<'a> SnapshotReader<'a> {
     }
 
     /// Returns the snapshot's metadata.
-    pub fn point(&self) -> &Point {
+    pub fn point(&self) -> &Checkpoint {
         &self.point
     }
 

@@ -66,7 +66,7 @@ impl Space {
                 not_set_aside(&path, &io::ErrorKind::StorageFull.into());
             }
         }
-        space.tend_reserve();
+        space.maintain_reserve();
         space
     }
 
@@ -108,7 +108,7 @@ impl Space {
     pub fn has_for_write(&self, bytes: u64) -> bool {
         let has = self.has(bytes);
         if !has {
-            self.feed_log();
+            self.release_for_log();
         }
         self.note(!has);
         has
@@ -117,7 +117,7 @@ impl Space {
     /// Replenishes the reserve if there is room, or releases part of it if the disk is full. Only
     /// the maintenance thread may call this, between writes, because the reserve could otherwise
     /// take space that was already checked for a write.
-    pub fn tend_reserve(&self) {
+    pub fn maintain_reserve(&self) {
         let (Some(reserve), Some(free)) = (&self.reserve, self.free_bytes()) else {
             return;
         };
@@ -125,12 +125,12 @@ impl Space {
         if missing > 0 && free >= missing + LEFT_BYTES {
             reserve.set_aside();
         } else {
-            self.feed_log();
+            self.release_for_log();
         }
         self.note(false);
     }
 
-    fn feed_log(&self) {
+    fn release_for_log(&self) {
         if let (Some(reserve), Some(free)) = (&self.reserve, self.free_bytes())
             && free < SPACE_BYTES_MIN
         {
@@ -230,14 +230,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deleted_reserve_is_no_full_disk() {
+    fn deleted_reserve_does_not_mean_disk_full() {
         let dir = std::env::temp_dir().join(format!("little-raft-reserve-{}", std::process::id()));
         fs::create_dir_all(&dir).expect("temp dir should be writable");
         let space = Space::with_reserve(&dir.join("store"));
         fs::remove_file(dir.join("reserve")).expect("reserve should exist");
         let has = space.has_for_write(1);
         let is_full = space.is_full();
-        space.tend_reserve();
+        space.maintain_reserve();
         let is_back = dir.join("reserve").exists();
         drop(fs::remove_dir_all(&dir));
         assert!(has && !is_full && is_back, "{has} {is_full} {is_back}");

@@ -11,7 +11,7 @@ use super::disk::{Disk, DiskView};
 use super::error::StoreError;
 use super::index::{Index, KeyRange, Version};
 use super::leases::Leases;
-use super::point::{NEVER_COMPACTED, Point};
+use super::checkpoint::{NEVER_COMPACTED, Checkpoint};
 use super::record::{Record, Revision};
 use super::registry::{Attributes, Registry};
 use crate::command::Auth;
@@ -39,9 +39,9 @@ pub struct State {
     /// quota.
     pub bytes: u64,
     /// The checkpoint that is visible to reads.
-    pub committed: Point,
+    pub committed: Checkpoint,
     /// The checkpoint that survives a crash.
-    pub durable: Point,
+    pub durable: Checkpoint,
     /// The latest compaction revision whose records have been removed from the file.
     pub cleaned: i64,
 }
@@ -68,7 +68,7 @@ impl State {
     }
 
     /// Creates an empty state at `point`.
-    pub fn at(point: Point) -> Self {
+    pub fn at(point: Checkpoint) -> Self {
         Self {
             index: Index::default(),
             recent: VecDeque::new(),
@@ -157,8 +157,8 @@ impl State {
     }
 
     /// Returns the checkpoint for the end of a batch.
-    pub fn point(&self, position: Position, library: &LibraryState) -> Point {
-        Point {
+    pub fn point(&self, position: Position, library: &LibraryState) -> Checkpoint {
+        Checkpoint {
             position,
             library: library.clone(),
             revision: self.revision,
@@ -169,7 +169,7 @@ impl State {
     }
 
     /// Assigns a log position to a restored state. Returns the checkpoint to write to its file.
-    pub fn place_at(&mut self, position: Position, library: &LibraryState) -> &Point {
+    pub fn place_at(&mut self, position: Position, library: &LibraryState) -> &Checkpoint {
         self.committed = self.point(position, library);
         self.durable = self.committed.clone();
         &self.durable
@@ -208,7 +208,7 @@ impl State {
 
     /// Drops flushed records from memory. Does nothing if a snapshot has replaced them in the
     /// meantime.
-    pub fn flushed(&mut self, point: Point) {
+    pub fn flushed(&mut self, point: Checkpoint) {
         if point.position < self.durable.position {
             return;
         }

@@ -1,14 +1,14 @@
 //! Store tests: against a simple model, and across crashes, restores and compactions.
 
-pub(crate) mod damage;
+pub(crate) mod corruption;
 mod events;
 mod keys_only;
 mod leases;
 mod limits;
 mod model;
-mod raised;
+mod revision_bump;
 mod range_stream;
-mod rights;
+mod permissions;
 mod shrink;
 mod staging;
 mod start;
@@ -32,14 +32,14 @@ use crate::command::{Caller, MemberAttributes};
 
 /// A store together with its log position. Each command is its own batch unless the test uses
 /// `apply_only` and `commit`.
-struct Driven {
+struct TestStore {
     store: Store,
     index: u64,
     /// The timestamp of subsequent entries, in nanoseconds.
     time: u64,
 }
 
-impl Driven {
+impl TestStore {
     fn new(store: Store) -> Self {
         let index = store.durable().0.index;
         Self {
@@ -147,9 +147,9 @@ fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
         .collect()
 }
 
-struct Folder(PathBuf);
+struct TempDir(PathBuf);
 
-impl Folder {
+impl TempDir {
     fn new(name: &str) -> Self {
         let path =
             std::env::temp_dir().join(format!("little-raft-store-{name}-{}", std::process::id()));
@@ -163,15 +163,15 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         drop(std::fs::remove_dir_all(&self.0));
     }
 }
 
 #[test]
-fn revisions_count_requests_that_wrote() {
-    let mut driven = Driven::in_memory();
+fn only_writes_increment_the_revision() {
+    let mut driven = TestStore::in_memory();
     let reader = driven.reader();
     assert_eq!(reader.revision(), 1);
     driven.apply(put("a", "1")).unwrap();
@@ -190,8 +190,8 @@ fn revisions_count_requests_that_wrote() {
 }
 
 #[test]
-fn what_is_not_committed_is_not_seen() {
-    let mut driven = Driven::in_memory();
+fn uncommitted_writes_are_invisible() {
+    let mut driven = TestStore::in_memory();
     let reader = driven.reader();
     driven.apply(put("a", "1")).unwrap();
     driven.apply_only(put("a", "2")).unwrap();
@@ -204,7 +204,7 @@ fn what_is_not_committed_is_not_seen() {
 
 /// The last operation of each transaction is rejected, so the earlier ones must have no effect.
 #[test]
-fn a_refused_transaction_changes_nothing() {
+fn rejected_transaction_changes_nothing() {
     let keep_missing = PutRequest {
         ignore_value: true,
         ..put_request("missing", "")
@@ -234,7 +234,7 @@ fn a_refused_transaction_changes_nothing() {
     ];
     for (request, refusal) in refused {
         for nested in [false, true] {
-            let mut driven = Driven::in_memory();
+            let mut driven = TestStore::in_memory();
             driven.apply(put("a", "1")).unwrap();
             driven.apply(put("a", "2")).unwrap();
             driven.apply(compact(3)).unwrap();
@@ -269,8 +269,8 @@ fn a_refused_transaction_changes_nothing() {
 }
 
 #[test]
-fn operations_see_earlier_ones_and_compares_dont() {
-    let mut driven = Driven::in_memory();
+fn operations_see_earlier_writes_but_compares_do_not() {
+    let mut driven = TestStore::in_memory();
     driven.apply(put("a", "old")).unwrap();
     let is_new = Compare {
         key: Bytes::from_static(b"b"),
@@ -304,8 +304,8 @@ fn operations_see_earlier_ones_and_compares_dont() {
 }
 
 #[test]
-fn a_missing_key_compares_as_zeros_but_has_no_value() {
-    let driven = Driven::in_memory();
+fn missing_key_compares_as_zero_except_by_value() {
+    let driven = TestStore::in_memory();
     let holds = |target: CompareTarget, result: CompareResult| {
         let compare = Compare {
             key: Bytes::from_static(b"missing"),
@@ -333,7 +333,7 @@ fn a_missing_key_compares_as_zeros_but_has_no_value() {
 /// The data, the applied position and the library's state must be consistent with each other after
 /// any crash.
 #[test]
-fn p50_a_crash_at_any_step_loses_only_the_end_and_replay_restores_it() {
+fn p50_log_replay_restores_state_after_any_crash() {
     let commands: Vec<Kind> = (0..40)
         .map(|n| match n % 8 {
             6 => Kind::DeleteRange(delete(&format!("k{}", n % 5), "")),
@@ -341,16 +341,16 @@ fn p50_a_crash_at_any_step_loses_only_the_end_and_replay_restores_it() {
             _ => put(&format!("k{}", n % 5), &format!("v{n}")),
         })
         .collect();
-    let mut undisturbed = Driven::in_memory();
+    let mut undisturbed = TestStore::in_memory();
     for command in &commands {
         drop(undisturbed.apply(command.clone()));
     }
     let expected = undisturbed.reader().hash().unwrap();
     for crash_at in 0..commands.len() {
         for flush_every in [1, 3, 100] {
-            let file = damage::File::default();
+            let file = corruption::File::default();
             {
-                let mut driven = Driven::new(damage::open(&file).unwrap());
+                let mut driven = TestStore::new(corruption::open(&file).unwrap());
                 for (n, command) in commands[..crash_at].iter().enumerate() {
                     drop(driven.apply(command.clone()));
                     if n % flush_every == 0 {
@@ -359,7 +359,7 @@ fn p50_a_crash_at_any_step_loses_only_the_end_and_replay_restores_it() {
                 }
                 // Without its thread, the store drops unflushed data, which simulates a crash.
             }
-            let mut driven = Driven::new(damage::open(&file).unwrap());
+            let mut driven = TestStore::new(corruption::open(&file).unwrap());
             let (position, library) = driven.store.durable();
             if position.index > 0 {
                 assert_eq!(
@@ -384,8 +384,8 @@ fn p50_a_crash_at_any_step_loses_only_the_end_and_replay_restores_it() {
 
 /// A caller waiting for the second compaction must not depend on another write arriving.
 #[test]
-fn a_compaction_during_the_cleaning_after_another_is_cleaned_up_too() {
-    let mut driven = Driven::in_memory();
+fn compaction_during_cleanup_is_also_cleaned_up() {
+    let mut driven = TestStore::in_memory();
     for write in 0..4_000 {
         let key = format!("key{}", write % 1_000);
         driven.apply(put(&key, "x")).unwrap();
@@ -399,10 +399,10 @@ fn a_compaction_during_the_cleaning_after_another_is_cleaned_up_too() {
 }
 
 #[test]
-fn compaction_frees_the_file_and_survives_a_crash_before_cleaning() {
-    let folder = Folder::new("compaction");
+fn compaction_cleanup_resumes_after_a_crash() {
+    let folder = TempDir::new("compaction");
     let mut driven =
-        Driven::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
+        TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
     for n in 0..50 {
         driven.apply(put("same", &n.to_string())).unwrap();
     }
@@ -415,7 +415,7 @@ fn compaction_frees_the_file_and_survives_a_crash_before_cleaning() {
     maintenance::flush(driven.store.shared()).unwrap();
     drop(driven);
 
-    let driven = Driven::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
+    let driven = TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
     let reader = driven.reader();
     assert_eq!(contents(&reader, 52), Err(Refusal::Compacted));
     let before = reader.bytes();
@@ -433,7 +433,7 @@ fn compaction_frees_the_file_and_survives_a_crash_before_cleaning() {
     assert_eq!(left, [Bytes::from_static(b"other")]);
 }
 
-fn snapshot_of(driven: &Driven) -> Vec<u8> {
+fn snapshot_of(driven: &TestStore) -> Vec<u8> {
     let mut bytes = Vec::new();
     driven
         .store
@@ -445,16 +445,16 @@ fn snapshot_of(driven: &Driven) -> Vec<u8> {
 }
 
 #[test]
-fn what_members_say_survives_a_restart_and_travels_in_the_snapshot() {
+fn member_attributes_survive_restart_and_snapshot() {
     let said = MemberAttributes {
         id: 7,
         name: "seven".into(),
         client_urls: vec!["http://h:1".into()],
         ..MemberAttributes::default()
     };
-    let folder = Folder::new("attributes");
+    let folder = TempDir::new("attributes");
     let mut driven =
-        Driven::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
+        TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
     let revision = driven.store.reader().revision();
     let answer = driven.apply(Kind::Attributes(said.clone()));
     assert_eq!(answer, Ok(Answer::Attributes));
@@ -474,9 +474,9 @@ fn what_members_say_survives_a_restart_and_travels_in_the_snapshot() {
 }
 
 #[test]
-fn p44_a_snapshot_is_of_one_moment_though_writes_go_on() {
+fn p44_snapshot_is_consistent_under_concurrent_writes() {
     for flush_before in [false, true] {
-        let mut driven = Driven::in_memory();
+        let mut driven = TestStore::in_memory();
         driven.apply(put("a", "1")).unwrap();
         if flush_before {
             driven.store.flush().unwrap();
@@ -489,7 +489,7 @@ fn p44_a_snapshot_is_of_one_moment_though_writes_go_on() {
         let mut bytes = Vec::new();
         view.write_to(&mut bytes).unwrap();
 
-        let mut other = Driven::in_memory();
+        let mut other = TestStore::in_memory();
         other.apply(put("z", "gone after the restore")).unwrap();
         other.store.restore(&mut &bytes[..]).unwrap();
         other.commit();
@@ -504,12 +504,12 @@ fn p44_a_snapshot_is_of_one_moment_though_writes_go_on() {
 }
 
 #[test]
-fn reads_go_on_while_a_snapshot_is_flushed() {
-    let mut source = Driven::in_memory();
+fn reads_continue_while_a_snapshot_is_synced() {
+    let mut source = TestStore::in_memory();
     source.apply(put("new", "1")).unwrap();
     let snapshot = snapshot_of(&source);
-    let file = damage::File::default();
-    let mut driven = Driven::new(damage::open(&file).unwrap());
+    let file = corruption::File::default();
+    let mut driven = TestStore::new(corruption::open(&file).unwrap());
     driven.apply(put("old", "1")).unwrap();
     driven.store.flush().unwrap();
     let reader = driven.reader();
@@ -531,14 +531,14 @@ fn reads_go_on_while_a_snapshot_is_flushed() {
 
 /// A snapshot must be installed atomically.
 #[test]
-fn a_crash_during_a_restore_leaves_the_old_state() {
-    let file = damage::File::default();
-    let mut source = Driven::in_memory();
+fn crash_during_restore_keeps_the_old_state() {
+    let file = corruption::File::default();
+    let mut source = TestStore::in_memory();
     for n in 0..20 {
         source.apply(put(&format!("new{n}"), "value")).unwrap();
     }
     let bytes = snapshot_of(&source);
-    let open = || Driven::new(damage::open(&file).unwrap());
+    let open = || TestStore::new(corruption::open(&file).unwrap());
     let mut driven = open();
     driven.apply(put("old", "1")).unwrap();
     driven.store.flush().unwrap();
@@ -582,27 +582,27 @@ fn a_crash_during_a_restore_leaves_the_old_state() {
 }
 
 #[test]
-fn a_store_in_use_is_refused() {
-    let folder = Folder::new("in-use");
+fn store_in_use_cannot_be_opened() {
+    let folder = TempDir::new("in-use");
     let _store = Store::open(&folder.file()).unwrap();
     let error = Store::open(&folder.file()).map(drop).unwrap_err();
     assert!(matches!(error, StoreError::InUse { .. }), "{error}");
 }
 
 #[test]
-fn the_thread_writes_in_the_background_and_when_it_ends() {
-    let folder = Folder::new("thread");
-    let mut driven = Driven::new(Store::open(&folder.file()).unwrap());
+fn maintenance_thread_flushes_on_shutdown() {
+    let folder = TempDir::new("thread");
+    let mut driven = TestStore::new(Store::open(&folder.file()).unwrap());
     driven.apply(put("a", "1")).unwrap();
     drop(driven);
-    let driven = Driven::new(Store::open(&folder.file()).unwrap());
+    let driven = TestStore::new(Store::open(&folder.file()).unwrap());
     assert_eq!(contents(&driven.reader(), 0), Ok(pairs(&[("a", "1")])));
     assert_eq!(driven.index, 1);
 }
 
 #[test]
-fn p58_an_unknown_command_ends_the_replica() {
-    let mut driven = Driven::in_memory();
+fn p58_unknown_command_stops_the_replica() {
+    let mut driven = TestStore::in_memory();
     let garbage = Bytes::from_static(&[0xff; 3]);
     let answer = driven.store.execute(Position::new(1, 1), 0, &garbage);
     assert_eq!(answer.map(drop), Err(Refusal::Corrupt));
@@ -615,9 +615,9 @@ fn p58_an_unknown_command_ends_the_replica() {
 
 /// A write has to wait for all index scans in progress.
 #[test]
-fn only_one_read_at_a_time_walks_through_many_keys() {
-    let mut driven = Driven::in_memory();
-    for number in 0..walks::LONG_READ_KEYS {
+fn long_scans_run_one_at_a_time() {
+    let mut driven = TestStore::in_memory();
+    for number in 0..scans::LONG_READ_KEYS {
         let put = put(&format!("many/{number}"), "value");
         driven.apply(put).expect("put should succeed");
     }
@@ -636,7 +636,7 @@ fn only_one_read_at_a_time_walks_through_many_keys() {
 }
 
 #[test]
-fn a_transaction_has_the_ranges_of_its_compares_and_of_nested_ones() {
+fn txn_ranges_include_compares_and_nested_txns() {
     let nested = TxnRequest {
         compare: vec![Compare {
             key: "a".into(),
@@ -649,15 +649,15 @@ fn a_transaction_has_the_ranges_of_its_compares_and_of_nested_ones() {
         success: vec![op(Request::RequestTxn(nested))],
         ..TxnRequest::default()
     };
-    let ends: Vec<&[u8]> = walks::ranges(&txn).iter().map(|range| range.end).collect();
+    let ends: Vec<&[u8]> = scans::ranges(&txn).iter().map(|range| range.end).collect();
     assert_eq!(ends, [&b""[..], &all().range_end]);
 }
 
 /// The blocking pool has only a few hundred threads, which reads need.
 #[tokio::test]
-async fn whoever_waits_for_a_compaction_takes_no_thread() {
-    let folder = Folder::new("compactions");
-    let mut driven = Driven::new(Store::open(&folder.file()).unwrap());
+async fn waiting_for_compaction_uses_no_thread() {
+    let folder = TempDir::new("compactions");
+    let mut driven = TestStore::new(Store::open(&folder.file()).unwrap());
     let reader = driven.reader();
     let mut waiting = tokio::task::JoinSet::new();
     for _ in 0..1000 {

@@ -53,8 +53,8 @@ impl Drop for Write {
                 // A leader does not forward proposals.
                 None if end == Some(from) => continue,
                 None => "forward",
-                Some(Stage::Flushed) => "flush here",
-                Some(Stage::Committed) => "flush there",
+                Some(Stage::Flushed) => "local fsync",
+                Some(Stage::Committed) => "quorum commit",
                 Some(Stage::Applied) => "apply",
             };
             self.add_span(

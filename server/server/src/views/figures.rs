@@ -12,7 +12,7 @@ const TIMES_MAX: usize = 4096;
 
 /// The samples of the current second, and the statistics of the previous one.
 #[derive(Default)]
-pub struct Measured {
+pub struct Samples {
     begun: Option<(Instant, u64)>,
     flushes: u64,
     /// Indexed by [`Stage`](little_raft::status::Stage).
@@ -21,9 +21,9 @@ pub struct Measured {
     before: Option<Figures>,
 }
 
-impl Measured {
+impl Samples {
     /// Records a replica event.
-    pub fn hear(&mut self, event: &Event) {
+    pub fn on_event(&mut self, event: &Event) {
         match event {
             Event::Flushed(_) => self.flushes += 1,
             Event::Stage(stage, time) => {
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_of_the_times_in_order() {
+    fn quantiles_of_unsorted_samples() {
         let mut times: Vec<Duration> = (0..=100).rev().map(Duration::from_millis).collect();
         assert_eq!(quantile(&mut times, 0.5), 50.0);
         assert_eq!(quantile(&mut times, 0.99), 99.0);

@@ -16,7 +16,7 @@ use little_raft_page::frame::{self, Frame, Log, PageEvent, Part, Replica, Timer}
 use little_raft_page::moments::{Moments, now};
 use tokio::sync::{Notify, watch};
 
-use self::figures::Measured;
+use self::figures::Samples;
 use crate::events::page_event;
 
 /// The number of past frames kept for new subscribers. Each contains at least one event.
@@ -31,7 +31,7 @@ pub struct Views {
     pub start: u64,
     /// Whether a dashboard is open. It is checked for every event, so it must be cheap to read.
     is_watched: AtomicBool,
-    noted: Mutex<Noted>,
+    noted: Mutex<PendingEvents>,
     has_events: Notify,
     moments: Moments,
     is_over: watch::Sender<bool>,
@@ -39,9 +39,9 @@ pub struct Views {
 
 /// The events and measurements since the last sample.
 #[derive(Default)]
-struct Noted {
+struct PendingEvents {
     events: Vec<PageEvent>,
-    measured: Measured,
+    measured: Samples,
 }
 
 impl Views {
@@ -59,9 +59,9 @@ impl Views {
     }
 
     /// Records a replica event.
-    pub fn hear(&self, event: &Event) {
+    pub fn on_event(&self, event: &Event) {
         if self.is_watched.load(Ordering::Relaxed) {
-            lock(&self.noted).measured.hear(event);
+            lock(&self.noted).measured.on_event(event);
         }
         if let Some(shown) = page_event(now, self.id, event) {
             lock(&self.noted).events.push(shown);
@@ -103,13 +103,13 @@ impl Views {
         // This is called again after a repair.
         self.is_over.send_replace(false);
         tokio::select! {
-            () = self.look(status) => {}
+            () = self.sample_loop(status) => {}
             _ = stopping.wait_for(|stop| *stop) => {}
         }
         self.is_over.send_replace(true);
     }
 
-    async fn look(&self, status: impl Fn() -> (Status, Option<SystemTime>)) {
+    async fn sample_loop(&self, status: impl Fn() -> (Status, Option<SystemTime>)) {
         loop {
             let is_watched = self.moments.watchers() > 0;
             self.is_watched.store(is_watched, Ordering::Relaxed);

@@ -7,7 +7,7 @@ use tonic::Status;
 
 use super::hub::Hub;
 use super::mailbox::Mailbox;
-use crate::store::Wanted;
+use crate::store::EventFilter;
 
 /// The ID of the only watch in the mailbox.
 const WATCH: i64 = 0;
@@ -16,7 +16,7 @@ const WATCH: i64 = 0;
 pub struct Follow {
     hub: Arc<Hub>,
     mailbox: Arc<Mailbox>,
-    wanted: Wanted,
+    wanted: EventFilter,
     /// The first revision that has not been returned yet.
     next: i64,
 }
@@ -27,7 +27,7 @@ impl Follow {
     /// # Panics
     ///
     /// Panics if the range is empty.
-    pub fn new(hub: &Arc<Hub>, wanted: Wanted, from: i64) -> Self {
+    pub fn new(hub: &Arc<Hub>, wanted: EventFilter, from: i64) -> Self {
         let mailbox = hub.open();
         let has_keys = hub.add(&wanted, WATCH, &mailbox);
         assert!(has_keys, "watched range must not be empty");

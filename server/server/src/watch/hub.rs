@@ -15,7 +15,7 @@ use tonic::Status;
 use super::mailbox::Mailbox;
 use super::source::{Source, WatchMemoryPermit};
 use crate::command::Caller;
-use crate::store::{Edge, Events, Reader, Refusal, Wanted, one_key, span};
+use crate::store::{Edge, Events, Reader, Refusal, EventFilter, one_key, span};
 
 /// The registry of all watches.
 pub struct Hub {
@@ -35,7 +35,7 @@ pub struct Hub {
 type Watches = BTreeMap<(u64, i64), Arc<Mailbox>>;
 
 /// Returns the bounds of the watched range, or `None` if it is empty.
-fn keys(wanted: &Wanted) -> Option<Range<Edge>> {
+fn keys(wanted: &EventFilter) -> Option<Range<Edge>> {
     let keys = span(&wanted.key, &wanted.range_end);
     (keys.start < keys.end).then_some(keys)
 }
@@ -71,7 +71,7 @@ impl Hub {
     }
 
     async fn look_up_to(&self, newest: i64) -> Result<(), Status> {
-        let all = Wanted::all();
+        let all = EventFilter::all();
         while self.seen() < newest && !self.skip(newest) {
             match self.source.read(&all, self.seen() + 1, true).await? {
                 Some(Events { events, upto, .. }) => self.wake(&events, upto),
@@ -119,7 +119,7 @@ impl Hub {
     /// # Errors
     ///
     /// Returns an error unless the caller may read the entire range.
-    pub fn permit(&self, caller: &Caller, wanted: &Wanted) -> Result<(), Refusal> {
+    pub fn permit(&self, caller: &Caller, wanted: &EventFilter) -> Result<(), Refusal> {
         let auth = self.reader.auth();
         auth.rights(caller)?.read(&wanted.key, &wanted.range_end)
     }
@@ -135,7 +135,7 @@ impl Hub {
         &self,
         mailbox: &Mailbox,
         (watch, due): (i64, i64),
-        wanted: &Wanted,
+        wanted: &EventFilter,
         next: &mut i64,
     ) -> Result<Option<(Vec<Event>, i64, WatchMemoryPermit)>, Status> {
         // Every revision in the mailbox is already in the store, but a batch may end before it.
@@ -158,7 +158,7 @@ impl Hub {
 
     /// Registers a watch, so that future matching writes wake the stream of `mailbox`. Writes that
     /// are already committed may not be dispatched. Returns `false` if the range is empty.
-    pub fn add(&self, wanted: &Wanted, watch: i64, mailbox: &Arc<Mailbox>) -> bool {
+    pub fn add(&self, wanted: &EventFilter, watch: i64, mailbox: &Arc<Mailbox>) -> bool {
         let Some(keys) = keys(wanted) else {
             return false;
         };
@@ -169,7 +169,7 @@ impl Hub {
     }
 
     /// Unregisters a watch.
-    pub fn remove(&self, wanted: &Wanted, watch: i64, mailbox: &Mailbox) {
+    pub fn remove(&self, wanted: &EventFilter, watch: i64, mailbox: &Mailbox) {
         let keys = keys(wanted).expect("registered range should not be empty");
         let mut watches = self.watches();
         if let Some(same) = watches.get_mut(&keys) {

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_watch_with_much_to_read_lets_the_others_have_their_turn() {
+    fn busy_watch_does_not_starve_others() {
         let mailbox = Mailbox::new(0);
         for (watch, revision) in [(1, 10), (2, 20), (3, 31), (3, 30)] {
             mailbox.put(watch, revision);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_revision_to_read_is_that_of_all_watches() {
+    fn first_revision_is_the_minimum_across_watches() {
         let mailbox = Mailbox::new(0);
         for (watch, revision, first) in [(1, 10, 10), (2, 20, 10), (2, 9, 9), (2, 30, 9)] {
             mailbox.put(watch, revision);

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use crate::status::{refused, too_much_unread};
-use crate::store::{Events, Reader, Refusal, Wanted};
+use crate::store::{Events, Reader, Refusal, EventFilter};
 use crate::work::offload;
 
 /// The maximum number of streams that read old events from disk concurrently. Each occupies a
@@ -54,7 +54,7 @@ impl Source {
     /// Returns an error if the store is corrupt or too many large responses are unread.
     pub async fn next(
         &self,
-        wanted: &Wanted,
+        wanted: &EventFilter,
         from: i64,
     ) -> Result<Option<(Events, WatchMemoryPermit)>, Status> {
         let events = self.in_turn(wanted, from, false).await?;
@@ -79,7 +79,7 @@ impl Source {
 
     async fn in_turn(
         &self,
-        wanted: &Wanted,
+        wanted: &EventFilter,
         from: i64,
         may_be_large: bool,
     ) -> Result<Option<Events>, Status> {
@@ -103,7 +103,7 @@ impl Source {
     /// Returns an error if the store is corrupt.
     pub async fn read(
         &self,
-        wanted: &Wanted,
+        wanted: &EventFilter,
         from: i64,
         may_be_large: bool,
     ) -> Result<Option<Events>, Status> {
@@ -113,7 +113,7 @@ impl Source {
 
     async fn page(
         &self,
-        wanted: &Wanted,
+        wanted: &EventFilter,
         from: i64,
         may_be_large: bool,
         is_short: bool,

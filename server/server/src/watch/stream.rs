@@ -20,7 +20,7 @@ use tonic::{Status, Streaming};
 use super::hub::Hub;
 use super::mailbox::Mailbox;
 use super::source::WatchMemoryPermit;
-use crate::store::Wanted;
+use crate::store::EventFilter;
 
 /// The watch ID in responses that do not belong to a watch.
 const NO_WATCH: i64 = -1;
@@ -30,7 +30,7 @@ const FRAGMENT_BYTES: usize = 1 << 20;
 /// Builds the response header for a revision.
 pub type MakeHeader = Box<dyn Fn(i64) -> ResponseHeader + Send + Sync>;
 /// Checks the client's permission to create a watch.
-pub type Permit = Box<dyn Fn(&Wanted) -> Result<(), Status> + Send + Sync>;
+pub type Permit = Box<dyn Fn(&EventFilter) -> Result<(), Status> + Send + Sync>;
 /// Resolves to an error when the stream must terminate.
 pub type Ending = Pin<Box<dyn Future<Output = Status> + Send>>;
 /// The stream of responses to one client.
@@ -44,7 +44,7 @@ pub struct Stream {
     mailbox: Arc<Mailbox>,
     watches: BTreeMap<i64, Watch>,
     next_id: i64,
-    asked: Option<Asked>,
+    asked: Option<PendingProgress>,
     progress: Interval,
     header: MakeHeader,
     ending: Ending,
@@ -63,7 +63,7 @@ pub struct Stream {
 /// response is due once it has all events up to the revision of its request. The response reports
 /// the revision up to which it is complete.
 #[derive(Clone, Copy)]
-struct Asked {
+struct PendingProgress {
     /// The revision of the oldest unanswered request.
     first: i64,
     /// The revision of the latest request. Requests in between need no separate response.
@@ -71,7 +71,7 @@ struct Asked {
 }
 
 struct Watch {
-    wanted: Wanted,
+    wanted: EventFilter,
     /// The requested start revision.
     start: i64,
     /// The first revision that has not been sent yet.
@@ -158,7 +158,7 @@ impl Stream {
             Some(RequestUnion::ProgressRequest(_)) => {
                 let (last, _) = self.hub.revisions();
                 let first = self.asked.map_or(last, |asked| asked.first);
-                self.asked = Some(Asked { first, last });
+                self.asked = Some(PendingProgress { first, last });
             }
             None => {}
         }
@@ -311,7 +311,7 @@ impl Stream {
         let complete = seen.min(first_due - 1);
         let has_begun = |watch: &Watch| watch.start <= complete + 1;
         if complete >= asked.first && self.watches.values().all(has_begun) {
-            self.asked = (complete < asked.last).then_some(Asked {
+            self.asked = (complete < asked.last).then_some(PendingProgress {
                 first: asked.last,
                 ..asked
             });
@@ -354,13 +354,13 @@ fn reason(status: &Status) -> String {
     format!("rpc error: code = {code} desc = {}", status.message())
 }
 
-fn wanted(request: &WatchCreateRequest) -> Wanted {
+fn wanted(request: &WatchCreateRequest) -> EventFilter {
     let leaves_out = |filter: FilterType| request.filters.contains(&(filter as i32));
     let key = match request.key.is_empty() {
         true => Bytes::from_static(&[0]),
         false => request.key.clone(),
     };
-    Wanted {
+    EventFilter {
         key,
         range_end: request.range_end.clone(),
         puts: !leaves_out(FilterType::Noput),

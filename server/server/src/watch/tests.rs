@@ -7,7 +7,7 @@ use little_raft_api::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRe
 use super::hub::Hub;
 use super::mailbox::Mailbox;
 use crate::command::command::Kind;
-use crate::store::{Store, Wanted, encode};
+use crate::store::{Store, EventFilter, encode};
 
 /// A replica's store.
 struct Copy {
@@ -60,7 +60,7 @@ async fn read(hub: &Hub, mailbox: &Mailbox) -> Option<Vec<i64>> {
     hub.reach(hub.revisions().0).await;
     let (mut revisions, mut next) = (Vec::new(), mailbox.take().await.1);
     while next <= hub.seen() {
-        let (events, _) = hub.source.next(&Wanted::all(), next).await.unwrap()?;
+        let (events, _) = hub.source.next(&EventFilter::all(), next).await.unwrap()?;
         let written = events.events.iter().filter_map(|event| event.kv.as_ref());
         revisions.extend(written.map(|kv| kv.mod_revision));
         next = events.upto + 1;
@@ -71,11 +71,11 @@ async fn read(hub: &Hub, mailbox: &Mailbox) -> Option<Vec<i64>> {
 /// A replica that lags far behind receives a snapshot, which advances its revision and replaces its
 /// records.
 #[tokio::test]
-async fn a_watch_goes_on_in_a_store_that_a_snapshot_has_replaced() {
+async fn watch_continues_across_snapshot_install() {
     let (mut here, mut ahead) = (Copy::with_puts(3), Copy::with_puts(50_000));
     let hub = Arc::new(Hub::new(here.store.reader(), Duration::from_secs(1)));
     let mailbox = hub.open();
-    assert!(hub.add(&Wanted::all(), 0, &mailbox));
+    assert!(hub.add(&EventFilter::all(), 0, &mailbox));
     tokio::spawn({
         let hub = Arc::clone(&hub);
         async move { hub.run().await }
@@ -102,7 +102,7 @@ async fn a_watch_goes_on_in_a_store_that_a_snapshot_has_replaced() {
 
 /// Previous values count too, so a small deletion can produce a large response.
 #[tokio::test]
-async fn a_large_answer_takes_memory_until_its_client_has_it() {
+async fn large_response_holds_a_memory_permit() {
     let mut copy = Copy::with_puts(1);
     copy.apply(Kind::Put(PutRequest {
         key: "key".into(),
@@ -114,12 +114,12 @@ async fn a_large_answer_takes_memory_until_its_client_has_it() {
         ..DeleteRangeRequest::default()
     }));
     let hub = Hub::new(copy.store.reader(), Duration::from_secs(1));
-    let wanted = Wanted {
+    let wanted = EventFilter {
         puts: false,
-        ..Wanted::all()
+        ..EventFilter::all()
     };
     for (prev_kv, is_large) in [(false, false), (true, true)] {
-        let wanted = Wanted {
+        let wanted = EventFilter {
             prev_kv,
             ..wanted.clone()
         };
@@ -133,10 +133,10 @@ async fn a_large_answer_takes_memory_until_its_client_has_it() {
 /// A batch may end at the last flushed revision while the hub has dispatched later revisions but
 /// not yet updated `seen`.
 #[tokio::test]
-async fn a_watch_reads_on_though_the_hub_is_not_done_with_what_it_tells() {
+async fn watch_reads_events_dispatched_before_seen_is_updated() {
     let mut copy = Copy::with_puts(0);
     let hub = Hub::new(copy.store.reader(), Duration::from_secs(1));
-    let (mailbox, wanted) = (hub.open(), Wanted::all());
+    let (mailbox, wanted) = (hub.open(), EventFilter::all());
     assert!(hub.add(&wanted, 0, &mailbox));
     for key in ["a", "b", "c", "d", "e"] {
         copy.apply(Kind::Put(PutRequest {

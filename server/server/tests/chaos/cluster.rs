@@ -21,7 +21,7 @@ pub const COUNT: usize = 5;
 /// The number of slots with a small disk that can be filled.
 const SMALL_DISKS: usize = 2;
 /// The timeout for an operation after all faults have been cleared.
-pub const MENDED_TIMEOUT: Duration = Duration::from_secs(60);
+pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -76,7 +76,7 @@ impl Cluster {
                     break member.id;
                 }
                 assert!(
-                    begun.elapsed() < MENDED_TIMEOUT,
+                    begun.elapsed() < RECOVERY_TIMEOUT,
                     "the cluster did not start"
                 );
                 tokio::time::sleep(POLL).await;
@@ -197,7 +197,7 @@ impl Cluster {
                     break;
                 };
                 self.start_all()?;
-                if begun.elapsed() > MENDED_TIMEOUT {
+                if begun.elapsed() > RECOVERY_TIMEOUT {
                     let name = self.name(place);
                     return Err(format!(
                         "{name} is still unavailable after all faults were cleared: {status}"
@@ -220,7 +220,7 @@ impl Cluster {
     /// Replaces the server in slot `place` with one that has a new name and an empty disk.
     pub async fn replace(&mut self, place: usize, by_witness: bool) -> Result<(), String> {
         let old = self.members[place].id;
-        self.members[place].let_end();
+        self.members[place].expect_exit();
         let gone = self.asked(place, |client| async move {
             client.remove_member(old).await.map(drop)
         });
@@ -273,7 +273,7 @@ impl Cluster {
             if matches!(&listed, Ok(Some(member)) if !member.is_learner) {
                 return Ok(());
             }
-            if begun.elapsed() > MENDED_TIMEOUT {
+            if begun.elapsed() > RECOVERY_TIMEOUT {
                 let name = self.name(place);
                 return Err(format!("{name} joined but did not become a voter: {listed:?}"));
             }
@@ -295,7 +295,7 @@ impl Cluster {
         for other in others.iter().cycle() {
             match ask(self.client(*other)).await {
                 Ok(answer) => return Ok(answer),
-                Err(status) if begun.elapsed() > MENDED_TIMEOUT => {
+                Err(status) if begun.elapsed() > RECOVERY_TIMEOUT => {
                     return Err(format!("membership change failed: {status}"));
                 }
                 Err(_) => tokio::time::sleep(POLL).await,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::cluster::{COUNT, Cluster};
-use crate::link::{Link, Passage};
+use crate::link::{Link, LinkState};
 use crate::random::Random;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -158,11 +158,11 @@ fn named(cluster: &Cluster, places: &[usize]) -> String {
     names.join("+")
 }
 
-fn closed(random: &mut Random) -> Passage {
-    random.pick(&[Passage::Held, Passage::Held, Passage::Refused])
+fn closed(random: &mut Random) -> LinkState {
+    random.pick(&[LinkState::Held, LinkState::Held, LinkState::Refused])
 }
 
-fn close(cluster: &Cluster, from: &[usize], to: &[usize], passage: Passage) {
+fn close(cluster: &Cluster, from: &[usize], to: &[usize], passage: LinkState) {
     cluster.change_links(from, to, |link| link.passage = passage);
 }
 
@@ -195,10 +195,10 @@ fn pause(cluster: &mut Cluster, places: &[usize]) -> String {
 fn one_way(cluster: &Cluster, one: usize, rest: &[usize], random: &mut Random) -> String {
     let name = cluster.name(one);
     if random.chance(500) {
-        close(cluster, &[one], rest, Passage::Held);
+        close(cluster, &[one], rest, LinkState::Held);
         format!("{name} can receive but not send")
     } else {
-        close(cluster, rest, &[one], Passage::Held);
+        close(cluster, rest, &[one], LinkState::Held);
         format!("{name} can send but not receive")
     }
 }
@@ -208,7 +208,7 @@ fn holes(cluster: &Cluster, random: &mut Random) -> String {
     for from in EVERYONE {
         for to in EVERYONE.into_iter().filter(|to| *to != from) {
             if random.chance(300) {
-                close(cluster, &[from], &[to], Passage::Held);
+                close(cluster, &[from], &[to], LinkState::Held);
                 closed.push(format!("{}->{}", cluster.name(from), cluster.name(to)));
             }
         }
@@ -223,7 +223,7 @@ fn fill(cluster: &mut Cluster) -> String {
             disk.fill();
             full.push(member.address.name.clone());
             // The store checks the free space before it writes, but the disk may fill up in between.
-            member.let_end();
+            member.expect_exit();
         }
     }
     format!("small disks filled: {}", full.join("+"))

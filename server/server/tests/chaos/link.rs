@@ -14,7 +14,7 @@ const RETRANSMISSION_MS: (u64, u64) = (200, 800);
 
 /// The state of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Passage {
+pub enum LinkState {
     #[default]
     Open,
     /// Data is held back until the link opens again. It then arrives late but in order, as with TCP.
@@ -26,7 +26,7 @@ pub enum Passage {
 /// The quality of one direction between two servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Link {
-    pub passage: Passage,
+    pub passage: LinkState,
     /// The range of delays for each chunk.
     pub delay_ms: (u64, u64),
     /// The fraction of chunks that are lost and retransmitted, in thousandths. Later chunks wait
@@ -59,28 +59,28 @@ impl Links {
 
 /// A live view of the link from one server to another.
 #[derive(Clone)]
-pub struct Way {
+pub struct LinkWatch {
     from: u64,
     to: u64,
     links: watch::Receiver<Links>,
 }
 
-impl Way {
+impl LinkWatch {
     pub fn new(from: u64, to: u64, links: watch::Receiver<Links>) -> Self {
         Self { from, to, links }
     }
 
     /// Waits until the link refuses connections.
     pub async fn refused(mut self) {
-        self.becomes(Passage::Refused).await;
+        self.becomes(LinkState::Refused).await;
     }
 
     /// Waits until the link is open.
     pub async fn opened(&mut self) {
-        self.becomes(Passage::Open).await;
+        self.becomes(LinkState::Open).await;
     }
 
-    async fn becomes(&mut self, passage: Passage) {
+    async fn becomes(&mut self, passage: LinkState) {
         let (from, to) = (self.from, self.to);
         let is_so = |links: &Links| links.get(from, to).passage == passage;
         // This cannot fail, because the network outlives its connections.
@@ -94,14 +94,14 @@ impl Way {
 
 /// The data in one direction of a connection.
 pub struct Flow {
-    way: Way,
+    way: LinkWatch,
     random: Random,
     /// The arrival time of the previous chunk, which later chunks cannot overtake.
     last: Instant,
 }
 
 impl Flow {
-    pub fn new(way: Way, random: Random) -> Self {
+    pub fn new(way: LinkWatch, random: Random) -> Self {
         let last = Instant::now();
         Self { way, random, last }
     }

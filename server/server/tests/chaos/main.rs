@@ -41,7 +41,7 @@ use workload::Workload;
 const AFTERWARDS: Duration = Duration::from_secs(240);
 
 #[test]
-fn five_servers_under_faults_lose_nothing_and_lie_to_nobody() {
+fn five_servers_stay_linearizable_under_faults() {
     let settings = Settings::from_environment();
     let folder = Folder::new();
     let journal = Arc::new(Journal::new());
@@ -81,8 +81,8 @@ async fn run(
     let workload = Workload::start(&cluster.clients(), journal, &mut random);
     let mut nemesis = Nemesis::new(cluster, random.branch());
     let clients = Clients::start(&nemesis.cluster.clients(), journal, &mut random);
-    nemesis.rage(settings.time).await?;
-    nemesis.make_peace().await?;
+    nemesis.inject_faults(settings.time).await?;
+    nemesis.recover_all().await?;
     let told = workload.stop().await;
     let counts = told.counts;
     let seen = clients.judge(&nemesis.cluster).await?;

@@ -224,7 +224,7 @@ impl Member {
 
     /// Allows the server to exit before its next start, because its disk will fail or it is being
     /// removed.
-    pub fn let_end(&mut self) {
+    pub fn expect_exit(&mut self) {
         self.may_end = true;
     }
 
@@ -241,7 +241,7 @@ impl Member {
         let name = &self.address.name;
         Some(Err(format!(
             "{name} exited unexpectedly with {status}: {}",
-            self.last_words()
+            self.log_tail()
         )))
     }
 
@@ -256,7 +256,7 @@ impl Member {
         self.folder.join("log")
     }
 
-    fn last_words(&self) -> String {
+    fn log_tail(&self) -> String {
         let said = fs::read_to_string(self.log()).unwrap_or_default();
         let lines: Vec<&str> = said.lines().rev().take(5).collect();
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")

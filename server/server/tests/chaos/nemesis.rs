@@ -10,13 +10,13 @@ use crate::random::Random;
 const HOLD_MS: (u64, u64) = (300, 5_000);
 const QUIET_MS: (u64, u64) = (200, 1_500);
 /// The maximum duration of network faults during a maintenance task.
-const BAD_WEATHER: Duration = Duration::from_secs(10);
+const DEGRADED_TIME_MAX: Duration = Duration::from_secs(10);
 /// The number of rounds between checks that every server is available.
-const ROUNDS_TO_PEACE: u64 = 5;
+const ROUNDS_PER_CHECK: u64 = 5;
 
 /// Maintenance tasks, which often run while the network is degraded.
 #[derive(Clone, Copy)]
-enum Errand {
+enum Task {
     MoveLeader,
     /// Stops or kills and then restarts each server in turn.
     RollingRestart,
@@ -28,7 +28,7 @@ pub struct Nemesis {
     pub cluster: Cluster,
     random: Random,
     rounds: u64,
-    errands: u64,
+    tasks: u64,
 }
 
 impl Nemesis {
@@ -37,23 +37,23 @@ impl Nemesis {
             cluster,
             random,
             rounds: 0,
-            errands: 0,
+            tasks: 0,
         }
     }
 
     /// Injects faults until `time` has passed. Fails if a server exits unexpectedly, or if an
     /// operation times out after all faults were cleared.
-    pub async fn rage(&mut self, time: Duration) -> Result<(), String> {
+    pub async fn inject_faults(&mut self, time: Duration) -> Result<(), String> {
         while self.cluster.journal.elapsed() < time {
             self.rounds += 1;
             if self.rounds.is_multiple_of(3) {
-                self.errand().await?;
+                self.task().await?;
             } else {
                 self.faults().await?;
             }
             self.wait(QUIET_MS).await;
             self.cluster.look()?;
-            if self.rounds.is_multiple_of(ROUNDS_TO_PEACE) {
+            if self.rounds.is_multiple_of(ROUNDS_PER_CHECK) {
                 self.cluster.all_serve().await?;
                 self.note("all servers are available");
             }
@@ -62,7 +62,7 @@ impl Nemesis {
     }
 
     /// Clears all faults and waits until every server is available.
-    pub async fn make_peace(&mut self) -> Result<(), String> {
+    pub async fn recover_all(&mut self) -> Result<(), String> {
         self.note("fault injection finished");
         self.cluster.mend()?;
         self.cluster.all_serve().await
@@ -89,20 +89,20 @@ impl Nemesis {
         self.note(&what);
     }
 
-    async fn errand(&mut self) -> Result<(), String> {
+    async fn task(&mut self) -> Result<(), String> {
         let soft = self.random.chance(600);
         if soft {
             let fault = self.random.pick(SOFT);
             self.begin(fault).await;
         }
-        let better = self.cluster.mend_network_after(BAD_WEATHER);
+        let better = self.cluster.mend_network_after(DEGRADED_TIME_MAX);
         // Rotate through the tasks, so that even a short run covers all of them.
-        self.errands += 1;
-        let errand = [Errand::Replace, Errand::RollingRestart, Errand::MoveLeader];
-        match errand[(self.errands % 3) as usize] {
-            Errand::MoveLeader => self.move_leader().await,
-            Errand::RollingRestart => self.rolling_restart().await?,
-            Errand::Replace => self.replace().await?,
+        self.tasks += 1;
+        let task = [Task::Replace, Task::RollingRestart, Task::MoveLeader];
+        match task[(self.tasks % 3) as usize] {
+            Task::MoveLeader => self.move_leader().await,
+            Task::RollingRestart => self.rolling_restart().await?,
+            Task::Replace => self.replace().await?,
         }
         better.abort();
         self.cluster.mend()

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-use crate::link::{Flow, Link, Links, Way};
+use crate::link::{Flow, Link, Links, LinkWatch};
 use crate::random::Random;
 
 /// The maximum number of chunks in flight in one direction, which provides backpressure like a TCP
@@ -88,8 +88,8 @@ async fn relay(
     for stream in [&dialer, &acceptor] {
         stream.set_nodelay(true)?;
     }
-    let there = Way::new(greeting.from, greeting.to, links.clone());
-    let back = Way::new(greeting.to, greeting.from, links);
+    let there = LinkWatch::new(greeting.from, greeting.to, links.clone());
+    let back = LinkWatch::new(greeting.to, greeting.from, links);
     let (dialer_says, to_dialer) = dialer.into_split();
     let (acceptor_says, to_acceptor) = acceptor.into_split();
     let asks = Flow::new(there.clone(), random.branch());
@@ -116,7 +116,7 @@ async fn carry(
     mut from: OwnedReadHalf,
     mut flow: Flow,
     mut to: OwnedWriteHalf,
-    mut way: Way,
+    mut way: LinkWatch,
 ) -> io::Result<()> {
     let (sender, mut receiver) = mpsc::channel::<(Instant, Vec<u8>)>(PIECES_MAX);
     let read = async move {

@@ -9,16 +9,16 @@ use little_raft_history::{Call, Operation, check};
 use crate::cluster::{COUNT, Cluster};
 use crate::common::Folder;
 use crate::journal::Journal;
-use crate::link::Passage;
+use crate::link::LinkState;
 use crate::random::Random;
 use crate::store::{Answer, Store};
 use crate::workload::nanoseconds;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const KEY: &str = "register";
 
 #[test]
-fn a_stale_read_is_found() {
+fn stale_read_is_detected() {
     let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
     let found =
         runtime.block_on(async { tokio::time::timeout(Duration::from_secs(120), story()).await });
@@ -37,7 +37,7 @@ async fn story() {
     history.push(recorder.call(cut_off, Call::Get).await);
     let rest: Vec<usize> = (0..COUNT).filter(|place| *place != cut_off).collect();
     let cluster = &recorder.cluster;
-    cluster.change_links(&rest, &[cut_off], |link| link.passage = Passage::Held);
+    cluster.change_links(&rest, &[cut_off], |link| link.passage = LinkState::Held);
     history.push(recorder.call(other, Call::Put { value: 2 }).await);
     history.push(recorder.call(other, Call::Get).await);
     check(history.clone()).expect("history should be linearizable so far");
@@ -70,7 +70,7 @@ impl Recorder {
     }
 
     fn store(&self, place: usize) -> Store {
-        Store::new(self.cluster.client(place), PATIENCE)
+        Store::new(self.cluster.client(place), REQUEST_TIMEOUT)
     }
 
     fn operation(

@@ -64,11 +64,11 @@ impl Store {
         }
     }
 
-    /// Sends a request. If `says_what_was` is set, a put returns the value that it replaced.
-    pub async fn call(&mut self, key: &str, call: Call, says_what_was: bool) -> Answer {
+    /// Sends a request. If `returns_previous` is set, a put returns the value that it replaced.
+    pub async fn call(&mut self, key: &str, call: Call, returns_previous: bool) -> Answer {
         let answer = match call {
             Call::Get => self.get(key).await.map(Some),
-            Call::Put { value } => self.put(key, Value(value), says_what_was).await,
+            Call::Put { value } => self.put(key, Value(value), returns_previous).await,
             Call::Swap { expected, value } => {
                 let swapped = self.swap(key, expected, Value(value));
                 swapped.await.map(Some)

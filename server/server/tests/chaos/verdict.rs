@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use little_raft_cli::demo::client::Client;
 use little_raft_history::{Call, Operation, check_each};
 
-use crate::cluster::{Cluster, MENDED_TIMEOUT};
+use crate::cluster::{Cluster, RECOVERY_TIMEOUT};
 use crate::journal::Journal;
 use crate::store::{Answer, Store};
-use crate::workload::{Told, nanoseconds};
+use crate::workload::{Observations, nanoseconds};
 
 /// The client number of the final reads.
 const READER: u64 = 0;
@@ -17,7 +17,7 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// Reads every register one last time, checks the history, and verifies that no acknowledged key
 /// was lost.
-pub async fn judge(cluster: &Cluster, told: Told) -> Result<(), String> {
+pub async fn judge(cluster: &Cluster, told: Observations) -> Result<(), String> {
     let mut history = told.history;
     history.extend(last_reads(cluster, &history).await?);
     check_each(history).map_err(|violations| {
@@ -43,7 +43,7 @@ async fn read(client: &Client, key: &str, journal: &Journal) -> Result<Operation
     let begun = Instant::now();
     loop {
         let called = journal.elapsed();
-        let mut store = Store::new(client.clone(), MENDED_TIMEOUT);
+        let mut store = Store::new(client.clone(), RECOVERY_TIMEOUT);
         let answer = store.call(key, Call::Get, true).await;
         if let Answer::Done(found) = answer {
             return Ok(Operation {
@@ -55,7 +55,7 @@ async fn read(client: &Client, key: &str, journal: &Journal) -> Result<Operation
                 found,
             });
         }
-        if begun.elapsed() > MENDED_TIMEOUT {
+        if begun.elapsed() > RECOVERY_TIMEOUT {
             return Err(format!("cannot read {key} after all faults were cleared"));
         }
     }
@@ -100,7 +100,7 @@ async fn all_agree(clients: &[Client]) -> Result<(), String> {
         if differing.len() == 1 {
             return Ok(());
         }
-        if begun.elapsed() > MENDED_TIMEOUT {
+        if begun.elapsed() > RECOVERY_TIMEOUT {
             return Err("the stores still diverge after all faults were cleared".into());
         }
         tokio::time::sleep(POLL).await;

@@ -21,11 +21,11 @@ const REGISTERS_TIME: Duration = Duration::from_secs(10);
 const PATIENCE_MS: (u64, u64) = (300, 3_000);
 const PAUSE_MS: (u64, u64) = (2, 20);
 /// The fraction of requests after which a client switches servers, in thousandths.
-const WANDERS_PERMILLE: u64 = 100;
+const SWITCH_PERMILLE: u64 = 100;
 
 /// The results recorded by all clients.
 #[derive(Default)]
-pub struct Told {
+pub struct Observations {
     pub history: Vec<Operation>,
     /// The keys that were written once and acknowledged.
     pub kept: Vec<(String, Value)>,
@@ -41,14 +41,14 @@ pub struct Counts {
 }
 
 pub struct Workload {
-    told: Arc<Mutex<Told>>,
+    told: Arc<Mutex<Observations>>,
     stops: Arc<AtomicBool>,
     clients: Vec<JoinHandle<()>>,
 }
 
 impl Workload {
     pub fn start(servers: &[Client], journal: &Arc<Journal>, random: &mut Random) -> Self {
-        let told = Arc::new(Mutex::new(Told::default()));
+        let told = Arc::new(Mutex::new(Observations::default()));
         let stops = Arc::new(AtomicBool::new(false));
         let client = |number| {
             let caller = Caller {
@@ -72,7 +72,7 @@ impl Workload {
     }
 
     /// Stops the clients and waits for pending requests.
-    pub async fn stop(self) -> Told {
+    pub async fn stop(self) -> Observations {
         self.stops.store(true, Ordering::Relaxed);
         for client in self.clients {
             client.await.expect("client should not panic");
@@ -97,14 +97,14 @@ struct Caller {
     last: Held,
     journal: Arc<Journal>,
     random: Random,
-    told: Arc<Mutex<Told>>,
+    told: Arc<Mutex<Observations>>,
 }
 
 impl Caller {
     async fn call_until(mut self, stops: Arc<AtomicBool>) {
         while !stops.load(Ordering::Relaxed) {
-            if self.random.chance(WANDERS_PERMILLE) {
-                self.wander();
+            if self.random.chance(SWITCH_PERMILLE) {
+                self.switch_server();
             }
             match self.random.below(10) {
                 0 => self.keep().await,
@@ -115,7 +115,7 @@ impl Caller {
         }
     }
 
-    fn wander(&mut self) {
+    fn switch_server(&mut self) {
         self.at = self.random.below(self.servers.len() as u64) as usize;
     }
 
@@ -147,9 +147,9 @@ impl Caller {
     async fn operate(&mut self) {
         let key = register(self.journal.elapsed(), &mut self.random);
         let call = self.any_call();
-        let says_what_was = self.random.chance(500);
+        let returns_previous = self.random.chance(500);
         let called = self.journal.elapsed();
-        let answer = self.store().call(&key, call, says_what_was).await;
+        let answer = self.store().call(&key, call, returns_previous).await;
         let ended = self.journal.elapsed();
         self.count(answer);
         let (ended, found) = match answer {
@@ -196,7 +196,7 @@ impl Caller {
         *count += 1;
         drop(told);
         if !matches!(answer, Answer::Done(_)) {
-            self.wander();
+            self.switch_server();
         }
     }
 }

@@ -22,7 +22,7 @@ use tonic::transport::Channel;
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sets a long election timeout, so that a busy host does not cause elections.
-pub async fn calm(group: impl IntoIterator<Item = Client>) {
+pub async fn disable_elections(group: impl IntoIterator<Item = Client>) {
     let (heartbeat, election) = (Duration::from_millis(50), Duration::from_secs(10));
     let begun = Instant::now();
     for client in group {

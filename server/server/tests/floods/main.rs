@@ -8,7 +8,7 @@
 mod common;
 #[path = "../hostile/mod.rs"]
 mod hostile;
-mod ways;
+mod attacks;
 
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 
 use common::{Server, free_port};
 use hostile::{add_users, fill, log_in, with_token};
-use ways::{Target, WAYS};
+use attacks::{Target, WAYS};
 
 const SLOWER_MAX: f64 = 5.0;
 const MEMORY_MAX: u64 = 2 << 30;
@@ -40,7 +40,7 @@ async fn main() -> ExitCode {
         && first == "flood"
     {
         let target = serde_json::from_str(target).expect("target should be valid JSON");
-        tokio::spawn(ways::flood(way.clone(), target));
+        tokio::spawn(attacks::flood(way.clone(), target));
         // Exit when the parent does.
         drop(std::io::read_to_string(std::io::stdin()));
         std::process::exit(1);
@@ -109,7 +109,7 @@ async fn cluster() -> (Vec<Server>, Target) {
     let first = &mut servers[0];
     first.kill();
     first.set_flag("--listen-metrics-urls", &format!("http://{metrics}"));
-    first.set_flag("--listen-page-urls", &format!("http://{page}"));
+    first.set_flag("--listen-dashboard-urls", &format!("http://{page}"));
     first.restart();
     let channel = first.channel().await;
     fill(&channel, 30_000).await;
@@ -145,14 +145,14 @@ struct Measured {
 /// Reads and writes for `time`, then checks that a new client can connect, authenticate and do the
 /// same.
 async fn measure(server: &Server, time: Duration) -> Result<Measured, Status> {
-    let (mut client, begun) = (Honest::connect(server).await?, Instant::now());
+    let (mut client, begun) = (WellBehavedClient::connect(server).await?, Instant::now());
     let (mut rounds, mut memory) = (Vec::new(), 0);
     while begun.elapsed() < time {
         rounds.push(client.round().await?);
         memory = memory.max(server.memory());
         tokio::time::sleep(PAUSE).await;
     }
-    rounds.push(Honest::connect(server).await?.round().await?);
+    rounds.push(WellBehavedClient::connect(server).await?.round().await?);
     let slowest = *rounds.iter().flatten().max().expect("there should be at least one round");
     let medians = [0, 1].map(|kind| {
         rounds.sort_by_key(|round| round[kind]);
@@ -165,12 +165,12 @@ async fn measure(server: &Server, time: Duration) -> Result<Measured, Status> {
     })
 }
 
-struct Honest {
+struct WellBehavedClient {
     kv: KvClient<Channel>,
     token: String,
 }
 
-impl Honest {
+impl WellBehavedClient {
     async fn connect(server: &Server) -> Result<Self, Status> {
         let (client, _) = timed(async {
             let channel = server.channel().await;

@@ -58,9 +58,9 @@ pub fn value(number: usize) -> String {
 }
 
 /// One replica with some acknowledged writes.
-pub struct Kept(pub Server);
+pub struct SeededServer(pub Server);
 
-impl Kept {
+impl SeededServer {
     /// Returns a replica that was killed right after the last acknowledgement.
     pub fn killed() -> Self {
         let mut kept = Self::running();

@@ -14,7 +14,7 @@ use crate::three::Three;
 use crate::turns::block_on;
 
 #[test]
-fn p60_a_leader_whose_disk_is_full_hands_over_and_comes_back() {
+fn p60_leader_with_full_disk_transfers_leadership_and_recovers() {
     block_on(async {
         let mut three = Three::described(&[]);
         let disks: Vec<Disk> = (0..COUNT)
@@ -61,7 +61,7 @@ fn p60_a_leader_whose_disk_is_full_hands_over_and_comes_back() {
 }
 
 #[test]
-fn p60_all_disks_full_refuse_writes_and_recover() {
+fn p60_writes_are_rejected_until_full_disks_have_space() {
     block_on(async {
         let mut three = Three::described(&[]);
         let disks: Vec<Disk> = (0..COUNT)

@@ -25,7 +25,7 @@ fn victims(cycle: usize, leader: usize) -> Vec<usize> {
 }
 
 #[test]
-fn twenty_times_kill_9_lose_nothing() {
+fn twenty_kills_lose_no_writes() {
     block_on(async {
         let mut three = Three::start(&OFTEN_KILLED).await;
         let writer = three.write(LANES);
@@ -58,7 +58,7 @@ fn twenty_times_kill_9_lose_nothing() {
 }
 
 #[test]
-fn p57_a_leader_paused_for_three_seconds_is_replaced_and_follows() {
+fn p57_paused_leader_is_replaced_and_becomes_follower() {
     block_on(async {
         let mut three = Three::start(&[]).await;
         let writer = three.write(LANES);
@@ -93,7 +93,7 @@ fn p57_a_leader_paused_for_three_seconds_is_replaced_and_follows() {
 /// The entry is in the isolated leader's log and may still be committed, so the outcome is unknown.
 /// The client must still get a timely response.
 #[test]
-fn a_write_that_a_lone_leader_cant_commit_ends_as_unknown() {
+fn write_without_quorum_times_out_with_unknown_outcome() {
     block_on(async {
         let mut three = Three::start(&[]).await;
         let leader = three.all_follow().await;
@@ -138,7 +138,7 @@ async fn write_elsewhere(three: &mut Three, paused: usize) -> String {
 
 /// Writes are blocked during a leadership transfer, so it must not be retried.
 #[test]
-fn p10_a_transfer_to_a_dead_member_is_tried_once() {
+fn p10_transfer_to_dead_member_is_tried_once() {
     block_on(async {
         let mut three = Three::start(&[]).await;
         let leader = three.all_follow().await;

@@ -10,7 +10,7 @@ mod full_disk;
 mod kept;
 mod kill;
 mod progress;
-mod regroup;
+mod reconfigure;
 mod renewals;
 mod slow_watchers;
 mod survivors;
@@ -18,6 +18,6 @@ mod three;
 mod turns;
 mod unknown_peers;
 mod unread;
-mod watch_elsewhere;
+mod watch_failover;
 #[path = "../watches/mod.rs"]
 mod watches;

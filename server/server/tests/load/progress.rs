@@ -87,7 +87,7 @@ async fn listen(mut watches: Watches, client: Client) -> Duration {
 
 /// The client is never caught up on all of its watches at the same time.
 #[test]
-fn progress_is_told_while_all_watches_of_a_stream_are_busy() {
+fn progress_is_reported_while_all_watches_are_busy() {
     let server = Server::ours();
     block_on(async {
         let mut watches = Watches::open(server.channel().await).await;

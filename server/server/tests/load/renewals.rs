@@ -29,7 +29,7 @@ async fn keep_alive(lease: &mut LeaseClient<Channel>) {
 /// Renewals must not be written to the log. Otherwise a client with many leases cannot renew them
 /// in time, and an idle cluster writes continuously.
 #[test]
-fn p76_leases_that_are_kept_alive_write_nothing() {
+fn p76_lease_renewals_write_no_log_entries() {
     block_on(async {
         let mut three = Three::start(&[]).await;
         let leader = three.all_follow().await;

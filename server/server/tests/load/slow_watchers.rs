@@ -52,7 +52,7 @@ async fn put(kv: &mut KvClient<Channel>, number: usize) {
 }
 
 #[test]
-fn ten_thousand_unread_watches_take_little_memory_and_delay_nobody() {
+fn unread_watches_use_little_memory_and_delay_nothing() {
     let server = Server::ours();
     block_on(async {
         let mut kv = server.kv().await;

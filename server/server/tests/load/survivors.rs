@@ -25,7 +25,7 @@ struct Round {
 }
 
 #[test]
-fn clients_of_the_survivors_lose_no_call_and_each_put_is_applied_once() {
+fn puts_survive_leader_failover_and_apply_exactly_once() {
     block_on(async {
         let mut three = Three::start(&[]).await;
         for kill in 0..KILLS {

@@ -15,7 +15,7 @@ use little_raft_cli::demo::replicas::COUNT;
 use little_raft_cli::demo::writer::Writer;
 use tonic::{Code, Status};
 
-use crate::common::{Folder, calm, free_port};
+use crate::common::{Folder, disable_elections, free_port};
 use crate::kept::PROGRAM;
 use crate::three::Three;
 use crate::turns::block_on;
@@ -38,7 +38,7 @@ fn garbage() -> Vec<Vec<u8>> {
 
 async fn unhurried() -> Three {
     let three = Three::start(&[]).await;
-    calm(three.clients[..COUNT].iter().cloned()).await;
+    disable_elections(three.clients[..COUNT].iter().cloned()).await;
     three
 }
 
@@ -98,7 +98,7 @@ fn garbage_on_both_ports_changes_nothing() {
 }
 
 #[test]
-fn a_replica_of_another_cluster_is_turned_away_by_name() {
+fn replica_of_another_cluster_is_rejected() {
     block_on(async {
         let mut three = unhurried().await;
         let writer = three.write_patiently(4);
@@ -150,7 +150,7 @@ fn a_replica_of_another_cluster_is_turned_away_by_name() {
 
 /// The proposal queue is limited to 65,536 proposals and 64 MiB.
 #[test]
-fn more_waiting_than_the_bound_is_refused_and_the_rest_waits() {
+fn proposals_beyond_queue_limit_are_rejected() {
     block_on(async {
         let mut three = Three::start(&[]).await;
         let leader = three.all_follow().await;

@@ -29,7 +29,7 @@ fn all() -> RangeRequest {
 }
 
 /// Returns a client with a flow-control window of zero, so that the server cannot send messages.
-async fn deaf(server: &Server) -> Grpc<Channel> {
+async fn zero_window_client(server: &Server) -> Grpc<Channel> {
     let endpoint = Channel::from_shared(server.client_url.clone()).expect("URL should be valid");
     let endpoint = endpoint.initial_stream_window_size(0);
     Grpc::new(endpoint.connect().await.expect("server should accept connections"))
@@ -45,7 +45,7 @@ async fn ask(mut client: Grpc<Channel>, request: RangeRequest) -> Streaming<Rang
 }
 
 #[test]
-fn dozens_of_clients_that_read_nothing_leave_the_reads_of_others_alone() {
+fn unread_responses_do_not_block_other_reads() {
     let server = Server::ours();
     block_on(async {
         let mut kv = server.kv().await;
@@ -59,7 +59,7 @@ fn dozens_of_clients_that_read_nothing_leave_the_reads_of_others_alone() {
         }
         let mut unread = Vec::new();
         for _ in 0..CLIENTS {
-            unread.push(ask(deaf(&server).await, all()).await);
+            unread.push(ask(zero_window_client(&server).await, all()).await);
         }
         let read = kv.range(all()).await.expect("read should not be blocked");
         assert_eq!(read.into_inner().kvs.len(), MEGABYTES);
@@ -69,7 +69,7 @@ fn dozens_of_clients_that_read_nothing_leave_the_reads_of_others_alone() {
 /// At most 1 GiB of responses may be pending across all connections. A further response must wait
 /// until another has been unread for ten seconds.
 #[test]
-fn large_answers_for_single_keys_share_the_bound_of_all_connections() {
+fn single_key_responses_count_toward_global_limit() {
     let server = Server::ours();
     block_on(async {
         let put = PutRequest {
@@ -84,7 +84,7 @@ fn large_answers_for_single_keys_share_the_bound_of_all_connections() {
         };
         let (mut unread, begun) = (Vec::new(), std::time::Instant::now());
         for _ in 0..11 {
-            let client = deaf(&server).await;
+            let client = zero_window_client(&server).await;
             for _ in 0..100 {
                 unread.push(ask(client.clone(), key.clone()).await);
             }
@@ -95,7 +95,7 @@ fn large_answers_for_single_keys_share_the_bound_of_all_connections() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn memory_goes_back_after_a_peak() {
+fn memory_is_released_after_a_peak() {
     let server = Server::ours();
     block_on(async {
         let mut kv = server.kv().await;

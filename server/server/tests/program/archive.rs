@@ -73,7 +73,7 @@ impl Archive {
                 .lines()
                 .filter_map(|line| line.strip_prefix("timeline "))
                 .next_back();
-            let get = |id: &str| self.look(&["get", "key", "--from-history", &id[..16]]);
+            let get = |id: &str| self.look(&["get", "key", "--from-timeline", &id[..16]]);
             history.map(get) == Some(Ok(format!("key\n{value}\n")))
         });
     }
@@ -92,7 +92,7 @@ fn endpoints(servers: &[Server]) -> String {
 }
 
 #[test]
-fn all_keys_are_deleted_by_mistake_and_come_back() {
+fn restore_undoes_accidental_deletion_of_all_keys() {
     let archive = Archive::new();
     let often = ["--archive-snapshot-interval=200ms"];
     let mut three = Server::three_with(&[&archive.flags()[..], &often].concat());
@@ -159,14 +159,14 @@ fn all_keys_are_deleted_by_mistake_and_come_back() {
     let first = archive
         .restore(&three[0], &["--at", &good])
         .expect("restore should succeed");
-    let history = &after(&first, "`--history ")[..16];
+    let history = &after(&first, "`--timeline ")[..16];
     let again = archive
         .restore(&three[1], &["--at", &good])
-        .expect_err("second restore should require --history");
-    assert!(again.contains(&format!("`--history {history}`")), "{again}");
+        .expect_err("second restore should require --timeline");
+    assert!(again.contains(&format!("`--timeline {history}`")), "{again}");
     for server in &three[1..] {
         archive
-            .restore(server, &["--history", history])
+            .restore(server, &["--timeline", history])
             .expect("restore should succeed");
     }
     three.iter_mut().for_each(Server::restart);
@@ -232,7 +232,7 @@ fn deletions_include_keys_of_a_lease() {
 }
 
 #[test]
-fn a_recovered_cluster_goes_on_above_the_revisions_of_all_histories() {
+fn recovered_cluster_continues_above_all_archived_revisions() {
     let archive = Archive::new();
     let mut three = Server::three_with(&archive.flags());
     archive.put(&endpoints(&three), "old");
@@ -263,13 +263,13 @@ fn a_recovered_cluster_goes_on_above_the_revisions_of_all_histories() {
 }
 
 #[test]
-fn status_metrics_page_and_log_say_since_when_nothing_was_archived() {
+fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
     let (archive, page) = (Archive::new(), format!("127.0.0.1:{}", free_port()));
     let in_the_way = std::path::Path::new(&archive.url)
         .parent()
         .expect("path should have a parent");
     fs::write(in_the_way, "a file in place of the store's directory").expect("write should succeed");
-    let page_url = format!("--listen-page-urls=http://{page}");
+    let page_url = format!("--listen-dashboard-urls=http://{page}");
     let server = Server::ours_with(&[&archive.flags()[..], &[&page_url]].concat());
     soon(&server.client_url, &["put", "key", "it is taken"]);
 
@@ -301,7 +301,7 @@ fn status_metrics_page_and_log_say_since_when_nothing_was_archived() {
 }
 
 #[test]
-fn a_member_without_the_key_says_so_before_it_leads() {
+fn member_without_archive_key_warns_before_becoming_leader() {
     let archive = Archive::new();
     let mut three = Server::three_with(&archive.flags());
     archive.put(&endpoints(&three), "value");
@@ -317,7 +317,7 @@ fn a_member_without_the_key_says_so_before_it_leads() {
 }
 
 #[test]
-fn mistakes_are_told_and_leave_nothing_behind() {
+fn invalid_restore_reports_error_and_leaves_no_files() {
     let archive = Archive::new();
     let mut server = Server::ours_with(&[&archive.flags()[..], &["--name", "default"]].concat());
     archive.put(&server.client_url, "value");
@@ -327,7 +327,7 @@ fn mistakes_are_told_and_leave_nothing_behind() {
         (["--at", "2001-01-01 00:00"], "is before the oldest restorable time"),
         (["--at", "yesterday"], "expected a time such as"),
         (["--revision", "77"], "no timeline contains this revision"),
-        (["--history", "abc"], "timeline 0000000000000abc not found"),
+        (["--timeline", "abc"], "timeline 0000000000000abc not found"),
     ] {
         let refused = archive.restore(&server, &moment).expect_err(says);
         assert!(refused.contains(says), "{refused}");
@@ -469,7 +469,7 @@ fn deletions_fall_back_to_an_older_snapshot() {
 }
 
 #[test]
-fn the_archive_has_no_key_that_signs_tokens() {
+fn archive_does_not_contain_token_signing_key() {
     let folder = Folder::new();
     let url = folder.0.join("archive").display().to_string();
     let mut server = Server::ours_with(&["--archive-url", &url, "--archive-max-lag=100ms"]);

@@ -24,7 +24,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::bound::block_on;
 use crate::common::Server;
-use crate::told::{CHEAP_PASSWORDS, Told, compare};
+use crate::told::{CHEAP_PASSWORDS, Transcript, compare};
 use crate::watches::{Watches, watch};
 
 /// Wraps `message` in a request that carries `token`.
@@ -111,7 +111,7 @@ fn txn(ops: Vec<Op>) -> TxnRequest {
 
 /// Adds `root` and a user `ann` with the role `reader`, and enables authentication. Returns both
 /// users' tokens.
-async fn prepare(auth: &mut AuthClient<Channel>, told: &mut Told) -> (String, String) {
+async fn prepare(auth: &mut AuthClient<Channel>, told: &mut Transcript) -> (String, String) {
     told.tell("status", auth.auth_status(AuthStatusRequest {}).await);
     told.tell("enable", auth.auth_enable(AuthEnableRequest {}).await);
     told.tell("login", auth.authenticate(login("root", "r")).await);
@@ -159,7 +159,7 @@ async fn prepare(auth: &mut AuthClient<Channel>, told: &mut Told) -> (String, St
 }
 
 async fn story(channel: Channel) -> Vec<String> {
-    let mut told = Told::default();
+    let mut told = Transcript::default();
     let mut auth = AuthClient::new(channel.clone());
     let (mut kv, mut lease) = (KvClient::new(channel.clone()), LeaseClient::new(channel));
     let (root, ann) = prepare(&mut auth, &mut told).await;
@@ -321,7 +321,7 @@ async fn story(channel: Channel) -> Vec<String> {
 }
 
 #[test]
-fn users_and_roles_are_answered_as_by_etcd() {
+fn user_and_role_responses_match_etcd() {
     compare(story);
 }
 
@@ -337,7 +337,7 @@ fn refusal(first: &WatchResponse) -> &str {
 /// A client may keep one stream open for days. The expected responses are those of etcd 3.7; after
 /// a rejection, etcd 3.5 stops serving the stream's first watch.
 #[test]
-fn a_new_watch_on_an_old_stream_has_the_rights_that_its_user_has_by_then() {
+fn new_watch_on_old_stream_uses_current_permissions() {
     const DENIED: &str = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
     const NOBODY: &str = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty";
     const BAD_TOKEN: &str =
@@ -355,7 +355,7 @@ fn a_new_watch_on_an_old_stream_has_the_rights_that_its_user_has_by_then() {
         };
         let (first, mut early) = open(None).await;
         assert_eq!(refusal(&first), "", "authentication is not enabled yet");
-        let (root, ann) = prepare(&mut auth, &mut Told::default()).await;
+        let (root, ann) = prepare(&mut auth, &mut Transcript::default()).await;
         assert_eq!(refusal(&early.watch(watch("x", "", 0)).await), NOBODY);
         assert_eq!(refusal(&open(None).await.0), NOBODY);
         let wrong = open(Some(("token", "wrong.1"))).await.0;
@@ -399,13 +399,13 @@ fn a_new_watch_on_an_old_stream_has_the_rights_that_its_user_has_by_then() {
 
 /// With etcd, such a client has to authenticate again, which most clients do not do.
 #[test]
-fn a_stream_may_be_open_for_longer_than_its_token_counts() {
+fn stream_outlives_its_token() {
     let ttl = Duration::from_secs(1);
     let server = Server::ours_with(&[&CHEAP_PASSWORDS[..], &["--auth-token-ttl=1"]].concat());
     block_on(async {
         let channel = server.channel().await;
         let mut auth = AuthClient::new(channel.clone());
-        prepare(&mut auth, &mut Told::default()).await;
+        prepare(&mut auth, &mut Transcript::default()).await;
         let open = async |token: &str| {
             let first = RequestUnion::CreateRequest(watch("x", "", 0));
             let opened = Watches::open_as(channel.clone(), first, Some(("token", token))).await;
@@ -438,14 +438,14 @@ fn a_stream_may_be_open_for_longer_than_its_token_counts() {
 /// Each of these requests was allowed by some version of etcd, and is the subject of a security
 /// advisory from 2023 or later.
 #[test]
-fn what_etcds_advisories_forbid_is_refused() {
+fn requests_from_etcd_advisories_are_denied() {
     let server = Server::ours_with(&CHEAP_PASSWORDS);
     block_on(async {
         let channel = server.channel().await;
         let mut auth = AuthClient::new(channel.clone());
         let mut kv = KvClient::new(channel.clone());
         let mut lease = LeaseClient::new(channel.clone());
-        let (root, ann) = prepare(&mut auth, &mut Told::default()).await;
+        let (root, ann) = prepare(&mut auth, &mut Transcript::default()).await;
         let grant = LeaseGrantRequest { ttl: 60, id: 5 };
         lease
             .lease_grant(by(&root, grant))
@@ -530,11 +530,11 @@ fn what_etcds_advisories_forbid_is_refused() {
 }
 
 #[test]
-fn who_has_no_password_cant_log_in() {
+fn user_without_password_cannot_authenticate() {
     let server = Server::ours_with(&CHEAP_PASSWORDS);
     block_on(async {
         let mut auth = AuthClient::new(server.channel().await);
-        prepare(&mut auth, &mut Told::default()).await;
+        prepare(&mut auth, &mut Transcript::default()).await;
         let root = auth.authenticate(login("root", "r")).await;
         let root = root.expect("authentication should succeed").into_inner().token;
         let eve = AuthUserAddRequest {
@@ -549,10 +549,10 @@ fn who_has_no_password_cant_log_in() {
 }
 
 #[test]
-fn odd_passwords_and_permissions_are_answered_as_by_etcd() {
+fn unusual_passwords_and_permissions_match_etcd() {
     compare(async |channel: Channel| {
-        let (mut auth, mut told) = (AuthClient::new(channel.clone()), Told::default());
-        let (root, _) = prepare(&mut auth, &mut Told::default()).await;
+        let (mut auth, mut told) = (AuthClient::new(channel.clone()), Transcript::default());
+        let (root, _) = prepare(&mut auth, &mut Transcript::default()).await;
         let eve = AuthUserAddRequest {
             options: Some(UserAddOptions { no_password: true }),
             ..user("eve", "")
@@ -595,12 +595,12 @@ fn odd_passwords_and_permissions_are_answered_as_by_etcd() {
 }
 
 #[test]
-fn a_lease_is_kept_alive_until_its_keeper_has_another_password() {
+fn keep_alive_stream_fails_after_password_change() {
     let server = Server::ours_with(&CHEAP_PASSWORDS);
     block_on(async {
         let channel = server.channel().await;
         let mut auth = AuthClient::new(channel.clone());
-        let (root, ann) = prepare(&mut auth, &mut Told::default()).await;
+        let (root, ann) = prepare(&mut auth, &mut Transcript::default()).await;
         let mut lease = LeaseClient::new(channel);
         let granted = lease.lease_grant(by(&ann, LeaseGrantRequest { ttl: 60, id: 5 }));
         granted.await.expect("any user should be allowed");

@@ -71,7 +71,7 @@ fn gets(endpoint: &str, key: &str, revision: i64) -> (Option<i32>, String, Strin
 }
 
 #[test]
-fn p59_a_new_cluster_begins_with_a_saved_copy_and_the_old_one_is_refused() {
+fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
     let mut three = Server::three();
     let urls: Vec<String> = three.iter().map(|server| server.client_url.clone()).collect();
     let all = urls.join(",");
@@ -220,7 +220,7 @@ fn saved() -> (Server, Folder, String) {
 
 /// The remains of an interrupted restore are not a valid data directory, and the next attempt succeeds.
 #[test]
-fn p59_a_restore_that_was_cut_short_leaves_nothing_that_starts() {
+fn p59_interrupted_restore_can_be_retried() {
     let (mut one, _folder, file) = saved();
     let dir = one.flag("--data-dir");
     let half = format!("{dir}.restoring");
@@ -235,7 +235,7 @@ fn p59_a_restore_that_was_cut_short_leaves_nothing_that_starts() {
 
 /// A mounted volume already exists before the restore and cannot be replaced.
 #[test]
-fn an_empty_directory_is_restored_into() {
+fn restore_into_existing_empty_directory() {
     let (mut one, _folder, file) = saved();
     remove_data(&one);
     let dir = one.flag("--data-dir");
@@ -255,7 +255,7 @@ fn an_empty_directory_is_restored_into() {
 }
 
 #[test]
-fn a_copy_that_is_not_whole_is_refused() {
+fn truncated_or_corrupt_backup_is_rejected() {
     let one = Server::ours_with(&["--name", "default"]);
     for n in 0..20 {
         soon(&one.client_url, &["put", &format!("key{n}"), "value"]);

@@ -11,12 +11,12 @@ use little_raft_cli::demo::client::Outcome;
 
 use crate::bound::{block_on, ended};
 use crate::common::skipped::skipped;
-use crate::common::{Server, calm, free_port};
-use crate::kept::{Disk, Ended, Kept, PROGRAM, TIMEOUT, WRITES, value};
+use crate::common::{Server, disable_elections, free_port};
+use crate::kept::{Disk, Ended, SeededServer, PROGRAM, TIMEOUT, WRITES, value};
 
 #[test]
-fn a_port_in_use_is_named() {
-    let mut kept = Kept::killed();
+fn port_in_use_is_reported() {
+    let mut kept = SeededServer::killed();
     for (flag, name) in [
         ("--listen-client-urls", "clients"),
         ("--listen-peer-urls", "peers"),
@@ -34,8 +34,8 @@ fn a_port_in_use_is_named() {
 }
 
 #[test]
-fn a_directory_in_use_stays_with_whoever_has_it() {
-    let kept = Kept::running();
+fn directory_in_use_is_rejected() {
+    let kept = SeededServer::running();
     let (client, peer) = (
         format!("http://127.0.0.1:{}", free_port()),
         format!("http://127.0.0.1:{}", free_port()),
@@ -49,11 +49,11 @@ fn a_directory_in_use_stays_with_whoever_has_it() {
 }
 
 #[test]
-fn a_directory_that_cant_be_written_is_named() {
+fn read_only_directory_is_reported() {
     let Some(disk) = Disk::mount("size=128m") else {
         return;
     };
-    let mut kept = Kept::killed();
+    let mut kept = SeededServer::killed();
     let moved = disk.path.join("data");
     copy(&kept.data(), &moved);
     disk.remount("ro");
@@ -66,8 +66,8 @@ fn a_directory_that_cant_be_written_is_named() {
 /// As in etcd, the initial flags are ignored after the first start, because service units often
 /// keep or update them.
 #[test]
-fn the_data_directory_decides_about_cluster_and_member() {
-    let mut kept = Kept::killed();
+fn data_directory_overrides_initial_flags() {
+    let mut kept = SeededServer::killed();
     let own = kept.flag("--initial-cluster");
     let elsewhere = "http://127.0.0.1:9";
     let cases = [
@@ -93,8 +93,8 @@ fn the_data_directory_decides_about_cluster_and_member() {
 }
 
 #[test]
-fn a_newer_format_is_left_to_the_newer_program() {
-    let mut kept = Kept::killed();
+fn newer_format_is_rejected_and_left_intact() {
+    let mut kept = SeededServer::killed();
     let path = kept.data().join("raft/identity");
     let old = fs::read(&path).expect("path should exist");
     let mut newer = old.clone();
@@ -114,8 +114,8 @@ fn a_newer_format_is_left_to_the_newer_program() {
 }
 
 #[test]
-fn malformed_urls_and_clusters_are_bad_usage() {
-    let mut kept = Kept::killed();
+fn malformed_urls_and_clusters_are_usage_errors() {
+    let mut kept = SeededServer::killed();
     for flag in [
         "--listen-client-urls",
         "--listen-peer-urls",
@@ -148,8 +148,8 @@ fn malformed_urls_and_clusters_are_bad_usage() {
 }
 
 #[test]
-fn a_flipped_byte_in_the_log_is_damage() {
-    let mut kept = Kept::killed();
+fn flipped_byte_in_log_is_reported_as_corruption() {
+    let mut kept = SeededServer::killed();
     let path = kept.segment();
     let old = fs::read(&path).expect("path should exist");
     let at = place(&old, value(WRITES / 2).as_bytes());
@@ -178,8 +178,8 @@ fn a_flipped_byte_in_the_log_is_damage() {
 }
 
 #[test]
-fn a_torn_tail_is_cut() {
-    let mut kept = Kept::killed();
+fn torn_tail_is_truncated() {
+    let mut kept = SeededServer::killed();
     let path = kept.segment();
     let mut torn = fs::read(&path).expect("path should exist");
     let end = end_of_log(&torn);
@@ -206,8 +206,8 @@ fn end_of_log(segment: &[u8]) -> usize {
 }
 
 #[test]
-fn a_missing_segment_is_damage() {
-    let mut kept = Kept::killed();
+fn missing_segment_is_reported_as_corruption() {
+    let mut kept = SeededServer::killed();
     let (path, aside) = (kept.segment(), kept.data().join("aside"));
     fs::rename(&path, &aside).expect("rename should succeed");
     let ended = kept.refused_with(&[]);
@@ -217,8 +217,8 @@ fn a_missing_segment_is_damage() {
 }
 
 #[test]
-fn requests_over_the_limit_are_refused() {
-    let kept = Kept::running();
+fn oversized_requests_are_rejected() {
+    let kept = SeededServer::running();
     block_on(async {
         for (bytes, text) in [
             (1_572_864, "etcdserver: request is too large"),
@@ -248,10 +248,10 @@ fn large(bytes: usize) -> PutRequest {
 
 /// The largest limit that the server accepts is also the largest request that fits in a message between replicas.
 #[test]
-fn the_greatest_limit_on_requests_is_one_that_holds() {
+fn maximum_request_size_can_be_replicated() {
     let three = Server::three_with(&["--max-request-bytes=16777216"]);
     block_on(async {
-        calm(three.iter().map(Server::client)).await;
+        disable_elections(three.iter().map(Server::client)).await;
         let mut kv = three[0].kv().await;
         let put = kv.put(large((16 << 20) - 100)).await;
         put.expect("put within the limit should succeed");
@@ -266,12 +266,12 @@ fn the_greatest_limit_on_requests_is_one_that_holds() {
 }
 
 #[test]
-fn a_log_that_cant_be_flushed_ends_the_replica() {
+fn log_sync_failure_stops_the_replica() {
     a_log_that_fails_ends_the_replica("fdatasync");
 }
 
 #[test]
-fn a_log_that_cant_be_written_ends_the_replica() {
+fn log_write_failure_stops_the_replica() {
     a_log_that_fails_ends_the_replica("pwrite64");
 }
 
@@ -280,7 +280,7 @@ fn a_log_that_fails_ends_the_replica(call: &str) {
     if Command::new("strace").arg("-V").output().is_err() {
         return skipped("strace is not installed");
     }
-    let mut kept = Kept::killed();
+    let mut kept = SeededServer::killed();
     // `strace` selects the file by its path. The restart creates the segment.
     let strace = Command::new("strace")
         .args(["-f", "-qq", "-o", "/dev/null"])

@@ -19,7 +19,7 @@ use tonic::{Code, Request};
 
 use crate::bound::block_on;
 use crate::common::Server;
-use crate::told::{CHEAP_PASSWORDS, Told, compare};
+use crate::told::{CHEAP_PASSWORDS, Transcript, compare};
 
 fn put(key: &'static str) -> PutRequest {
     PutRequest {
@@ -38,7 +38,7 @@ fn range(key: &'static str, end: &'static str) -> RangeRequest {
 
 /// Sends all invalid requests to a store at revision 4 that is compacted at revision 3.
 async fn story(channel: Channel) -> Vec<String> {
-    let mut told = Told::default();
+    let mut told = Transcript::default();
     let mut kv = KvClient::new(channel.clone());
     for key in ["a", "a", "b"] {
         told.tell("put", kv.put(put(key)).await);
@@ -60,7 +60,7 @@ async fn story(channel: Channel) -> Vec<String> {
     told.answers
 }
 
-async fn ranges(kv: &mut KvClient<Channel>, told: &mut Told) {
+async fn ranges(kv: &mut KvClient<Channel>, told: &mut Transcript) {
     for (key, end) in [("", ""), ("", "\0"), ("", "z"), ("b", "a"), ("a", "a")] {
         told.tell("range", kv.range(range(key, end)).await);
         let delete = DeleteRangeRequest {
@@ -84,7 +84,7 @@ async fn ranges(kv: &mut KvClient<Channel>, told: &mut Told) {
     told.tell("range", kv.range(negative).await);
 }
 
-async fn leases(channel: Channel, told: &mut Told) {
+async fn leases(channel: Channel, told: &mut Transcript) {
     let (mut lease, mut kv) = (LeaseClient::new(channel.clone()), KvClient::new(channel));
     for id in [0, 5, -5] {
         told.tell(
@@ -100,7 +100,7 @@ async fn leases(channel: Channel, told: &mut Told) {
 }
 
 /// Locks and elections without a name, or with leases and keys that don't exist.
-async fn queues(channel: Channel, told: &mut Told) {
+async fn queues(channel: Channel, told: &mut Transcript) {
     told.without_codes = true;
     let mut lock = LockClient::new(channel.clone());
     let locked = lock.lock(LockRequest {
@@ -134,7 +134,7 @@ async fn queues(channel: Channel, told: &mut Told) {
 /// etcd responds to a membership change before its Raft core has marked it as applied, and silently
 /// drops a second change that arrives in between. Each change is therefore followed by a
 /// linearizable read, which waits for the core.
-async fn members(channel: Channel, told: &mut Told) {
+async fn members(channel: Channel, told: &mut Transcript) {
     let mut kv = KvClient::new(channel.clone());
     let mut cluster = ClusterClient::new(channel.clone());
     for urls in [&[][..], &["nonsense"], &["http://"], &["ftp://h:1"]] {
@@ -171,7 +171,7 @@ async fn members(channel: Channel, told: &mut Told) {
     }
 }
 
-async fn users(channel: Channel, told: &mut Told) {
+async fn users(channel: Channel, told: &mut Transcript) {
     let mut auth = AuthClient::new(channel);
     let name = String::from("nobody");
     let get = AuthUserGetRequest { name: name.clone() };
@@ -190,13 +190,13 @@ async fn users(channel: Channel, told: &mut Told) {
 }
 
 #[test]
-fn bad_requests_are_answered_as_by_etcd() {
+fn invalid_request_responses_match_etcd() {
     compare(story);
 }
 
 /// etcd 3.5.1 panics on these requests.
 #[test]
-fn an_unknown_order_is_refused() {
+fn unknown_sort_order_is_rejected() {
     let server = Server::ours();
     block_on(async {
         let mut kv = server.kv().await;
@@ -214,7 +214,7 @@ fn an_unknown_order_is_refused() {
 
 /// etcd 3.5.1 accepts these permissions, but newer versions do not.
 #[test]
-fn a_right_to_no_key_is_refused() {
+fn permission_on_empty_range_is_rejected() {
     let server = Server::ours();
     block_on(async {
         let mut auth = AuthClient::new(server.channel().await);
@@ -246,7 +246,7 @@ fn a_right_to_no_key_is_refused() {
 }
 
 #[test]
-fn an_expired_token_is_refused() {
+fn expired_token_is_rejected() {
     let server = Server::ours_with(&[&CHEAP_PASSWORDS[..], &["--auth-token-ttl=1"]].concat());
     block_on(async {
         let channel = server.channel().await;

@@ -7,7 +7,7 @@ use crate::common::Server;
 use crate::ctl::{ctl, soon, text};
 
 #[test]
-fn help_lists_what_a_command_heeds() {
+fn help_lists_only_relevant_flags() {
     for (command, own) in [
         ("serve", "--listen-client-urls"),
         ("recover", "--accept-data-loss"),
@@ -24,7 +24,7 @@ fn help_lists_what_a_command_heeds() {
 }
 
 #[test]
-fn keys_and_values_are_shown_in_hexadecimal() {
+fn hex_flag_prints_keys_and_values_in_hexadecimal() {
     let server = Server::ours();
     soon(&server.client_url, &["put", "key", "ÿ"]);
     let shown = soon(&server.client_url, &["get", "key", "--hex"]);
@@ -35,7 +35,7 @@ fn keys_and_values_are_shown_in_hexadecimal() {
 
 /// A killed leader either never responds or closes the connection.
 #[test]
-fn a_change_of_members_without_an_answer_is_in_doubt() {
+fn unanswered_membership_change_has_unknown_outcome() {
     for hangs_up in [false, true] {
         let server = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
         let address = server.local_addr().expect("listener should have an address").to_string();
@@ -55,7 +55,7 @@ fn a_change_of_members_without_an_answer_is_in_doubt() {
 }
 
 #[test]
-fn only_a_write_without_an_answer_is_in_doubt() {
+fn only_timed_out_writes_have_unknown_outcome() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
     let address = silent.local_addr().expect("listener should have an address").to_string();
     let asked = ["--endpoints", &address, "--command-timeout=200ms"];
@@ -69,7 +69,7 @@ fn only_a_write_without_an_answer_is_in_doubt() {
 
 /// A server that is starting or shutting down also accepts connections.
 #[test]
-fn a_read_goes_to_another_server_when_its_connection_breaks() {
+fn read_fails_over_when_connection_breaks() {
     let breaks = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
     let address = breaks.local_addr().expect("listener should have an address");
     std::thread::spawn(move || {

@@ -7,7 +7,7 @@ use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 
 use crate::bound::block_on;
-use crate::common::{Server, calm, free_port};
+use crate::common::{Server, disable_elections, free_port};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -97,12 +97,12 @@ fn acknowledged_writes_survive_kill_9() {
 
 /// As in etcd, the index does not include entries that only the leader has in its log.
 #[test]
-fn the_raft_index_in_the_status_is_what_is_committed() {
+fn status_reports_commit_index_as_raft_index() {
     block_on(async {
         let mut servers = Server::three();
         put(&servers, 0, "key").await;
         // With a long election timeout, the leader does not step down without its followers.
-        calm(servers.iter().map(Server::client)).await;
+        disable_elections(servers.iter().map(Server::client)).await;
         let alone = leader(&servers).await;
         let others = servers.iter_mut().enumerate();
         others
@@ -120,7 +120,7 @@ fn the_raft_index_in_the_status_is_what_is_committed() {
 
 /// The writes are large enough that the store flushes its file and the log is compacted in the meantime.
 #[test]
-fn a_straggler_catches_up_with_writes_made_while_it_was_away() {
+fn lagging_replica_catches_up_after_compaction() {
     block_on(async {
         let mut servers = Server::three_with(&["--snapshot-count", "20"]);
         put(&servers, 0, "first").await;
@@ -149,7 +149,7 @@ fn a_replica_listens_on_all_its_peer_urls() {
     block_on(count(&server));
     let heard = [first, second].map(|url| {
         let address = url.trim_start_matches("http://");
-        little_raft::internals::who_listens(address, TIMEOUT, None).expect("server should respond")
+        little_raft::internals::identify_peer(address, TIMEOUT, None).expect("server should respond")
     });
     assert_eq!(heard[0], heard[1]);
 }

@@ -42,7 +42,7 @@ async fn put(kv: &mut KvClient<Channel>, key: String) {
 }
 
 #[test]
-fn a_flood_of_half_sent_connections_stops_neither_the_replica_nor_its_clients() {
+fn incomplete_requests_block_neither_replica_nor_clients() {
     let mut server = Server::ours_with_files(FILES);
     let address = server.client_url.replace("http://", "");
     block_on(async {
@@ -79,7 +79,7 @@ fn a_flood_of_half_sent_connections_stops_neither_the_replica_nor_its_clients() 
 /// The server inherits this test's open file limit.
 #[cfg(target_os = "linux")]
 #[test]
-fn ten_thousand_silent_connections_take_little_memory_and_hold_up_nobody() {
+fn idle_connections_use_little_memory_and_block_nothing() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let limit = Rlimit {
         current: maximum,
@@ -108,7 +108,7 @@ fn ten_thousand_silent_connections_take_little_memory_and_hold_up_nobody() {
 /// full database.
 #[cfg(target_os = "linux")]
 #[test]
-fn too_many_open_files_are_named_and_writes_go_on_afterwards() {
+fn open_file_exhaustion_is_reported_and_recoverable() {
     let server = Server::ours();
     let id = i32::try_from(server.child.id()).expect("process ID should fit in an i32");
     let may_open = |files| {
@@ -153,7 +153,7 @@ fn too_many_open_files_are_named_and_writes_go_on_afterwards() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_replica_takes_as_many_files_as_the_system_allows() {
+fn replica_raises_open_file_limit() {
     let server = Server::ours_with_files(FILES);
     block_on(server.channel());
     let limits = fs::read_to_string(format!("/proc/{}/limits", server.child.id()));
@@ -185,7 +185,7 @@ fn read_frame(stream: &mut TcpStream) -> (u8, u8) {
 
 /// etcdctl 3.4 and the official client 3.5.0 do this.
 #[test]
-fn a_client_may_call_the_server_by_a_whole_url() {
+fn full_url_is_accepted_as_authority() {
     let server = Server::ours();
     block_on(server.channel());
     let mut stream = TcpStream::connect(server.client_url.replace("http://", ""));
@@ -209,7 +209,7 @@ fn a_client_may_call_the_server_by_a_whole_url() {
 
 /// Each deadline is a distinct header, so together they fill the connection's HPACK table.
 #[test]
-fn a_connection_lasts_for_a_thousand_calls_with_different_deadlines() {
+fn connection_survives_many_distinct_deadlines() {
     let server = Server::ours();
     block_on(async {
         let mut kv = server.kv().await;
@@ -226,7 +226,7 @@ fn a_connection_lasts_for_a_thousand_calls_with_different_deadlines() {
 }
 
 #[test]
-fn garbage_in_frames_ends_its_own_connection_only() {
+fn malformed_frames_close_only_their_connection() {
     let server = Server::ours();
     let address = server.client_url.replace("http://", "");
     let send = |frames: &[u8]| {

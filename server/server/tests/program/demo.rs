@@ -87,7 +87,7 @@ impl Drop for Demo {
 }
 
 #[test]
-fn the_tour_holds_and_says_so() {
+fn tour_succeeds_and_reports_json() {
     let output = output(&mut demo(&["--tour", "--json"]));
     let story = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{story}");
@@ -113,7 +113,7 @@ fn the_tour_holds_and_says_so() {
 }
 
 #[test]
-fn children_end_with_a_demo_that_is_killed() {
+fn children_exit_when_demo_is_killed() {
     let dir = std::env::temp_dir().join(format!("little-raft-demo-test-{}", std::process::id()));
     let mut demo = Demo::start(&["--dir", &dir.display().to_string()]);
     demo.tells("2. Write");
@@ -133,7 +133,7 @@ fn children_end_with_a_demo_that_is_killed() {
 }
 
 #[test]
-fn a_signal_ends_it_in_order() {
+fn signal_shuts_demo_down_cleanly() {
     let mut demo = Demo::start(&[]);
     let told = demo.tells("2. Write");
     let (children, folder) = (children(&demo.process), folder_in(&told));
@@ -145,7 +145,7 @@ fn a_signal_ends_it_in_order() {
 }
 
 #[test]
-fn in_a_terminal_it_stays_and_keys_break_and_mend_replicas() {
+fn keys_control_replicas_after_the_tour() {
     let (mut demo, mut keyboard) = Demo::start_in_terminal();
     demo.tells("q quits");
     for (keys, told) in [
@@ -166,7 +166,7 @@ fn in_a_terminal_it_stays_and_keys_break_and_mend_replicas() {
 }
 
 #[test]
-fn a_folder_that_cant_be_used_is_named() {
+fn unusable_directory_is_reported() {
     let file = std::env::temp_dir().join(format!("little-raft-demo-file-{}", std::process::id()));
     fs::write(&file, "in the way").expect("file should be writable");
     let output = output(&mut demo(&["--dir", &file.display().to_string()]));

@@ -364,7 +364,7 @@ fn compactions() {
 }
 
 #[test]
-fn transactions_rules() {
+fn transaction_rules() {
     let range_op = |key: &str| Request::RequestRange(range_request(key, "\0"));
     let ignoring = |key: &str| {
         Request::RequestPut(PutRequest {

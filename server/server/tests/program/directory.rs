@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use crate::bound::output;
 use crate::common::free_port;
 use crate::ctl::{self, soon};
-use crate::kept::{Ended, Kept, PROGRAM};
+use crate::kept::{Ended, SeededServer, PROGRAM};
 
 /// A leftover directory would be tied to members that never existed.
 #[test]
-fn a_port_in_use_leaves_no_directory_and_another_address_is_taken() {
+fn port_in_use_leaves_no_directory_behind() {
     for flag in ["--listen-client-urls", "--listen-peer-urls"] {
-        let mut kept = Kept::killed();
+        let mut kept = SeededServer::killed();
         fs::remove_dir_all(kept.data()).expect("path should exist");
         let address = kept.flag(flag).replace("http://", "");
         let held = TcpListener::bind(&address).expect("port should be free");
@@ -37,8 +37,8 @@ fn a_port_in_use_leaves_no_directory_and_another_address_is_taken() {
 /// Kills the server at various points during its first start. A partially created store must not be
 /// reported as corrupt.
 #[test]
-fn who_is_killed_while_it_begins_begins_anew() {
-    let mut kept = Kept::killed();
+fn server_killed_during_bootstrap_starts_again() {
+    let mut kept = SeededServer::killed();
     for moment in 0..30 {
         fs::remove_dir_all(kept.data()).expect("path should exist");
         let mut command = Command::new(PROGRAM);
@@ -64,8 +64,8 @@ fn until_there(path: &Path) {
 
 /// Each limit makes startup fail at a different point.
 #[test]
-fn too_few_open_files_at_the_start_are_not_blamed_on_disk_or_port() {
-    let mut kept = Kept::killed();
+fn low_open_file_limit_is_not_blamed_on_disk_or_port() {
+    let mut kept = SeededServer::killed();
     let mut advice = 0;
     for files in 9..18 {
         let limited = format!("ulimit -n {files} && exec timeout 5 \"$0\" \"$@\"");
@@ -83,8 +83,8 @@ fn too_few_open_files_at_the_start_are_not_blamed_on_disk_or_port() {
 
 /// Starting an empty cluster there would hide etcd's data.
 #[test]
-fn a_directory_of_etcd_is_left_alone() {
-    let kept = Kept::killed();
+fn etcd_data_directory_is_left_untouched() {
+    let kept = SeededServer::killed();
     let etcds = kept.0.folder.0.join("etcds");
     fs::create_dir_all(etcds.join("member/snap")).expect("directory should be created");
     let refused = kept.refused_with(&[("--data-dir", &etcds.display().to_string())]);
@@ -94,8 +94,8 @@ fn a_directory_of_etcd_is_left_alone() {
 
 /// The hint is the same for every part of the directory.
 #[test]
-fn a_directory_of_another_owner_is_named_with_what_to_do() {
-    let mut kept = Kept::killed();
+fn permission_error_includes_path_and_hint() {
+    let mut kept = SeededServer::killed();
     let (data, closed) = (kept.data(), kept.0.folder.0.join("closed"));
     fs::create_dir(&closed).expect("directory should be created");
     let parts = [

@@ -87,7 +87,7 @@ fn only_grpc_reaches_the_services() {
 }
 
 #[test]
-fn a_web_page_gets_in_only_if_it_is_named() {
+fn cross_origin_requests_require_cors_flag() {
     let form = "Content-Type: application/x-www-form-urlencoded";
     let put = |server: &Server, headers: &[&str]| {
         let headers = [&[form], headers].concat();
@@ -112,7 +112,7 @@ fn a_web_page_gets_in_only_if_it_is_named() {
 }
 
 #[test]
-fn restrictions_are_answered_as_by_etcd() {
+fn http_restrictions_match_etcd() {
     let (cors, origin) = (format!("--cors={FRIEND}"), format!("Origin: {FRIEND}"));
     let restricting = [
         &cors,
@@ -156,9 +156,9 @@ fn restrictions_are_answered_as_by_etcd() {
 }
 
 #[test]
-fn the_page_is_shown_only_by_names_of_its_own() {
+fn dashboard_rejects_unknown_hosts_and_origins() {
     let page = format!("127.0.0.1:{}", free_port());
-    let mut server = started(&[&format!("--listen-page-urls=http://{page}")]);
+    let mut server = started(&[&format!("--listen-dashboard-urls=http://{page}")]);
     let about = |headers: &[&str]| code(&ask(&page, "GET /about", headers, "")).to_owned();
     assert_eq!(about(&["Host: 10.0.0.1:8080"]), "200");
     assert_eq!(about(&[LOCAL, "Origin: http://localhost"]), "200");
@@ -172,7 +172,7 @@ fn the_page_is_shown_only_by_names_of_its_own() {
 }
 
 #[test]
-fn each_port_has_only_what_its_flag_says() {
+fn each_port_serves_only_its_own_endpoints() {
     let [http, metrics] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
     let server = started(&[
         &format!("--listen-client-http-urls=http://{http}"),
@@ -193,7 +193,7 @@ fn each_port_has_only_what_its_flag_says() {
 }
 
 #[test]
-fn a_witness_restricts_its_ports_as_other_members_do() {
+fn witness_restricts_its_ports_like_other_members() {
     let mut three = Server::two_and_a_witness();
     let (witness, metrics) = (&mut three[2], format!("127.0.0.1:{}", free_port()));
     witness.kill();
@@ -213,7 +213,7 @@ fn a_witness_restricts_its_ports_as_other_members_do() {
 }
 
 #[test]
-fn the_limits_of_calls_and_of_learners_count() {
+fn stream_and_learner_limits_are_enforced() {
     let server = started(&["--max-concurrent-streams=7", "--max-learners=0"]);
     let mut stream = TcpStream::connect(server.address()).expect("server should accept connections");
     stream.set_read_timeout(Some(BOUND)).expect("timeout should be set");

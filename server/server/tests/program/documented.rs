@@ -58,7 +58,7 @@ fn flags(add: fn(clap::Command) -> clap::Command) -> Vec<String> {
 }
 
 #[test]
-fn every_method_has_its_row() {
+fn every_method_is_documented() {
     let rows = rows("Methods");
     assert_eq!(rows.keys().cloned().collect::<Vec<_>>(), methods());
     for (name, says) in rows {
@@ -68,7 +68,7 @@ fn every_method_has_its_row() {
 }
 
 #[test]
-fn every_flag_does_what_its_row_says() {
+fn every_flag_is_documented_correctly() {
     let rows = rows("Flags");
     let all = flags(ServeArgs::augment_args);
     assert_eq!(rows.keys().cloned().collect::<Vec<_>>(), all);
@@ -93,7 +93,7 @@ fn every_flag_does_what_its_row_says() {
 }
 
 #[test]
-fn every_metric_has_its_row() {
+fn every_metric_is_documented() {
     let server = Server::ours();
     block_on(server.channel());
     let page = http(server.address(), "/metrics");

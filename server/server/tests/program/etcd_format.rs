@@ -103,7 +103,7 @@ fn read(file: &File, bytes: usize) -> io::Result<(Snapshot, Vec<(Revision, Recor
 
 /// Two levels of branch pages require more than 100 pages.
 #[test]
-fn a_store_is_read_back_from_etcds_format() {
+fn store_round_trips_through_etcd_format() {
     let folder = Folder::new();
     for (keys, value_bytes) in [(3, 10), (200, 3000), (5, 100_000)] {
         let store = store(keys, value_bytes);
@@ -116,7 +116,7 @@ fn a_store_is_read_back_from_etcds_format() {
             (point.revision, point.compacted),
             (before.revision, before.compacted)
         );
-        let leases = |of: &little_raft_server::store::Point| {
+        let leases = |of: &little_raft_server::store::Checkpoint| {
             let leases = of.registry.leases.values().map(|lease| (lease.id, lease.ttl));
             leases.collect::<Vec<_>>()
         };
@@ -132,7 +132,7 @@ fn a_store_is_read_back_from_etcds_format() {
 }
 
 #[test]
-fn a_damaged_snapshot_of_etcd_is_refused() {
+fn corrupt_etcd_snapshot_is_rejected() {
     let folder = Folder::new();
     let (file, bytes) = etcds(&folder, &store(5, 10));
     let mut args = BackupArgs {
@@ -144,7 +144,7 @@ fn a_damaged_snapshot_of_etcd_is_refused() {
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         assert!(error.to_string().contains(why), "{error}");
     };
-    assert!(Backup::open(&args).expect("snapshot should be valid").is_etcds());
+    assert!(Backup::open(&args).expect("snapshot should be valid").is_etcd_format());
     // Without the hash, the file looks like a copy of etcd's database file.
     let length = (bytes - HASH_BYTES) as u64;
     file.set_len(length).expect("file should be truncated");
@@ -164,7 +164,7 @@ fn a_damaged_snapshot_of_etcd_is_refused() {
 
 /// Flips bits throughout the file and overwrites page references, including with cycles.
 #[test]
-fn no_damage_to_etcds_format_causes_a_panic() {
+fn corrupt_etcd_snapshot_never_panics() {
     let folder = Folder::new();
     let (file, bytes) = etcds(&folder, &store(40, 60));
     let bytes = bytes - HASH_BYTES;

@@ -44,7 +44,7 @@ fn ends(address: &str) -> BTreeMap<String, Vec<i64>> {
 }
 
 #[test]
-fn the_metric_has_the_end_of_each_certificate_and_follows_the_files() {
+fn expiry_metric_covers_all_certificates_and_tracks_files() {
     let folder = Folder::new();
     let authority = Authority::new(&folder.0);
     let [own, peer, dialer] = [("own", 2081), ("peer", 2082), ("dialer", 2083)]
@@ -82,7 +82,7 @@ fn the_metric_has_the_end_of_each_certificate_and_follows_the_files() {
 }
 
 #[test]
-fn a_witness_tells_the_ends_of_certificates_that_it_has_made() {
+fn witness_reports_expiry_of_generated_certificates() {
     let address = format!("127.0.0.1:{}", free_port());
     let url = format!("http://{address}");
     let full = ["--initial-witnesses=m1", "--peer-auto-tls"];
@@ -93,7 +93,7 @@ fn a_witness_tells_the_ends_of_certificates_that_it_has_made() {
 }
 
 #[test]
-fn the_log_names_a_certificate_that_ends_within_30_days() {
+fn certificate_expiring_within_30_days_is_logged() {
     let folder = Folder::new();
     let end = OffsetDateTime::now_utc() + Duration::days(29);
     let own = Authority::new(&folder.0).issue_with("own", |params| params.not_after = end);

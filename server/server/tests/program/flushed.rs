@@ -11,7 +11,7 @@ use little_raft_api::etcdserverpb::PutRequest;
 
 use crate::bound::block_on;
 use crate::common::skipped::skipped;
-use crate::common::{Server, calm};
+use crate::common::{Server, disable_elections};
 use crate::ctl::soon;
 
 const WRITES: usize = 40;
@@ -80,12 +80,12 @@ fn now() -> f64 {
 }
 
 #[test]
-fn p24_a_majority_has_flushed_a_write_before_it_is_acknowledged() {
+fn p24_write_is_synced_on_majority_before_acknowledgment() {
     let mut servers = Server::three();
     for server in &servers {
         soon(&server.client_url, &["get", "key"]);
     }
-    block_on(async { calm(servers.iter().map(Server::client)).await });
+    block_on(async { disable_elections(servers.iter().map(Server::client)).await });
     let tracers: Vec<Child> = servers.iter().map_while(trace).collect();
     if tracers.len() < servers.len() {
         return skipped("strace is not installed, or tracing is not permitted");

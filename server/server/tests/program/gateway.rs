@@ -164,7 +164,7 @@ const SCRIPT: &[(&str, &str, usize)] = &[
 ];
 
 #[test]
-fn etcd_answers_the_same() {
+fn gateway_responses_match_etcd() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
@@ -215,7 +215,7 @@ impl Server {
 }
 
 #[test]
-fn a_token_counts_with_and_without_the_word_bearer() {
+fn token_is_accepted_with_and_without_bearer_prefix() {
     let server = Server::ours_with(&["--bcrypt-cost=4"]);
     bound::block_on(server.serves());
     let login = r#"{"name":"root","password":"secret"}"#;
@@ -240,7 +240,7 @@ fn a_token_counts_with_and_without_the_word_bearer() {
 }
 
 #[test]
-fn a_watch_tells_each_event_when_it_happens() {
+fn watch_streams_events_as_they_happen() {
     let server = Server::ours();
     bound::block_on(server.serves());
     let mut watch = post(&server, "/v3/watch", r#"{"create_request":{"key":"Zm9v"}}"#);
@@ -256,7 +256,7 @@ fn a_watch_tells_each_event_when_it_happens() {
 }
 
 #[test]
-fn what_cant_be_read_is_refused() {
+fn malformed_requests_are_rejected() {
     let server = Server::ours();
     bound::block_on(server.serves());
     let large = format!(r#"{{"key":"{}"}}"#, "a".repeat(5 << 20));
@@ -280,7 +280,7 @@ fn what_cant_be_read_is_refused() {
 }
 
 #[test]
-fn a_witness_says_whom_to_ask() {
+fn witness_redirects_clients_to_other_members() {
     let three = Server::two_and_a_witness();
     let witness = &three[2];
     bound::block_on(witness.channel());

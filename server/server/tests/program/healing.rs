@@ -60,7 +60,7 @@ fn await_whole(server: &Server) {
 }
 
 #[test]
-fn a_damaged_store_is_fetched_again() {
+fn corrupt_store_is_fetched_again() {
     let mut three = three(&[]);
     soon(&three[2].client_url, &["get", "key"]);
     three[2].stop();
@@ -92,7 +92,7 @@ fn shorten_logs(three: &mut [Server]) {
 }
 
 #[test]
-fn a_member_with_a_damaged_or_lost_store_keeps_its_vote_and_needs_no_majority() {
+fn member_with_corrupt_or_lost_store_keeps_its_vote() {
     let mut three = three(&["--snapshot-count=1"]);
     shorten_logs(&mut three);
     three[0].kill();
@@ -122,7 +122,7 @@ fn a_member_with_a_damaged_or_lost_store_keeps_its_vote_and_needs_no_majority() 
 /// The store's checksums are valid, so only a comparison with the other members detects the
 /// problem.
 #[test]
-fn a_store_that_differs_is_replaced_and_kept() {
+fn diverged_store_is_replaced_and_preserved() {
     let mut three = three(&[]);
     soon(&three[2].client_url, &["get", "key"]);
     three[2].stop();
@@ -156,7 +156,7 @@ fn mount(server: &Server, options: &str) -> Option<Disk> {
 }
 
 #[test]
-fn a_volume_that_is_not_mounted_is_not_taken_for_a_wiped_one() {
+fn unmounted_volume_is_not_treated_as_wiped() {
     let mut three = three(&[]);
     three[2].stop();
     let Some(disk) = mount(&three[2], "size=1g") else {
@@ -178,7 +178,7 @@ fn a_volume_that_is_not_mounted_is_not_taken_for_a_wiped_one() {
 }
 
 #[test]
-fn old_data_goes_early_only_if_the_disk_is_small_and_two_others_have_everything() {
+fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
     let mut three = three(&[]);
     three[2].stop();
     let Some(disk) = mount(&three[2], "size=1g") else {
@@ -213,7 +213,7 @@ fn old_data_goes_early_only_if_the_disk_is_small_and_two_others_have_everything(
 }
 
 #[test]
-fn rot_under_a_running_server_is_found_and_healed() {
+fn corruption_in_running_server_is_detected_and_repaired() {
     let three = three(&["--scrub-interval", "200ms"]);
     soon(&three[2].client_url, &["put", "later", "x"]);
     assert!(rot(&data(&three[2]).join("raft/0000000000000001.log")));
@@ -221,7 +221,7 @@ fn rot_under_a_running_server_is_found_and_healed() {
 }
 
 #[test]
-fn a_wiped_member_needs_no_flags_of_its_first_start() {
+fn wiped_member_needs_no_initial_flags() {
     let mut three = three(&[]);
     wipe(&mut three[2]);
     three[2].drop_flag("--initial-cluster");
@@ -232,7 +232,7 @@ fn a_wiped_member_needs_no_flags_of_its_first_start() {
 }
 
 #[test]
-fn two_wiped_members_wait_for_the_third_and_three_begin_anew() {
+fn two_wiped_members_wait_but_three_bootstrap_again() {
     let mut three = three(&[]);
     three[2].kill();
     for server in &mut three[..2] {
@@ -269,7 +269,7 @@ fn two_wiped_members_wait_for_the_third_and_three_begin_anew() {
 /// Only the replaced member has the newest entry, and it needs the vote of a member that has never
 /// seen its new directory.
 #[test]
-fn a_member_under_its_old_id_is_heard_by_one_that_was_away() {
+fn replaced_member_gets_vote_from_member_that_was_offline() {
     let mut five = Server::group(&[&[][..]; 5]);
     let first = five[0].client_url.clone();
     soon(&first, &["put", "key", VALUE]);
@@ -364,7 +364,7 @@ fn running_witness_heals_after_its_directory_is_removed() {
 }
 
 #[test]
-fn corruption_that_cannot_be_repaired_ends_a_running_server_with_code_3() {
+fn unrepairable_corruption_exits_with_code_3() {
     let mut three = three(&["--repairs-per-day=0"]);
     fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
     until("the server to exit", || three[2].exit_status().is_some());

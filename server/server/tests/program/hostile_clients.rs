@@ -25,7 +25,7 @@ use tonic::transport::Channel;
 
 use crate::bound::{BOUND, block_on};
 use crate::common::authority::Authority;
-use crate::common::{Folder, Server, calm, free_port, http};
+use crate::common::{Folder, Server, disable_elections, free_port, http};
 use crate::ctl::until;
 use crate::hostile::*;
 
@@ -50,7 +50,7 @@ async fn with_users(server: &Server) -> Channel {
 }
 
 #[test]
-fn p82_wrong_passwords_take_few_threads_and_let_other_logins_pass() {
+fn p82_wrong_passwords_use_few_threads_and_do_not_block_logins() {
     let server = Server::ours();
     block_on(async {
         with_users(&server).await;
@@ -80,7 +80,7 @@ fn p82_wrong_passwords_take_few_threads_and_let_other_logins_pass() {
 }
 
 #[test]
-fn unfinished_messages_of_a_user_take_bounded_memory() {
+fn unfinished_messages_use_bounded_memory() {
     const CALLS: usize = 500;
     let server = Server::ours();
     block_on(async {
@@ -100,7 +100,7 @@ fn unfinished_messages_of_a_user_take_bounded_memory() {
 }
 
 #[test]
-fn without_a_login_only_small_messages_are_read() {
+fn unauthenticated_clients_can_send_only_small_messages() {
     let server = Server::ours();
     block_on(async {
         with_users(&server).await;
@@ -141,7 +141,7 @@ fn without_a_login_only_small_messages_are_read() {
 }
 
 #[test]
-fn a_connection_with_thousands_of_calls_and_no_login_is_closed() {
+fn unauthenticated_connection_with_many_streams_is_closed() {
     let server = Server::ours();
     block_on(async {
         with_users(&server).await;
@@ -157,7 +157,7 @@ fn a_connection_with_thousands_of_calls_and_no_login_is_closed() {
 }
 
 #[test]
-fn bursts_of_tiny_frames_without_a_login_leave_little_memory_taken() {
+fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
     const CONNECTIONS: u64 = 10;
     let server = Server::ours();
     block_on(async { drop(with_users(&server).await) });
@@ -198,7 +198,7 @@ fn bursts_of_tiny_frames_without_a_login_leave_little_memory_taken() {
 }
 
 #[test]
-fn refused_handshakes_dont_fill_the_log() {
+fn rejected_handshakes_do_not_flood_the_log() {
     let folder = Folder::new();
     let own = Authority::new(&folder.0).issue("server");
     let [certificate, key] = [own.certificate, own.key].map(|path| path.display().to_string());
@@ -215,7 +215,7 @@ fn refused_handshakes_dont_fill_the_log() {
 }
 
 #[test]
-fn p82_a_nested_transaction_costs_little_with_rights_and_without() {
+fn p82_nested_transaction_is_cheap_with_or_without_permission() {
     // The request timeout is twice the election timeout, and must be long on a busy host.
     let server = Server::ours_with(&["--election-timeout", "20000"]);
     block_on(async {
@@ -236,7 +236,7 @@ fn p82_a_nested_transaction_costs_little_with_rights_and_without() {
 }
 
 #[test]
-fn a_write_without_the_right_to_it_never_enters_the_log() {
+fn unauthorized_write_never_enters_the_log() {
     let server = Server::ours();
     block_on(async {
         let channel = with_users(&server).await;
@@ -277,7 +277,7 @@ fn a_write_without_the_right_to_it_never_enters_the_log() {
 }
 
 #[test]
-fn the_open_pages_name_no_key_and_no_user() {
+fn unauthenticated_endpoints_reveal_no_keys_or_users() {
     let server = Server::ours();
     block_on(async {
         let channel = with_users(&server).await;
@@ -299,7 +299,7 @@ fn the_open_pages_name_no_key_and_no_user() {
 }
 
 #[test]
-fn leases_count_in_the_quota() {
+fn leases_count_toward_the_quota() {
     let server = Server::ours_with(&["--quota-backend-bytes", "40000"]);
     block_on(async {
         let leases = LeaseClient::new(server.channel().await);
@@ -322,7 +322,7 @@ fn leases_count_in_the_quota() {
 }
 
 #[test]
-fn values_that_are_kept_count_in_the_quota() {
+fn retained_values_count_toward_the_quota() {
     const QUOTA_MIB: usize = 8;
     let server = Server::ours_with(&["--quota-backend-bytes", &(QUOTA_MIB << 20).to_string()]);
     block_on(async {
@@ -344,12 +344,12 @@ fn values_that_are_kept_count_in_the_quota() {
 }
 
 #[test]
-fn a_member_that_lags_lets_no_former_root_manage_the_cluster() {
+fn lagging_member_enforces_newly_enabled_authentication() {
     let three = Server::three();
     block_on(async {
         let [near, far] = [three[0].channel().await, three[1].channel().await];
         fill(&near, 1).await;
-        calm(three.iter().map(Server::client)).await;
+        disable_elections(three.iter().map(Server::client)).await;
         let status = three[0].client().status(BOUND).await.expect("server should respond");
         let leads = status.leader == status.header.expect("response should have a header").member_id;
         // At least one of the two members is a follower.
@@ -376,9 +376,9 @@ fn a_member_that_lags_lets_no_former_root_manage_the_cluster() {
 }
 
 #[test]
-fn open_pages_take_one_file_each_and_are_bounded() {
+fn dashboard_streams_are_limited_and_use_one_file_each() {
     let page = format!("127.0.0.1:{}", free_port());
-    let server = Server::ours_with(&["--listen-page-urls", &format!("http://{page}")]);
+    let server = Server::ours_with(&["--listen-dashboard-urls", &format!("http://{page}")]);
     block_on(async { fill(&server.channel().await, 1).await });
     let open = |_| {
         let mut stream = TcpStream::connect(&page).expect("server should accept connections");
@@ -396,7 +396,7 @@ fn open_pages_take_one_file_each_and_are_bounded() {
 
 /// jetcd cancels its watch, closes the request stream, and waits for the response stream to end.
 #[test]
-fn a_stream_ends_with_its_last_request_and_its_last_watch() {
+fn watch_stream_ends_after_last_request_and_last_watch() {
     let server = Server::ours();
     block_on(async {
         let requests = stream::iter(watch_and_cancel());
@@ -408,7 +408,7 @@ fn a_stream_ends_with_its_last_request_and_its_last_watch() {
 }
 
 #[test]
-fn a_client_whose_small_messages_pile_up_gets_all_answers() {
+fn client_with_backlog_of_small_messages_gets_all_responses() {
     const MESSAGES: usize = 60_000;
     let server = Server::ours();
     block_on(async {

@@ -20,9 +20,9 @@ use tonic::Response;
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 
-use crate::told::{Told, compare};
+use crate::told::{Transcript, compare};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn put(key: &'static str, lease: i64) -> PutRequest {
     PutRequest {
@@ -43,7 +43,7 @@ fn all() -> RangeRequest {
 
 async fn leases(channel: Channel) -> Vec<String> {
     let (mut lease, mut kv) = (LeaseClient::new(channel.clone()), KvClient::new(channel));
-    let mut told = Told::default();
+    let mut told = Transcript::default();
     for (id, ttl) in [(7, 60), (7, 60), (8, 9_000_000_001), (-9, 100)] {
         let granted = lease.lease_grant(LeaseGrantRequest { id, ttl }).await;
         told.tell("grant", granted);
@@ -96,7 +96,7 @@ async fn leases(channel: Channel) -> Vec<String> {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(PATIENCE, gone).await.expect("lease should expire");
+    timeout(WAIT_TIMEOUT, gone).await.expect("lease should expire");
     told.tell("after its end", kv.range(all()).await);
     told.answers
 }
@@ -104,9 +104,9 @@ async fn leases(channel: Channel) -> Vec<String> {
 async fn locks(channel: Channel) -> Vec<String> {
     let mut lease = LeaseClient::new(channel.clone());
     let (mut kv, mut lock) = (KvClient::new(channel.clone()), LockClient::new(channel));
-    let mut told = Told {
+    let mut told = Transcript {
         without_codes: true,
-        ..Told::default()
+        ..Transcript::default()
     };
     for id in [1, 2, 3] {
         let granted = lease.lease_grant(LeaseGrantRequest { id, ttl: 60 }).await;
@@ -171,7 +171,7 @@ async fn wait_for_keys(kv: &mut KvClient<Channel>, count: i64) {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    let waited = timeout(PATIENCE, wait).await;
+    let waited = timeout(WAIT_TIMEOUT, wait).await;
     waited.unwrap_or_else(|_| panic!("timed out waiting for {count} keys"));
 }
 
@@ -179,9 +179,9 @@ async fn elections(channel: Channel) -> Vec<String> {
     let mut lease = LeaseClient::new(channel.clone());
     let mut kv = KvClient::new(channel.clone());
     let mut election = ElectionClient::new(channel);
-    let mut told = Told {
+    let mut told = Transcript {
         without_codes: true,
-        ..Told::default()
+        ..Transcript::default()
     };
     for id in [1, 2] {
         let granted = lease.lease_grant(LeaseGrantRequest { id, ttl: 60 }).await;
@@ -243,16 +243,16 @@ async fn elections(channel: Channel) -> Vec<String> {
 }
 
 #[test]
-fn leases_are_answered_as_by_etcd() {
+fn lease_responses_match_etcd() {
     compare(leases);
 }
 
 #[test]
-fn locks_are_answered_as_by_etcd() {
+fn lock_responses_match_etcd() {
     compare(locks);
 }
 
 #[test]
-fn elections_are_answered_as_by_etcd() {
+fn election_responses_match_etcd() {
     compare(elections);
 }

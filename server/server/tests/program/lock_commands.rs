@@ -74,7 +74,7 @@ fn keys(server: &Server) -> Vec<String> {
 }
 
 #[test]
-fn a_lock_is_held_while_its_command_runs() {
+fn lock_is_held_while_command_runs() {
     let server = Server::ours();
     soon(&server.client_url, &["get", "key"]);
     let inside = "echo $ETCD_LOCK_KEY $ETCD_LOCK_REV; exit 7";
@@ -90,7 +90,7 @@ fn a_lock_is_held_while_its_command_runs() {
 }
 
 #[test]
-fn those_who_wait_have_their_turn_when_the_holder_is_stopped() {
+fn waiter_takes_over_when_holder_is_stopped() {
     let server = Server::ours();
     soon(&server.client_url, &["get", "key"]);
     for (command, value) in [("lock", None), ("elect", Some("me"))] {
@@ -118,7 +118,7 @@ fn those_who_wait_have_their_turn_when_the_holder_is_stopped() {
 }
 
 #[test]
-fn a_signal_ends_the_command_under_the_lock() {
+fn signal_terminates_command_under_lock() {
     let server = Server::ours();
     soon(&server.client_url, &["get", "key"]);
     let inside = "trap 'exit 3' TERM; echo runs; while :; do sleep 0.05; done";
@@ -132,7 +132,7 @@ fn a_signal_ends_the_command_under_the_lock() {
 }
 
 #[test]
-fn a_lost_lock_ends_its_command() {
+fn lost_lock_terminates_command() {
     let server = Server::ours();
     soon(&server.client_url, &["get", "key"]);
     let inside = "echo $ETCD_LOCK_KEY; exec sleep 1000";
@@ -148,7 +148,7 @@ fn a_lost_lock_ends_its_command() {
 }
 
 #[test]
-fn a_lease_is_kept_alive_when_its_server_is_killed() {
+fn keep_alive_survives_server_failure() {
     let mut servers = Server::three();
     let urls: Vec<&str> = servers.iter().map(|server| server.client_url.as_str()).collect();
     let all = urls.join(",");
@@ -167,7 +167,7 @@ fn a_lease_is_kept_alive_when_its_server_is_killed() {
 }
 
 #[test]
-fn a_listener_learns_of_each_leader() {
+fn listener_observes_each_leader() {
     let server = Server::ours();
     soon(&server.client_url, &["get", "key"]);
     let mut listener = Running::start(&server.client_url, &["elect", "--listen", "crown"]);

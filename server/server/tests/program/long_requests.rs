@@ -111,7 +111,7 @@ async fn longest_put(server: &Server, long: impl Future<Output = ()>) -> Duratio
 }
 
 #[test]
-fn a_put_waits_for_long_requests_about_as_long_as_on_etcd() {
+fn put_latency_during_long_requests_is_comparable_to_etcd() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
@@ -152,7 +152,7 @@ fn memory_kb(server: &Server) -> u64 {
 /// Each of these requests reads all values, and returns one key.
 #[cfg(target_os = "linux")]
 #[test]
-fn sorting_all_values_takes_no_memory_for_all_of_them() {
+fn sorting_by_value_does_not_hold_all_values_in_memory() {
     // A transaction may read 64 MiB.
     const MEGABYTES: u64 = 48;
     let server = Server::ours();

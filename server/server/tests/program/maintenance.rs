@@ -21,7 +21,7 @@ impl Server {
 }
 
 #[test]
-fn a_server_that_lost_its_majority_lives_but_is_not_ready() {
+fn server_without_quorum_is_live_but_not_ready() {
     let mut servers = Server::three();
     for server in &servers {
         soon(&server.client_url, &["get", "key"]);
@@ -72,7 +72,7 @@ fn a_server_that_lost_its_majority_lives_but_is_not_ready() {
 }
 
 #[test]
-fn who_watches_the_health_of_a_server_does_not_hold_up_its_stop() {
+fn health_watch_does_not_delay_shutdown() {
     let server = Server::ours();
     soon(&server.client_url, &["get", "key"]);
     block_on(async {
@@ -87,7 +87,7 @@ fn who_watches_the_health_of_a_server_does_not_hold_up_its_stop() {
 }
 
 #[test]
-fn members_have_the_same_checksum_of_the_same_revisions() {
+fn members_have_equal_hashes_at_equal_revisions() {
     let servers = Server::three();
     let endpoints = servers.iter().map(|server| &server.client_url[..]);
     let endpoints = endpoints.collect::<Vec<_>>().join(",");
@@ -124,7 +124,7 @@ fn members_have_the_same_checksum_of_the_same_revisions() {
 }
 
 #[test]
-fn old_revisions_go_by_themselves_after_their_time() {
+fn auto_compaction_removes_old_revisions() {
     let server = Server::ours_with(&["--auto-compaction-retention=500ms"]);
     for value in ["1", "2", "3"] {
         soon(&server.client_url, &["put", "key", value]);
@@ -152,7 +152,7 @@ fn old_revisions_go_by_themselves_after_their_time() {
 }
 
 #[test]
-fn a_server_that_is_killed_while_its_file_shrinks_keeps_everything() {
+fn kill_during_defrag_loses_nothing() {
     const KEYS: usize = 20;
     let mut server = Server::ours();
     block_on(async {
@@ -186,7 +186,7 @@ fn a_server_that_is_killed_while_its_file_shrinks_keeps_everything() {
 }
 
 #[test]
-fn the_history_before_a_revision_is_forgotten_on_command() {
+fn compaction_command_discards_history() {
     let server = Server::ours();
     for value in ["1", "2"] {
         soon(&server.client_url, &["put", "key", value]);
@@ -205,7 +205,7 @@ fn the_history_before_a_revision_is_forgotten_on_command() {
 }
 
 #[test]
-fn a_revision_keeps_its_checksum_when_the_history_before_it_is_forgotten() {
+fn compaction_does_not_change_revision_hashes() {
     let server = Server::ours();
     for value in ["1", "2", "3"] {
         soon(&server.client_url, &["put", "key", value]);
@@ -226,7 +226,7 @@ fn a_revision_keeps_its_checksum_when_the_history_before_it_is_forgotten() {
 }
 
 #[test]
-fn an_alarm_ends_when_smaller_writes_fit() {
+fn alarm_can_be_disarmed_when_smaller_writes_fit() {
     let server = Server::ours_with(&["--quota-backend-bytes=10000"]);
     let run = |args: &[&str]| ctl(&[&["--endpoints", &server.client_url], args].concat());
     soon(&server.client_url, &["put", "key", "small"]);
@@ -244,7 +244,7 @@ fn an_alarm_ends_when_smaller_writes_fit() {
 
 /// Operators first free up space and then disarm the alarm.
 #[test]
-fn an_alarm_can_be_disarmed_after_its_cause_has_gone() {
+fn alarm_can_be_disarmed_after_space_is_freed() {
     let server = Server::ours_with(&["--quota-backend-bytes=10000"]);
     let run = |args: &[&str]| ctl(&[&["--endpoints", &server.client_url], args].concat());
     soon(&server.client_url, &["put", "key", &"x".repeat(6000)]);
@@ -258,7 +258,7 @@ fn an_alarm_can_be_disarmed_after_its_cause_has_gone() {
 }
 
 #[test]
-fn a_check_writes_at_its_rate_and_leaves_no_keys() {
+fn check_perf_runs_and_cleans_up_its_keys() {
     let server = Server::ours();
     let run = |args: &[&str]| ctl(&[&["--endpoints", &server.client_url], args].concat());
     soon(&server.client_url, &["put", "key", "x"]);
@@ -273,7 +273,7 @@ fn a_check_writes_at_its_rate_and_leaves_no_keys() {
 }
 
 #[test]
-fn a_socket_serves_programs_on_this_machine_also_after_a_kill() {
+fn unix_socket_is_served_after_restart() {
     let folder = Folder::new();
     let url = format!("unix://{}/socket", folder.0.display());
     let mut server = Server::ours();
@@ -288,7 +288,7 @@ fn a_socket_serves_programs_on_this_machine_also_after_a_kill() {
 
 /// Some tools divide by the size.
 #[test]
-fn an_empty_store_has_a_size() {
+fn empty_store_has_nonzero_size() {
     let server = Server::ours();
     block_on(async {
         let mut maintenance = MaintenanceClient::new(server.channel().await);

@@ -88,7 +88,7 @@ fn ended(server: &mut Server) -> Option<i32> {
 }
 
 #[test]
-fn a_member_is_added_catches_up_and_is_removed() {
+fn member_is_added_catches_up_and_is_removed() {
     // A joining server does not need the token.
     let three = Server::three_with(&["--initial-cluster-token", "own"]);
     let all = endpoints(&three.iter().collect::<Vec<_>>());
@@ -154,7 +154,7 @@ fn a_member_is_added_catches_up_and_is_removed() {
 
 /// As with etcd, service units often contain these flags only for the first start.
 #[test]
-fn who_has_begun_goes_on_without_the_flags_it_was_bootstrapped_with() {
+fn member_restarts_without_bootstrap_flags() {
     let mut three = Server::three_with(&["--initial-cluster-token", "own"]);
     let all = endpoints(&three[..2].iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
@@ -175,7 +175,7 @@ fn who_has_begun_goes_on_without_the_flags_it_was_bootstrapped_with() {
 
 /// The returning member can learn the new leader's address only from that leader.
 #[test]
-fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
+fn returning_member_follows_leader_added_in_its_absence() {
     let mut three = Server::three();
     let all = endpoints(&three[..2].iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
@@ -201,7 +201,7 @@ fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
 }
 
 #[test]
-fn an_initial_member_that_lost_its_disk_is_replaced_under_its_address() {
+fn initial_member_with_lost_disk_is_replaced_at_same_address() {
     let mut three = Server::three();
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
@@ -228,7 +228,7 @@ fn an_initial_member_that_lost_its_disk_is_replaced_under_its_address() {
 }
 
 #[test]
-fn a_learner_is_promoted_leadership_moves_and_a_member_moves() {
+fn promote_move_leader_and_update_peer_url() {
     let three = Server::three();
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
@@ -287,7 +287,7 @@ fn a_learner_is_promoted_leadership_moves_and_a_member_moves() {
 }
 
 #[test]
-fn timing_is_changed_for_all() {
+fn timing_change_applies_to_all_members() {
     let three = Server::three();
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     let first = soon(&all, &["timing", "get"]);
@@ -317,7 +317,7 @@ fn timing_is_changed_for_all() {
 
 /// None of these commands changes anything.
 #[test]
-fn wrong_arguments_are_named() {
+fn invalid_arguments_are_reported() {
     let server = Server::ours();
     let all = endpoints(&[&server]);
     soon(&all, &["put", "key", "x"]);
@@ -444,7 +444,7 @@ fn wrong_arguments_are_named() {
 /// A majority of the remaining voters must be running, so a dead member can be removed but a member
 /// needed for the quorum cannot.
 #[test]
-fn a_removal_that_would_cost_the_majority_is_refused() {
+fn removal_that_would_lose_quorum_is_rejected() {
     let mut three = Server::three();
     let all = endpoints(&[&three[0], &three[1]]);
     soon(&all, &["put", "key", "x"]);
@@ -476,7 +476,7 @@ fn a_removal_that_would_cost_the_majority_is_refused() {
 
 /// A new member learns of its membership from the snapshot, which this test delivers slowly.
 #[test]
-fn who_waits_for_a_snapshot_is_not_told_to_be_added() {
+fn member_awaiting_snapshot_does_not_log_add_hint() {
     if Command::new("strace").arg("-V").output().is_err() {
         return skipped("strace is not installed");
     }
@@ -539,7 +539,7 @@ fn who_waits_for_a_snapshot_is_not_told_to_be_added() {
 }
 
 #[test]
-fn who_joins_says_what_it_waits_for() {
+fn joining_member_logs_what_it_waits_for() {
     let server = Server::ours();
     soon(&server.client_url, &["put", "key", "x"]);
     let peer = format!("http://127.0.0.1:{}", free_port());
@@ -576,7 +576,7 @@ fn who_joins_says_what_it_waits_for() {
 /// Joining needs neither `member add` nor a member list, and restarting at another address needs no
 /// `member update`.
 #[test]
-fn who_knows_one_member_joins_and_may_move() {
+fn member_joins_through_one_peer_and_changes_address() {
     let server = Server::ours();
     soon(&server.client_url, &["put", "key", "x"]);
     let peer = format!("http://127.0.0.1:{}", free_port());

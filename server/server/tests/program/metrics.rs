@@ -81,7 +81,7 @@ async fn serves(server: &Server) {
 }
 
 #[test]
-fn etcds_metrics_have_the_same_types_and_labels() {
+fn metric_types_and_labels_match_etcd() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
@@ -103,7 +103,7 @@ fn etcds_metrics_have_the_same_types_and_labels() {
 }
 
 #[test]
-fn a_write_is_counted_and_each_of_its_stages_is_timed() {
+fn write_is_counted_and_each_stage_is_timed() {
     let pages = format!("http://127.0.0.1:{}", free_port());
     let server = Server::ours_with(&["--metrics=extensive", "--listen-metrics-urls", &pages]);
     let calls = |code: &str| {
@@ -157,7 +157,7 @@ fn a_write_is_counted_and_each_of_its_stages_is_timed() {
 }
 
 #[test]
-fn a_witness_tells_of_its_log_and_of_no_store() {
+fn witness_exports_log_metrics_but_no_store_metrics() {
     let group = Server::two_and_a_witness();
     let page = bound::block_on(async {
         drop(group[2].channel().await);

@@ -19,7 +19,7 @@ use crate::common::{Folder, Server, free_port};
 use crate::ctl::{self, soon};
 
 #[test]
-fn etcds_settings_are_taken_and_each_without_effect_is_named_once() {
+fn etcd_settings_are_accepted_and_ignored_ones_warn_once() {
     let environment = [
         "-i", // start from an empty environment
         "ETCD_NMAE=one",
@@ -57,7 +57,7 @@ fn etcds_settings_are_taken_and_each_without_effect_is_named_once() {
 }
 
 #[test]
-fn systemd_is_told_that_the_start_goes_on_when_clients_are_served_and_when_that_ends() {
+fn systemd_is_notified_of_startup_readiness_and_shutdown() {
     let folder = Folder::new();
     let path = folder.0.join("notify");
     let manager = UnixDatagram::bind(&path).expect("socket should be bound");
@@ -87,7 +87,7 @@ fn systemd_is_told_that_the_start_goes_on_when_clients_are_served_and_when_that_
 }
 
 #[test]
-fn a_transaction_has_as_many_operations_as_allowed() {
+fn max_txn_ops_is_enforced() {
     let server = Server::ours_with(&["--max-txn-ops=200"]);
     let puts = |count| TxnRequest {
         success: (0..count).map(put).collect(),
@@ -115,7 +115,7 @@ fn put(number: usize) -> RequestOp {
 }
 
 #[test]
-fn a_key_is_any_bytes() {
+fn keys_can_be_arbitrary_bytes() {
     let server = Server::ours();
     soon(&server.client_url, &["put", "key", "x"]);
     let run = |args: &[&[u8]]| {
@@ -131,7 +131,7 @@ fn a_key_is_any_bytes() {
 }
 
 #[test]
-fn a_file_system_without_locks_is_called_so() {
+fn file_system_without_locks_is_reported() {
     if Command::new("strace").arg("-V").output().is_err() {
         return skipped("strace is not installed");
     }
@@ -158,7 +158,7 @@ fn a_file_system_without_locks_is_called_so() {
 }
 
 #[test]
-fn a_peer_port_that_others_may_reach_is_named() {
+fn exposed_peer_port_logs_a_warning() {
     let mut server = Server::ours();
     soon(&server.client_url, &["put", "key", "x"]);
     let warning = "can impersonate a member and destroy data";
@@ -174,7 +174,7 @@ fn a_peer_port_that_others_may_reach_is_named() {
 }
 
 #[test]
-fn every_flag_of_etcd_is_known() {
+fn every_etcd_flag_is_accepted() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set");
     };

@@ -33,7 +33,7 @@ fn three_with_a_page() -> (Vec<Server>, String) {
     let mut servers = Server::three();
     let page = format!("127.0.0.1:{}", free_port());
     servers[0].kill();
-    servers[0].set_flag("--listen-page-urls", &format!("http://{page}"));
+    servers[0].set_flag("--listen-dashboard-urls", &format!("http://{page}"));
     servers[0].restart();
     (servers, page)
 }
@@ -47,7 +47,7 @@ fn all_run(frame: &Frame) -> bool {
 }
 
 #[test]
-fn whoever_comes_later_gets_the_past_at_its_times_and_delays_no_stop() {
+fn late_subscriber_gets_history_and_does_not_delay_shutdown() {
     let (mut servers, page) = three_with_a_page();
     soon(&servers[0].client_url, &["put", "key", "value"]);
     // Make the history older than the tolerance checked below.
@@ -74,7 +74,7 @@ fn whoever_comes_later_gets_the_past_at_its_times_and_delays_no_stop() {
 }
 
 #[test]
-fn without_a_majority_users_still_see_the_page() {
+fn dashboard_is_available_without_quorum() {
     let (mut servers, page) = three_with_a_page();
     let url = servers[0].client_url.clone();
     for step in [
@@ -92,7 +92,7 @@ fn without_a_majority_users_still_see_the_page() {
 }
 
 #[test]
-fn the_page_of_one_member_shows_all_to_users_only() {
+fn dashboard_shows_all_members_and_requires_authentication() {
     let (mut servers, page) = three_with_a_page();
     let url = servers[0].client_url.clone();
     soon(&url, &["put", "key", "value"]);

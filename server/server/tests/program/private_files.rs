@@ -23,7 +23,7 @@ fn open_files(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn files_with_data_are_for_their_owner_alone() {
+fn data_files_are_private_to_their_owner() {
     let folder = Folder::new();
     let path = |name: &str| folder.0.join(name).display().to_string();
     for dir in ["data/raft", "restored"] {

@@ -21,7 +21,7 @@ fn all() -> RangeRequest {
 }
 
 #[test]
-fn the_last_piece_says_that_all_is_there() {
+fn only_last_chunk_has_a_header() {
     let server = Server::ours();
     block_on(async {
         let mut kv = server.kv().await;
@@ -48,7 +48,7 @@ fn the_last_piece_says_that_all_is_there() {
 
 /// As in etcd, a sort target without an order sorts in ascending order.
 #[test]
-fn a_target_alone_sorts_by_it() {
+fn sort_target_without_order_sorts_ascending() {
     let server = Server::ours();
     block_on(async {
         let mut kv = server.kv().await;
@@ -77,7 +77,7 @@ fn a_target_alone_sorts_by_it() {
 }
 
 #[test]
-fn other_orders_and_filters_are_refused_as_by_etcd() {
+fn custom_orders_and_filters_are_rejected_like_etcd() {
     let server = Server::ours();
     let order = (
         Code::Unimplemented,
@@ -151,7 +151,7 @@ fn other_orders_and_filters_are_refused_as_by_etcd() {
 /// The streams would return 5 GB in total.
 #[cfg(target_os = "linux")]
 #[test]
-fn unread_streams_take_little_memory_and_hold_up_nobody() {
+fn unread_streams_use_little_memory_and_block_nothing() {
     let server = Server::ours();
     block_on(async {
         let mut kv = server.kv().await;

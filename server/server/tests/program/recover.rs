@@ -17,7 +17,7 @@ fn recover(dir: &str, word: &[&str]) -> (Option<i32>, String, String) {
     )
 }
 
-const WORD: &[&str] = &["--accept-data-loss"];
+const CONFIRM: &[&str] = &["--accept-data-loss"];
 
 /// Returns every file below `dir` with its content.
 fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -35,7 +35,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
+fn p59_cluster_recovers_from_its_last_member() {
     let mut three = Server::three();
     let urls: Vec<String> = three.iter().map(|server| server.client_url.clone()).collect();
     let (all, first) = (urls.join(","), urls[0].clone());
@@ -48,7 +48,7 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
     let peer = three[0].flag("--listen-peer-urls");
 
     // The server is still running, so the command fails before any other check.
-    for word in [&[][..], WORD] {
+    for word in [&[][..], CONFIRM] {
         let (code, out, error) = recover(&dir, word);
         let said = format!(
             "little-raft: data directory {dir}/raft is in use by another running process; stop that process first\n"
@@ -83,7 +83,7 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
         assert!(told.contains(&line), "no {line:?} in: {told}");
     }
 
-    let (code, done, error) = recover(&dir, WORD);
+    let (code, done, error) = recover(&dir, CONFIRM);
     assert_eq!((code, error), (Some(0), String::new()), "{done}");
     let new = after(&done, " is the only member of cluster ");
     let new = new.split(' ').next().expect("output should contain an ID").to_owned();
@@ -98,7 +98,7 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
         assert!(done.contains(&line), "no {line:?} in: {done}");
     }
     // A second recovery reports the same cluster.
-    let (code, again, _) = recover(&dir, WORD);
+    let (code, again, _) = recover(&dir, CONFIRM);
     assert_eq!(code, Some(0));
     assert!(again.contains(&format!("of cluster {new} now")), "{again}");
 
@@ -185,10 +185,10 @@ fn p59_a_cluster_goes_on_from_the_one_that_is_left() {
 }
 
 #[test]
-fn a_directory_that_cant_be_recovered_is_named() {
+fn unrecoverable_directory_is_reported() {
     let folder = Folder::new();
     let nowhere = folder.0.join("nowhere");
-    let (code, out, error) = recover(&nowhere.display().to_string(), WORD);
+    let (code, out, error) = recover(&nowhere.display().to_string(), CONFIRM);
     let said = format!(
         "little-raft: {}/raft contains no replica data; specify the data directory of a replica that has run before\n",
         nowhere.display()
@@ -204,7 +204,7 @@ fn a_directory_that_cant_be_recovered_is_named() {
     soon(&alone.client_url, &["put", "key", "value"]);
     alone.kill();
     let dir = alone.flag("--data-dir");
-    let (code, _, error) = recover(&dir, WORD);
+    let (code, _, error) = recover(&dir, CONFIRM);
     assert_eq!(code, Some(1));
     assert!(
         error.contains(
@@ -254,7 +254,7 @@ fn a_directory_that_cant_be_recovered_is_named() {
         }
         fs::write(&path, &other).expect("write should succeed");
         let before = contents(Path::new(&dir));
-        for word in [&[][..], WORD] {
+        for word in [&[][..], CONFIRM] {
             let (ended, _, error) = recover(&dir, word);
             assert!(error.contains(said), "{file}: {error}");
             assert_eq!(ended, Some(code), "{file}: {error}");
@@ -266,10 +266,10 @@ fn a_directory_that_cant_be_recovered_is_named() {
     let store = Path::new(&dir).join("store.redb");
     let sound = fs::read(&store).expect("path should exist");
     fs::write(&store, "no database at all").expect("write should succeed");
-    let (code, _, error) = recover(&dir, WORD);
+    let (code, _, error) = recover(&dir, CONFIRM);
     assert_eq!(code, Some(3), "{error}");
     assert!(error.contains("store.redb is corrupt"), "{error}");
     fs::write(&store, sound).expect("write should succeed");
-    let (code, told, _) = recover(&dir, WORD);
+    let (code, told, _) = recover(&dir, CONFIRM);
     assert_eq!(code, Some(0), "{told}");
 }

@@ -99,7 +99,7 @@ async fn until_there_is_room(kv: &mut KvClient<Channel>) {
 }
 
 #[test]
-fn on_a_full_disk_deletions_and_compactions_work_also_after_a_restart() {
+fn deletions_and_compactions_work_on_full_disk_across_restarts() {
     let Some((mut server, disk)) = on_small_disk() else {
         return;
     };
@@ -137,7 +137,7 @@ fn on_a_full_disk_deletions_and_compactions_work_also_after_a_restart() {
 }
 
 #[test]
-fn whoever_has_filled_the_disk_makes_room_by_deleting() {
+fn deleting_keys_frees_a_full_disk() {
     let Some((server, _disk)) = on_small_disk() else {
         return;
     };

@@ -71,7 +71,7 @@ impl Server {
 }
 
 #[test]
-fn a_port_in_use_and_a_locked_directory_are_refused() {
+fn port_in_use_and_locked_directory_are_rejected() {
     let server = Server::ours();
     block_on(server.kv());
     let folder = Folder::new();
@@ -137,7 +137,7 @@ fn bad_usage_exits_with_2() {
 }
 
 #[test]
-fn an_unwritable_directory_is_named() {
+fn unwritable_directory_is_reported() {
     let folder = Folder::new();
     let file = folder.0.join("file");
     std::fs::write(&file, "in the way").expect("file should be writable");
@@ -159,7 +159,7 @@ fn an_unwritable_directory_is_named() {
 }
 
 #[test]
-fn the_environment_names_flags_ours_first() {
+fn own_environment_variables_override_etcd_variables() {
     let bad = |ours: Option<&str>, etcds: &str| {
         let mut command = Command::new(PROGRAM);
         command.arg("serve").env("ETCD_LISTEN_CLIENT_URLS", etcds);
@@ -174,7 +174,7 @@ fn the_environment_names_flags_ours_first() {
 }
 
 #[test]
-fn a_signal_stops_it_in_order_and_the_data_is_there_again() {
+fn sigterm_stops_gracefully_and_keeps_data() {
     let mut server = Server::ours();
     block_on(async {
         server
@@ -191,7 +191,7 @@ fn a_signal_stops_it_in_order_and_the_data_is_there_again() {
 
 /// A log file on a full disk fails in the same way.
 #[test]
-fn a_log_that_cant_be_written_stops_nothing() {
+fn broken_stderr_does_not_stop_the_server() {
     let mut server = Server::ours();
     block_on(async { server.channel().await });
     assert_eq!(server.terminate(), Some(0));
@@ -208,7 +208,7 @@ fn a_log_that_cant_be_written_stops_nothing() {
 }
 
 #[test]
-fn a_damaged_store_exits_with_3() {
+fn corrupt_store_exits_with_3() {
     let mut server = Server::ours();
     block_on(async {
         server
@@ -240,7 +240,7 @@ fn a_damaged_store_exits_with_3() {
 }
 
 #[test]
-fn at_the_quota_writes_are_refused_and_the_rest_goes_on() {
+fn quota_rejects_puts_but_allows_other_requests() {
     let server = Server::ours_with(&["--quota-backend-bytes", "100000"]);
     block_on(async {
         let mut kv = server.kv().await;
@@ -322,7 +322,7 @@ fn at_the_quota_writes_are_refused_and_the_rest_goes_on() {
 /// Decoders limit the nesting depth, and the log's commands are one level deeper than requests. A request that can be
 /// decoded but whose command can't would crash every replica at every start.
 #[test]
-fn a_transaction_nested_too_deeply_is_refused() {
+fn too_deeply_nested_transaction_is_rejected() {
     let server = Server::ours();
     let nested = |depth: usize| {
         (0..depth).fold(TxnRequest::default(), |txn, _| TxnRequest {
@@ -354,7 +354,7 @@ async fn alarms(server: &Server) -> Vec<AlarmType> {
 }
 
 #[test]
-fn http_pages_and_missing_parts_answer() {
+fn http_endpoints_and_unknown_methods_respond() {
     let server = Server::ours();
     // A server is healthy if it has a leader. A successful write proves that there is one.
     block_on(async { server.kv().await.put(put("key", 1)).await }).expect("put should succeed");
@@ -405,7 +405,7 @@ fn sends(server: &Server, bytes: &[u8]) -> TcpStream {
 }
 
 #[test]
-fn garbage_on_the_client_port_is_answered_and_harms_nobody() {
+fn garbage_on_client_port_does_not_affect_other_clients() {
     let mut server = Server::ours();
     block_on(server.kv());
     // This HTTP/2 frame announces 16 MB. The server must respond with GOAWAY and FRAME_SIZE_ERROR.
@@ -503,7 +503,7 @@ fn message(message: &impl Message) -> Vec<u8> {
 /// Deadlines that expire together cancel requests that the server has not started yet. Other
 /// requests on the connection must be unaffected.
 #[test]
-fn hundreds_of_calls_cancelled_together_leave_the_others_alone() {
+fn mass_cancellation_does_not_affect_other_requests() {
     let server = Server::ours();
     block_on(server.kv());
     let head = head("/etcdserverpb.KV/Put");
@@ -526,7 +526,7 @@ fn hundreds_of_calls_cancelled_together_leave_the_others_alone() {
 
 /// A client may never read its responses, so the server must limit how many it prepares in advance.
 #[test]
-fn answers_that_nobody_reads_are_not_piled_up() {
+fn unread_responses_are_bounded() {
     const MEGABYTES: usize = 10;
     const CALLS: u32 = 60;
     let server = Server::ours();

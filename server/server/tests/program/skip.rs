@@ -56,7 +56,7 @@ fn run(line: &str) -> Output {
 }
 
 #[test]
-fn the_command_in_the_message_skips_that_entry_and_no_other() {
+fn suggested_skip_command_skips_only_that_entry() {
     let folder = Folder::new();
     let data_dir = folder.0.join("a member's data");
     let replica = start(&data_dir);

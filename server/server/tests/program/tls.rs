@@ -51,7 +51,7 @@ fn serves(server: &Server, authority: &Authority, client: &Issued) {
 }
 
 #[test]
-fn who_has_the_right_certificate_is_served_and_everybody_else_hears_why_not() {
+fn invalid_client_certificates_are_rejected_with_a_reason() {
     let folder = Folder::new();
     let authority = Authority::new(&folder.0.join("ours"));
     let foreign = Authority::new(&folder.0.join("theirs"));
@@ -88,7 +88,7 @@ fn who_has_the_right_certificate_is_served_and_everybody_else_hears_why_not() {
 }
 
 #[test]
-fn a_client_hears_why_it_cant_trust_the_server() {
+fn client_explains_why_server_is_untrusted() {
     let folder = Folder::new();
     let authority = Authority::new(&folder.0.join("ours"));
     let foreign = Authority::new(&folder.0.join("theirs"));
@@ -112,7 +112,7 @@ fn a_client_hears_why_it_cant_trust_the_server() {
 }
 
 #[test]
-fn exchanged_files_count_from_the_next_connection_on() {
+fn replaced_certificates_apply_to_new_connections() {
     let folder = Folder::new();
     let before = Authority::new(&folder.0.join("before"));
     let own = before.issue("server");
@@ -132,7 +132,7 @@ fn exchanged_files_count_from_the_next_connection_on() {
 }
 
 #[test]
-fn a_revoked_certificate_lets_nobody_in_any_more() {
+fn revoked_certificate_is_rejected() {
     let folder = Folder::new();
     let authority = Authority::new(&folder.0.join("ours"));
     let [ann, eve] = ["ann", "eve"].map(|name| authority.issue(name));
@@ -160,7 +160,7 @@ fn a_revoked_certificate_lets_nobody_in_any_more() {
 }
 
 #[test]
-fn a_certificate_that_the_server_has_made_can_be_given_to_clients() {
+fn auto_tls_certificate_can_be_trusted_by_clients() {
     let server = Server::ours_with(&["--auto-tls"]);
     let made = server.folder.0.join("data/fixtures/client/cert.pem");
     let with = |flags: &[&str]| {
@@ -179,7 +179,7 @@ fn a_certificate_that_the_server_has_made_can_be_given_to_clients() {
 
 /// etcd supports this so that a cluster can migrate to TLS.
 #[test]
-fn one_port_can_be_there_with_and_without_tls() {
+fn one_port_serves_both_tls_and_plaintext() {
     let address = format!("127.0.0.1:{}", free_port());
     let socket = Folder::new();
     let path = socket.0.join("socket");
@@ -231,7 +231,7 @@ fn page(server: &Server, authority: &Path, path: &str) -> String {
 }
 
 #[test]
-fn members_speak_tls_with_each_other_and_with_those_that_join() {
+fn peers_and_joining_members_use_tls() {
     let folder = Folder::new();
     let authority = Authority::new(&folder.0);
     let (own, ca) = (authority.issue("member"), authority.certificate());
@@ -275,7 +275,7 @@ fn members_speak_tls_with_each_other_and_with_those_that_join() {
 }
 
 #[test]
-fn the_name_in_a_certificate_stands_for_a_user() {
+fn certificate_common_name_identifies_the_user() {
     let folder = Folder::new();
     let authority = Authority::new(&folder.0.join("ours"));
     let server = server(&authority.issue("server"), &authority);
@@ -311,7 +311,7 @@ fn the_name_in_a_certificate_stands_for_a_user() {
 }
 
 #[test]
-fn without_client_cert_auth_a_certificate_names_no_user() {
+fn certificate_identifies_no_user_without_client_cert_auth() {
     let folder = Folder::new();
     let authority = Authority::new(&folder.0);
     let [own, root] = ["server", "root"].map(|name| authority.issue(name));

@@ -129,7 +129,7 @@ fn wait_for(site: &Site, client: &str, own: &Issued) {
 }
 
 #[test]
-fn versions_and_cipher_suites_are_restricted_at_both_ports() {
+fn versions_and_cipher_suites_are_restricted_on_both_ports() {
     let site = Site::new();
     // We do not support the second suite. etcd requires the third, which differs from `AES`.
     let suites = "--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_RSA_WITH_AES_128_CBC_SHA,\
@@ -151,7 +151,7 @@ fn versions_and_cipher_suites_are_restricted_at_both_ports() {
 }
 
 #[test]
-fn a_server_without_any_cipher_suite_does_not_start() {
+fn server_without_usable_cipher_suite_does_not_start() {
     for (flags, says) in [
         (
             &["--cipher-suites=TLS_RSA_WITH_RC4_128_SHA"][..],
@@ -170,7 +170,7 @@ fn a_server_without_any_cipher_suite_does_not_start() {
 }
 
 #[test]
-fn only_certificates_with_an_allowed_name_get_in() {
+fn only_certificates_with_allowed_names_are_accepted() {
     let mut site = Site::new();
     let with_host = |name: &str, host: &str| {
         let host = CertificateParams::new([host.to_owned()]).expect("host name should be valid");
@@ -206,7 +206,7 @@ fn only_certificates_with_an_allowed_name_get_in() {
 }
 
 #[test]
-fn only_clients_with_an_allowed_common_name_get_in() {
+fn only_clients_with_allowed_common_names_are_accepted() {
     let site = Site::new();
     let flags = site.flags(&["--client-cert-allowed-cn=ann,bob"]);
     let server = Server::ours_with(&flags.iter().map(String::as_str).collect::<Vec<_>>());
@@ -215,7 +215,7 @@ fn only_clients_with_an_allowed_common_name_get_in() {
 }
 
 #[test]
-fn a_certificate_of_an_authority_is_as_good_as_any_other() {
+fn ca_certificate_is_accepted_as_leaf_certificate() {
     let mut site = Site::new();
     let issue = |by: &Authority, name: &str, change: fn(&mut CertificateParams)| {
         by.issue_with(name, |params| {

@@ -86,7 +86,7 @@ fn backup(server: &Server) -> Vec<u8> {
 }
 
 #[test]
-fn a_backup_shows_data_and_hashes_but_no_password() {
+fn backup_contains_data_and_hashes_but_no_passwords() {
     let server = Server::ours_with(&CHEAP_PASSWORDS);
     soon(&server.client_url, &["put", "a-key", "its-value"]);
     enable_users(&server);
@@ -97,7 +97,7 @@ fn a_backup_shows_data_and_hashes_but_no_password() {
 }
 
 #[test]
-fn nothing_in_a_backup_signs_a_token() {
+fn backup_contains_no_token_signing_key() {
     let server = Server::ours_with(&CHEAP_PASSWORDS);
     enable_users(&server);
     let genuine = log_in(&server);
@@ -126,7 +126,7 @@ fn keys_of(bytes: &[u8]) -> [(Algorithm, EncodingKey); 2] {
 }
 
 #[test]
-fn a_token_counts_on_all_members_until_its_member_has_another_key_or_is_removed() {
+fn token_is_valid_until_issuer_changes_key_or_is_removed() {
     let mut three = Server::three_with(&CHEAP_PASSWORDS);
     enable_users(&three[0]);
     let first = log_in(&three[0]);
@@ -158,7 +158,7 @@ fn a_token_counts_on_all_members_until_its_member_has_another_key_or_is_removed(
 /// The member that signed the token is not started in the new cluster, so it never publishes a new
 /// key.
 #[test]
-fn no_token_counts_in_a_restored_cluster() {
+fn tokens_are_invalid_in_restored_cluster() {
     let mut three = Server::three_with(&CHEAP_PASSWORDS);
     enable_users(&three[0]);
     let token = log_in(&three[2]);
@@ -185,7 +185,7 @@ fn no_token_counts_in_a_restored_cluster() {
 }
 
 #[test]
-fn no_token_outlives_a_time_without_users() {
+fn disabling_authentication_invalidates_tokens() {
     let server = Server::ours_with(&CHEAP_PASSWORDS);
     enable_users(&server);
     let token = log_in(&server);

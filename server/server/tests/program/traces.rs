@@ -11,7 +11,7 @@ use tonic::{Request, Status};
 
 use crate::bound::block_on;
 use crate::cluster::leader;
-use crate::common::{Server, calm, free_port, http};
+use crate::common::{Server, disable_elections, free_port, http};
 use collector::{Collector, attribute};
 
 const ON: &str = "--enable-distributed-tracing";
@@ -52,7 +52,7 @@ async fn three(address: &str) -> Vec<Server> {
     for server in &servers {
         ready(server).await;
     }
-    calm(servers.iter().map(Server::client)).await;
+    disable_elections(servers.iter().map(Server::client)).await;
     let leader = leader(&servers).await;
     servers.swap(0, leader);
     servers
@@ -101,15 +101,15 @@ async fn slow_stage(collector: &Collector, trace: u128, expected: &[&str]) -> Op
 /// A busy disk can make another stage longer than the pause, so retry until the pause shows or the
 /// test times out.
 #[test]
-fn a_slow_put_shows_where_its_time_went() {
+fn trace_of_slow_put_shows_the_slow_stage() {
     block_on(async {
         let (collector, address) = Collector::start(0);
         let servers = three(&address).await;
-        let on_leader = ["queue", "flush here", "flush there", "apply"];
-        let on_follower = ["queue", "forward", "flush here", "flush there", "apply"];
+        let on_leader = ["queue", "local fsync", "quorum commit", "apply"];
+        let on_follower = ["queue", "forward", "local fsync", "quorum commit", "apply"];
         let mut traces = 1..;
         for (asked, paused, stages, slow) in [
-            (&servers[0], &servers[1..], &on_leader[..], "flush there"),
+            (&servers[0], &servers[1..], &on_leader[..], "quorum commit"),
             (&servers[1], &servers[..1], &on_follower[..], "forward"),
         ] {
             for trace in traces.by_ref() {
@@ -123,7 +123,7 @@ fn a_slow_put_shows_where_its_time_went() {
 }
 
 #[test]
-fn a_put_that_fails_shows_the_stage_that_it_never_left() {
+fn trace_of_failed_put_shows_the_unfinished_stage() {
     block_on(async {
         let (collector, address) = Collector::start(0);
         let servers = three(&address).await;
@@ -134,13 +134,13 @@ fn a_put_that_fails_shows_the_stage_that_it_never_left() {
         let code = attribute(&call, "rpc.response.status_code");
         assert_eq!(code.as_deref(), Some("UNAVAILABLE"));
         assert_eq!(call.status.map(|status| status.code), Some(2), "the span should have an error status");
-        assert_eq!(names(&stages), ["queue", "flush here", "flush there"]);
+        assert_eq!(names(&stages), ["queue", "local fsync", "quorum commit"]);
         assert!(attribute(&stages[2], "little_raft.unfinished").is_some());
     });
 }
 
 #[test]
-fn the_client_decides_what_is_traced_and_otherwise_the_rate() {
+fn client_sampling_decision_overrides_sampling_rate() {
     block_on(async {
         for (rate, traces_all) in [
             ("--distributed-tracing-sampling-rate=0", false),
@@ -164,7 +164,7 @@ fn the_client_decides_what_is_traced_and_otherwise_the_rate() {
 }
 
 #[test]
-fn a_collector_that_is_away_costs_no_call_and_one_warning() {
+fn unreachable_collector_warns_once_and_fails_no_requests() {
     block_on(async {
         let port = free_port();
         let address = format!("--distributed-tracing-address=127.0.0.1:{port}");
@@ -184,7 +184,7 @@ fn a_collector_that_is_away_costs_no_call_and_one_warning() {
 }
 
 #[test]
-fn a_collector_that_hangs_holds_up_no_call_and_no_stop() {
+fn hanging_collector_delays_neither_requests_nor_shutdown() {
     block_on(async {
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await;
         let silent = silent.expect("a port should be free");

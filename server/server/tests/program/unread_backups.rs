@@ -15,7 +15,7 @@ const BACKUPS: usize = 600;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
-fn hundreds_of_unread_backups_leave_the_reads_of_others_alone() {
+fn unread_backups_do_not_block_reads() {
     let server = Server::ours();
     block_on(async {
         let mut kv = server.kv().await;

@@ -34,7 +34,7 @@ fn run(server: &Server, user: &str, command: &str, input: &str) -> String {
 }
 
 #[test]
-fn users_may_do_what_their_roles_say() {
+fn user_and_role_commands_match_etcdctl() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
@@ -140,7 +140,7 @@ fn users_may_do_what_their_roles_say() {
 }
 
 #[test]
-fn refusals_say_who_was_meant() {
+fn errors_include_the_user_or_role() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
@@ -181,7 +181,7 @@ fn refusals_say_who_was_meant() {
 }
 
 #[test]
-fn a_terminal_shows_no_password() {
+fn password_prompt_disables_echo() {
     let (mut keyboard, terminal) = terminal();
     let mut child = Command::new(env!("CARGO_BIN_EXE_little-raft"))
         .args(["--endpoints=127.0.0.1:1", "--user=ann", "get", "a"])

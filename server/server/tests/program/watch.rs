@@ -183,7 +183,7 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
 }
 
 #[test]
-fn watches_are_answered_as_by_etcd() {
+fn watch_responses_match_etcd() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
@@ -199,7 +199,7 @@ fn watches_are_answered_as_by_etcd() {
 
 /// etcd used to accept such a watch and serve it from revision 1.
 #[test]
-fn a_watch_from_a_negative_revision_is_refused() {
+fn watch_from_negative_revision_is_rejected() {
     let server = Server::ours();
     block_on(async {
         let mut watches = Watches::open(server.channel().await).await;
@@ -213,7 +213,7 @@ fn a_watch_from_a_negative_revision_is_refused() {
 /// A watch without a start revision begins right after the revision in its first response, even
 /// under concurrent writes.
 #[test]
-fn a_watch_misses_nothing_that_is_written_while_it_begins() {
+fn new_watch_misses_no_concurrent_write() {
     const WATCHES: usize = 500;
     let server = Server::ours();
     block_on(async {
@@ -244,7 +244,7 @@ fn a_watch_misses_nothing_that_is_written_while_it_begins() {
 
 /// Kubernetes treats a progress notification as proof that its cached lists are up to date.
 #[test]
-fn progress_is_told_only_once_all_watches_have_all_events() {
+fn progress_is_reported_only_after_all_events() {
     const KEYS: usize = 300;
     let server = Server::ours();
     block_on(async {
@@ -284,7 +284,7 @@ fn progress_is_told_only_once_all_watches_have_all_events() {
 }
 
 #[test]
-fn an_idle_watch_hears_of_its_progress_by_itself_if_it_asked_for_that() {
+fn idle_watch_gets_requested_progress_notifications() {
     for flag in ["watch", "experimental-watch"] {
         let server = Server::ours_with(&[&format!("--{flag}-progress-notify-interval=100ms")]);
         block_on(async {
@@ -309,7 +309,7 @@ fn an_idle_watch_hears_of_its_progress_by_itself_if_it_asked_for_that() {
 
 /// etcd just closes the connections. Clients fail over in either case.
 #[test]
-fn a_server_that_stops_ends_calls_without_an_end_and_does_not_wait_for_them() {
+fn shutdown_cancels_long_running_requests_immediately() {
     let mut server = Server::ours();
     block_on(async {
         let channel = server.channel().await;
@@ -356,7 +356,7 @@ fn a_server_that_stops_ends_calls_without_an_end_and_does_not_wait_for_them() {
 
 /// A revision is split across responses only if the watch allows fragments.
 #[test]
-fn a_large_revision_comes_in_parts_if_the_watch_allows_it() {
+fn large_revision_is_fragmented_if_allowed() {
     const VALUE_BYTES: usize = 700_000;
     let server = Server::ours();
     block_on(async {
@@ -391,7 +391,7 @@ fn a_large_revision_comes_in_parts_if_the_watch_allows_it() {
 }
 
 #[test]
-fn a_watch_that_needs_a_leader_ends_without_one() {
+fn require_leader_watch_ends_without_leader() {
     let mut servers = Server::three();
     block_on(async {
         put(&servers[0], "key", "").await;

@@ -43,7 +43,7 @@ impl Watching {
 }
 
 #[test]
-fn it_prints_what_etcdctl_prints() {
+fn output_matches_etcdctl() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
@@ -84,7 +84,7 @@ fn it_prints_what_etcdctl_prints() {
 }
 
 #[test]
-fn it_goes_on_at_another_server_from_the_next_revision() {
+fn watch_resumes_on_another_server() {
     let mut servers = Server::three();
     let folder = Folder::new();
     let urls: Vec<String> = servers.iter().map(|server| server.client_url.clone()).collect();

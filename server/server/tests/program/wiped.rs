@@ -16,8 +16,8 @@ fn told(server: &Server, advice: &str) -> usize {
 }
 
 #[test]
-fn p51_a_wiped_replica_learns_why_nobody_listens_and_the_advice_helps() {
-    let mut three = Server::three_with(&["--heal=false"]);
+fn p51_wiped_replica_logs_a_remedy_that_works() {
+    let mut three = Server::three_with(&["--self-healing=false"]);
     let urls: Vec<String> = three.iter().map(|server| server.client_url.clone()).collect();
     let (all, others) = (urls.join(","), urls[..2].join(","));
     soon(&all, &["put", "key", "x"]);

@@ -115,7 +115,7 @@ fn put_all(server: &Server, keys: impl IntoIterator<Item = String>, value: &str)
 
 /// Before the leader is killed, only the leader and the witness have the newest entries.
 #[test]
-fn either_of_two_full_replicas_may_die_beside_a_witness() {
+fn witness_lets_either_full_replica_fail() {
     let mut three = Server::two_and_a_witness();
     let (mut written, value) = (0, "x".repeat(10_000));
     let keys = |from: usize| (from..from + 10).map(|number| format!("key{number}"));
@@ -140,7 +140,7 @@ fn either_of_two_full_replicas_may_die_beside_a_witness() {
 }
 
 #[test]
-fn a_witness_keeps_little() {
+fn witness_uses_little_disk_space() {
     let three = Server::two_and_a_witness();
     let leads = leader(&three);
     let keys = (0..300).map(|number| format!("key{}", number % 10));
@@ -158,7 +158,7 @@ fn a_witness_keeps_little() {
 }
 
 #[test]
-fn a_witness_says_what_it_is_and_sends_others_on() {
+fn witness_identifies_itself_and_redirects_clients() {
     let three = Server::two_and_a_witness();
     let leads = leader(&three);
     let (full, witness) = (&three[leads].client_url, &three[WITNESS].client_url);
@@ -202,7 +202,7 @@ fn a_witness_says_what_it_is_and_sends_others_on() {
 }
 
 #[test]
-fn a_witness_joins_and_leaves() {
+fn witness_joins_and_leaves() {
     let first = Server::ours();
     let members = first.flag("--initial-cluster");
     soon(&first.client_url, &["put", "key", "x"]);
@@ -248,7 +248,7 @@ fn a_witness_joins_and_leaves() {
 
 /// A full replica rejects a witness's data directory, and vice versa.
 #[test]
-fn a_directory_stays_what_it_was() {
+fn data_directory_cannot_switch_between_witness_and_full() {
     let mut three = Server::two_and_a_witness();
     leader(&three);
     let dirs = [0, WITNESS].map(|n| three[n].flag("--data-dir"));
@@ -279,7 +279,7 @@ fn a_directory_stays_what_it_was() {
 
 /// A member that was added as a witness but started as a full replica, or the reverse, stops and reports the mismatch.
 #[test]
-fn who_is_started_as_another_kind_than_it_was_added_says_so() {
+fn member_started_as_wrong_kind_reports_mismatch() {
     let first = Server::ours();
     let members = first.flag("--initial-cluster");
     let peer = format!("http://127.0.0.1:{}", free_port());

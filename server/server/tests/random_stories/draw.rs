@@ -23,13 +23,13 @@ const TTL: (u64, u64) = (1_000, 1_003);
 const OPERATIONS: u64 = 4;
 const DEPTH: u64 = 2;
 
-pub struct Draw {
+pub struct Generator {
     pub random: Random,
     /// The newest revision.
     pub newest: i64,
 }
 
-impl Draw {
+impl Generator {
     pub fn step(&mut self) -> Step {
         match self.random.below(100) {
             0..25 => Step::Put(self.put()),

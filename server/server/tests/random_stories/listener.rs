@@ -14,20 +14,20 @@ use tonic::transport::Channel;
 use crate::watches::{Watches, watch};
 
 /// The timeout for receiving an event.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct Listener {
     watches: Watches,
     /// A watch on all keys, from which the expected events of the other watches are derived.
     chronicle: Watches,
     happened: Vec<Event>,
-    heard: Vec<Heard>,
+    heard: Vec<ReceivedEvents>,
     /// The revision of the last compaction.
     compacted: i64,
 }
 
 /// The events received by one watch.
-struct Heard {
+struct ReceivedEvents {
     id: i64,
     request: WatchCreateRequest,
     /// The start revision.
@@ -41,7 +41,7 @@ struct Heard {
     news: Vec<String>,
 }
 
-impl Heard {
+impl ReceivedEvents {
     /// Returns `true` if the watch must receive `event`.
     fn wants(&self, event: &Event) -> bool {
         let kv = event.kv.as_ref().expect("event should have a key");
@@ -108,7 +108,7 @@ impl Listener {
             0 => revision + 1,
             start => start,
         };
-        self.heard.push(Heard {
+        self.heard.push(ReceivedEvents {
             id: created.watch_id,
             request,
             start,
@@ -123,13 +123,13 @@ impl Listener {
     /// Cancels a watch. The server does not respond to an unknown ID. Watches that have already
     /// ended are skipped, because etcd would repeat their cancellation.
     pub async fn cancel(&mut self, watch_id: i64) {
-        let has_ended = |watch: &Heard| watch.id == watch_id && !watch.is_open;
+        let has_ended = |watch: &ReceivedEvents| watch.id == watch_id && !watch.is_open;
         if self.heard.iter().any(has_ended) {
             return;
         }
         let request = WatchCancelRequest { watch_id };
         self.watches.ask(RequestUnion::CancelRequest(request)).await;
-        let is_open = |watch: &Heard| watch.id == watch_id && watch.is_open;
+        let is_open = |watch: &ReceivedEvents| watch.id == watch_id && watch.is_open;
         while self.heard.iter().any(is_open) {
             let Some(answer) = next(&mut self.watches).await else {
                 return;
@@ -177,6 +177,6 @@ impl Listener {
 
 /// Returns the next response, or `None` on timeout.
 async fn next(watches: &mut Watches) -> Option<WatchResponse> {
-    let answer = timeout(PATIENCE, watches.answers.message()).await.ok()?;
+    let answer = timeout(WAIT_TIMEOUT, watches.answers.message()).await.ok()?;
     answer.expect("stream should continue")
 }

@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use common::Server;
 use common::skipped::skipped;
-use draw::Draw;
+use draw::Generator;
 use random::Random;
 use shorten::{shorten, simplify};
 use side::Side;
@@ -39,9 +39,9 @@ const SECONDS: &str = "LITTLE_RAFT_STORIES_SECONDS";
 const SECONDS_DEFAULT: u64 = 6;
 const STEPS: usize = 500;
 /// The number of steps between lookups of the latest revision.
-const STEPS_A_LOOK: usize = 5;
+const STEPS_PER_LOOKUP: usize = 5;
 /// The number of concurrent scenarios, which spend most of their time waiting.
-const TELLERS: usize = 3;
+const WORKERS: usize = 3;
 /// The time budget for shrinking a failure.
 const SHORTENING: Duration = Duration::from_secs(90);
 
@@ -60,7 +60,7 @@ fn tell(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Option<Differ
         let (mut etcd, mut ours) = tokio::join!(Side::new(&etcd), Side::new(&ours));
         let (mut story, mut newest) = (Vec::new(), 0);
         loop {
-            if story.len().is_multiple_of(STEPS_A_LOOK) {
+            if story.len().is_multiple_of(STEPS_PER_LOOKUP) {
                 newest = etcd.newest().await;
             }
             let step = next(newest);
@@ -88,7 +88,7 @@ fn tell(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Option<Differ
 
 /// Runs the scenario for `seed` until it ends or time runs out.
 fn tell_random(etcd: &Path, seed: u64, has_time: impl Fn() -> bool) -> Option<Difference> {
-    let mut draw = Draw {
+    let mut draw = Generator {
         random: Random::new(seed),
         newest: 0,
     };
@@ -111,7 +111,7 @@ fn number(variable: &str, default: u64) -> u64 {
 }
 
 #[test]
-fn random_requests_are_answered_as_by_etcd() {
+fn random_request_responses_match_etcd() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
@@ -130,7 +130,7 @@ fn random_requests_are_answered_as_by_etcd() {
             return None;
         }
     };
-    let tellers = if time.is_zero() { 1 } else { TELLERS };
+    let tellers = if time.is_zero() { 1 } else { WORKERS };
     let found = std::thread::scope(|scope| {
         let tellers: Vec<_> = (0..tellers).map(|_| scope.spawn(tell_some)).collect();
         { tellers.into_iter() }.find_map(|teller| teller.join().expect("task should not panic"))

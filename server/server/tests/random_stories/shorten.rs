@@ -42,14 +42,14 @@ pub fn simplify<T: Clone>(
 }
 
 #[test]
-fn what_a_failure_needs_is_left() {
+fn shrinking_keeps_only_required_steps() {
     let needs = |story: &[i32]| [17, 18, 60].iter().all(|step| story.contains(step));
     assert_eq!(shorten((0..100).collect(), needs), [17, 18, 60]);
     assert!(shorten(vec![1, 2, 3], |_| true).is_empty());
 }
 
 #[test]
-fn items_become_as_simple_as_a_failure_allows() {
+fn steps_are_simplified_while_failure_persists() {
     let simpler = |item: &i32| (*item > 0).then(|| item - 1).into_iter().collect();
     let needs = |story: &[i32]| story[0] >= 3 && story[1] >= 5;
     assert_eq!(simplify(vec![9, 9, 9], simpler, needs), [3, 5, 0]);

@@ -10,7 +10,7 @@ use tonic::transport::Channel;
 use crate::common::Server;
 use crate::listener::Listener;
 use crate::step::Step;
-use crate::told::Told;
+use crate::told::Transcript;
 
 pub struct Side {
     kv: KvClient<Channel>,
@@ -47,7 +47,7 @@ impl Side {
 
     /// Returns the responses to a step, without the fields that differ between servers.
     pub async fn answers(&mut self, step: Step) -> Vec<String> {
-        let mut told = Told::default();
+        let mut told = Transcript::default();
         match step {
             Step::Range(request) => told.tell("range", self.kv.range(request).await),
             Step::Put(request) => told.tell("put", self.kv.put(request).await),

@@ -10,7 +10,7 @@ use little_raft_server::store::Store;
 use crate::model::Model;
 
 #[derive(Clone, Default)]
-pub struct Known(Arc<Mutex<Seen>>);
+pub struct KnownStates(Arc<Mutex<Seen>>);
 
 #[derive(Default)]
 struct Seen {
@@ -29,7 +29,7 @@ fn digest(store: &Store) -> u64 {
     store.digest().expect("store should have a digest")
 }
 
-impl Known {
+impl KnownStates {
     fn seen(&self) -> MutexGuard<'_, Seen> {
         self.0.lock().expect("lock should not be poisoned")
     }

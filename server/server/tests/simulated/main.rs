@@ -33,11 +33,11 @@ use little_raft_server::command::Command;
 use little_raft_server::command::command::Kind;
 use little_raft_server::serve::lessor::Lessor;
 use little_raft_server::store::{Applied, AuthRefusal, Reader, Refusal, Store, StoreView, encode};
-use little_raft_sim::{Chance, Duties, Passed, SimDisk, Simulation};
+use little_raft_sim::{Chance, LeaderTasks, Passed, SimDisk, Simulation};
 use little_raft_wal::{Disk, DiskFile};
 use prost::Message;
 
-use crate::known::Known;
+use crate::known::KnownStates;
 use crate::model::{Model, Outcome};
 use crate::watchers::Watchers;
 
@@ -102,7 +102,7 @@ fn store_in(disk: &SimDisk, path: &'static str, file: Arc<dyn DiskFile>) -> io::
 /// The store, flushed periodically as its background thread would do.
 struct Simulated {
     store: Store,
-    known: Known,
+    known: KnownStates,
     watchers: Watchers,
     commits: u64,
     /// Whether the next commit follows a snapshot restore.
@@ -112,7 +112,7 @@ struct Simulated {
 }
 
 impl Simulated {
-    fn open(disk: &SimDisk, known: Known) -> io::Result<Self> {
+    fn open(disk: &SimDisk, known: KnownStates) -> io::Result<Self> {
         let store = match disk.open(Path::new(PATH)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 // As on a real disk, a new file gets its final name only when it is complete.
@@ -258,7 +258,7 @@ struct Leases {
     lessor: Option<Lessor>,
 }
 
-impl Duties for Leases {
+impl LeaderTasks for Leases {
     fn lead(&mut self, term: u64, time: u64) {
         self.lessor = Some(Lessor::lead(self.reader.clone(), term, time));
     }
@@ -283,9 +283,9 @@ impl Duties for Leases {
 }
 
 fn run(seed: u64) -> Passed {
-    let known = Known::default();
+    let known = KnownStates::default();
     let open = |disk: &SimDisk| Simulated::open(disk, known.clone());
-    let leases = |simulated: &Simulated| -> Box<dyn Duties> {
+    let leases = |simulated: &Simulated| -> Box<dyn LeaderTasks> {
         let reader = simulated.store.reader();
         Box::new(Leases {
             reader,
@@ -293,7 +293,7 @@ fn run(seed: u64) -> Passed {
         })
     };
     let command = |chance: &mut Chance<'_>| commands::command(chance, &known.last());
-    let mut simulation = Simulation::durable(open, command).with_duties(leases);
+    let mut simulation = Simulation::durable(open, command).with_leader_tasks(leases);
     let passed = simulation.run_all(seed..=seed);
     let mut passed = passed.unwrap_or_else(|failed| panic!("{failed}"));
     passed.reached.extend(known.counts());
@@ -302,7 +302,7 @@ fn run(seed: u64) -> Passed {
 
 /// `LITTLE_RAFT_SEEDS` is the number of seeds, and `LITTLE_RAFT_SEED` is the first one.
 #[test]
-fn stores_on_disks_that_lie_lose_nothing_and_agree() {
+fn stores_on_faulty_disks_lose_nothing_and_agree() {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     let first = number("LITTLE_RAFT_SEED").unwrap_or(1);
     let mut all = Passed::default();
@@ -322,6 +322,6 @@ fn stores_on_disks_that_lie_lose_nothing_and_agree() {
 }
 
 #[test]
-fn a_seed_gives_one_run() {
+fn runs_are_deterministic() {
     assert_eq!(run(3), run(3));
 }

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use little_raft_api::mvccpb::Event;
-use little_raft_server::store::{Reader, Wanted};
+use little_raft_server::store::{Reader, EventFilter};
 use little_raft_server::watch::{Follow, Hub};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
-use crate::known::Known;
+use crate::known::KnownStates;
 use crate::model::Model;
 
 /// Each watcher's key range and the number of commits between its reads. Slow watchers read from
@@ -32,18 +32,18 @@ pub struct Watchers {
     hub: Arc<Hub>,
     reader: Reader,
     all: Vec<Watcher>,
-    known: Known,
+    known: KnownStates,
 }
 
 struct Watcher {
     follow: Follow,
-    wanted: Wanted,
+    wanted: EventFilter,
     /// The first revision that it has not received.
     next: i64,
 }
 
 impl Watchers {
-    pub fn new(reader: Reader, known: Known) -> io::Result<Self> {
+    pub fn new(reader: Reader, known: KnownStates) -> io::Result<Self> {
         let mut runtime = Builder::new_current_thread();
         let mut watchers = Self {
             runtime: runtime.enable_time().start_paused(true).build()?,
@@ -61,10 +61,10 @@ impl Watchers {
     /// Returns a watcher that resumes from another member or from before a restart.
     fn newcomer(&self, number: usize) -> Watcher {
         let (first, end, _) = WATCHERS[number];
-        let wanted = Wanted {
+        let wanted = EventFilter {
             range_end: vec![end].into(),
             prev_kv: true,
-            ..Wanted::key(vec![first].into())
+            ..EventFilter::key(vec![first].into())
         };
         let revision = self.reader.revision();
         let behind = [0, 3, 12, 40, -5][(revision as usize + number) % 5];
@@ -149,7 +149,7 @@ impl Watchers {
 }
 
 impl Watcher {
-    fn new(hub: &Arc<Hub>, wanted: Wanted, next: i64) -> Self {
+    fn new(hub: &Arc<Hub>, wanted: EventFilter, next: i64) -> Self {
         Self {
             follow: Follow::new(hub, wanted.clone(), next),
             wanted,

@@ -17,13 +17,13 @@ pub const CHEAP_PASSWORDS: [&str; 1] = ["--bcrypt-cost=4"];
 
 /// The responses so far, without the fields that differ between servers.
 #[derive(Default)]
-pub struct Told {
+pub struct Transcript {
     pub answers: Vec<String>,
     /// Whether to ignore status codes, which etcd's lock and election services do not set.
     pub without_codes: bool,
 }
 
-impl Told {
+impl Transcript {
     pub fn tell<T: Debug>(&mut self, what: &str, answer: Result<Response<T>, Status>) {
         let answer = match answer {
             Ok(answer) => format!("{:?}", answer.into_inner()),

@@ -87,7 +87,7 @@ fn wire_format_document_matches_the_codec() {
     let page = read("library/net/FORMAT.md");
     let sources = [
         "library/core/src/message.rs",
-        "library/core/src/codec/lists.rs",
+        "library/core/src/codec/fields.rs",
         "library/little-raft/src/client/request.rs",
     ];
     for path in sources {

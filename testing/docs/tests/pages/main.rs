@@ -6,5 +6,5 @@ mod core_size;
 mod links;
 mod operations;
 mod paper;
-mod proofs;
+mod cited_tests;
 mod repository;

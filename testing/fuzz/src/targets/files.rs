@@ -19,7 +19,7 @@ const OPTIONS: Options = Options {
     segment_bytes: 1 << 10,
     tail_bytes: 1 << 20,
 };
-const BYTES_A_BYTE: usize = 32;
+const MAX_AMPLIFICATION: usize = 32;
 const SLACK_BYTES: usize = 4 << 20;
 
 fn bootstrap() -> Bootstrap {
@@ -45,7 +45,7 @@ pub fn run_log(u: &mut Unstructured<'_>) -> Result<()> {
         is_forged |= fix;
         disk.change(path, |bytes| damage(u, path, bytes, fix))?;
     }
-    let bound = BYTES_A_BYTE * disk.used() as usize + SLACK_BYTES;
+    let bound = MAX_AMPLIFICATION * disk.used() as usize + SLACK_BYTES;
     within(bound, || {
         drop(Survivor::read(disk.clone(), Path::new(DIR), OPTIONS));
         use_log(&disk, is_forged);
@@ -213,7 +213,7 @@ pub fn run_snapshots(u: &mut Unstructured<'_>) -> Result<()> {
         }
         Ok(())
     })?;
-    let bound = BYTES_A_BYTE * disk.used() as usize + SLACK_BYTES;
+    let bound = MAX_AMPLIFICATION * disk.used() as usize + SLACK_BYTES;
     within(bound, || {
         drop(open());
         read_snapshots(&store);

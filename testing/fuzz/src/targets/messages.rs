@@ -4,14 +4,14 @@ use std::fmt::Debug;
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft_core::{Base, Codec, Entry, HardState, Identity, Membership, Message, Proposal};
+use little_raft_core::{SnapshotMeta, Codec, Entry, HardState, Identity, Membership, Message, Proposal};
 
 use crate::memory::within;
 use crate::mutate::mutate;
 use crate::values;
 
 /// An encoded member takes at least 21 bytes, and 96 in memory.
-const BYTES_A_BYTE: usize = 16;
+const MAX_AMPLIFICATION: usize = 16;
 const SLACK_BYTES: usize = 1 << 10;
 
 pub fn run(u: &mut Unstructured<'_>) -> Result<()> {
@@ -46,7 +46,7 @@ fn garbage(u: &mut Unstructured<'_>) -> Result<()> {
     let bytes = u.bytes(u.len())?.to_vec();
     decode::<Message>(bytes.clone());
     decode::<Identity>(bytes.clone());
-    decode::<Base>(bytes.clone());
+    decode::<SnapshotMeta>(bytes.clone());
     decode::<HardState>(bytes.clone());
     decode::<Membership>(bytes.clone());
     decode::<Entry>(bytes.clone());
@@ -56,7 +56,7 @@ fn garbage(u: &mut Unstructured<'_>) -> Result<()> {
 
 fn decode<T: Codec + PartialEq + Debug>(bytes: Vec<u8>) {
     let bytes = Bytes::from(bytes);
-    let bound = BYTES_A_BYTE * bytes.len() + SLACK_BYTES;
+    let bound = MAX_AMPLIFICATION * bytes.len() + SLACK_BYTES;
     let decoded = within(bound, || T::from_bytes(bytes.clone()));
     if let Ok(value) = decoded {
         assert_eq!(T::from_bytes(value.to_bytes()), Ok(value));

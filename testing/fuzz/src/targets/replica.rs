@@ -2,7 +2,7 @@
 
 use arbtest::arbitrary::{Result, Unstructured};
 use little_raft_core::{
-    Base, Config, Identity, Input, Member, Membership, Message, Now, Position, Raft, ReplicaId,
+    SnapshotMeta, Config, Identity, Input, Member, Membership, Message, Now, Position, Raft, ReplicaId,
     Restored,
 };
 
@@ -69,10 +69,10 @@ impl Replica {
             initial_members: initial_members.clone(),
         };
         let restored = Restored {
-            base: Base {
+            base: SnapshotMeta {
                 position: Position::default(),
                 membership: Membership::initial(initial_members),
-                ..Base::default()
+                ..SnapshotMeta::default()
             },
             ..Restored::default()
         };

@@ -17,7 +17,7 @@ use crate::requests::{command, put, range, txn};
 
 const COMMANDS_MAX: usize = 12;
 /// An empty message takes two bytes, and up to 200 in memory.
-const BYTES_A_BYTE: usize = 256;
+const MAX_AMPLIFICATION: usize = 256;
 const SLACK_BYTES: usize = 4 << 10;
 /// The fixed memory overhead of the store's database.
 const STORE_BYTES: usize = 8 << 20;
@@ -57,7 +57,7 @@ fn decode<T: Message + Default, U: Message>(
     let mut encoded = make(u)?.encode_to_vec();
     mutate(u, &mut encoded)?;
     let encoded = Bytes::from(encoded);
-    let bound = BYTES_A_BYTE * encoded.len() + SLACK_BYTES;
+    let bound = MAX_AMPLIFICATION * encoded.len() + SLACK_BYTES;
     let decoded = within(bound, || T::decode(encoded.clone()));
     if let Ok(request) = decoded {
         check(request);

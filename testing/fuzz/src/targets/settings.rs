@@ -9,7 +9,7 @@ use crate::memory::within;
 use crate::mutate::mutate;
 use crate::values::list;
 
-const BYTES_A_BYTE: usize = 512;
+const MAX_AMPLIFICATION: usize = 512;
 const SLACK_BYTES: usize = 1 << 20;
 /// The listen flags are omitted, because the server would resolve their host names.
 const FLAGS: &[(&str, &str)] = &[
@@ -46,14 +46,14 @@ pub fn run(u: &mut Unstructured<'_>) -> Result<()> {
         let (flag, value) = FLAGS[which];
         line.push(format!("{flag}={}", damaged(u, value)?));
     }
-    let bound = BYTES_A_BYTE * line.concat().len() + SLACK_BYTES;
+    let bound = MAX_AMPLIFICATION * line.concat().len() + SLACK_BYTES;
     within(bound, || {
         if let Ok(line) = Line::try_parse_from(&line) {
             drop(Config::new(&line.serve));
         }
     });
     let text = damaged(u, TXN)?;
-    let bound = BYTES_A_BYTE * text.len() + SLACK_BYTES;
+    let bound = MAX_AMPLIFICATION * text.len() + SLACK_BYTES;
     within(bound, || drop(parse_txn(&text)));
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::mutate::{mutate, number_at, put_checksum};
 use crate::requests::command;
 
 const COMMANDS_MAX: usize = 12;
-const BYTES_A_BYTE: usize = 64;
+const MAX_AMPLIFICATION: usize = 64;
 /// The fixed memory overhead of the store's database.
 const SLACK_BYTES: usize = 16 << 20;
 const RECORDS: TableDefinition<'_, (i64, u32), &[u8]> = TableDefinition::new("records");
@@ -56,7 +56,7 @@ pub fn run_snapshots(u: &mut Unstructured<'_>) -> Result<()> {
     if u.ratio(3, 4)? {
         fix_snapshot(&mut snapshot);
     }
-    let bound = BYTES_A_BYTE * snapshot.len() + SLACK_BYTES;
+    let bound = MAX_AMPLIFICATION * snapshot.len() + SLACK_BYTES;
     within(bound, || {
         let mut other = Store::in_memory().expect("in-memory store should open");
         if other.restore(&mut &snapshot[..]).is_ok() {

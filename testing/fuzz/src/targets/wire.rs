@@ -15,7 +15,7 @@ use crate::values::{id, list, message, number};
 const HEADER_BYTES: usize = 12;
 /// The size of a connection's read buffer, doubled to allow for a partially received frame.
 const SLACK_BYTES: usize = 256 << 10;
-const BYTES_A_BYTE: usize = 4;
+const MAX_AMPLIFICATION: usize = 4;
 
 pub fn run_frames(u: &mut Unstructured<'_>) -> Result<()> {
     let messages = list(u, message)?;
@@ -40,7 +40,7 @@ fn read_all(
     source: &mut ShortReads<'_>,
     bytes: usize,
 ) -> std::result::Result<Vec<Bytes>, little_raft_net::Reason> {
-    let bound = BYTES_A_BYTE * bytes + SLACK_BYTES;
+    let bound = MAX_AMPLIFICATION * bytes + SLACK_BYTES;
     within(bound, || frames(source, &Options::default()))
 }
 
@@ -110,7 +110,7 @@ pub fn run_handshake(u: &mut Unstructured<'_>) -> Result<()> {
         if u.arbitrary()? {
             fix_handshake(bytes);
         }
-        let bound = BYTES_A_BYTE * bytes.len() + SLACK_BYTES;
+        let bound = MAX_AMPLIFICATION * bytes.len() + SLACK_BYTES;
         within(bound, || {
             drop(read_greeting(bytes));
             drop(read_answer(bytes));

@@ -10,13 +10,13 @@ use little_raft::error::{ProposeError, UnknownCause};
 use little_raft::raw::RawStateMachine;
 
 use super::fault::Fault;
-use super::ledger::{Ledger, Life};
+use super::ledger::{Ledger, Incarnation};
 use super::world::World;
 
 /// The state of a replica at the time a command was submitted to it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Call {
-    pub(super) life: Life,
+    pub(super) incarnation: Incarnation,
     /// The time on the replica's monotonic clock.
     at: u64,
     /// The command's timeout.
@@ -46,10 +46,10 @@ impl Call {
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Captures the current state of a replica, or returns `None` if it is not running.
     pub(super) fn call(&self, id: u64) -> Option<Call> {
-        let seat = self.seats.get(&id)?;
+        let seat = self.hosts.get(&id)?;
         let running = seat.running.as_ref()?;
         Some(Call {
-            life: Life {
+            incarnation: Incarnation {
                 id,
                 start: seat.start,
             },
@@ -63,10 +63,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Checks that each proposal error reports its real cause.
-    pub(super) fn look_at_errors(&mut self) {
+    pub(super) fn check_errors(&mut self) {
         for (then, error) in std::mem::take(&mut self.clients.errors) {
             // Any error is acceptable if the replica has stopped since.
-            let Some(now) = self.call(then.life.id).filter(|now| now.life == then.life) else {
+            let Some(now) = self.call(then.incarnation.id).filter(|now| now.incarnation == then.incarnation) else {
                 continue;
             };
             let is_late = Duration::from_nanos(now.at - then.at) >= then.within;
@@ -74,7 +74,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 ProposeError::Unknown(UnknownCause::TimeLimit) => is_late,
                 ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > then.installs,
                 // A witness does not accept commands.
-                ProposeError::NoLeader if self.seats[&then.life.id].setup.is_witness => true,
+                ProposeError::NoLeader if self.hosts[&then.incarnation.id].setup.is_witness => true,
                 ProposeError::NoLeader | ProposeError::Refused(_) => is_late,
                 ProposeError::OtherTerm { wanted, current } => {
                     then.only_in == Some(wanted) && current != wanted
@@ -92,7 +92,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 };
                 self.violate(
                     invariant,
-                    format!("{} returned \"{error}\", but that cause does not apply", then.life),
+                    format!("{} returned \"{error}\", but that cause does not apply", then.incarnation),
                 );
             }
         }
@@ -107,9 +107,9 @@ pub(super) fn check_order(calls: &BTreeMap<u64, Call>, ledger: &mut Ledger) {
         let Some((at, _)) = ledger.find(tag) else {
             continue;
         };
-        if let Some((before, _)) = last.insert(call.life, (tag, at)).filter(|(_, earlier_at)| *earlier_at > at) {
+        if let Some((before, _)) = last.insert(call.incarnation, (tag, at)).filter(|(_, earlier_at)| *earlier_at > at) {
             let (first, second) = (ledger.show(before), ledger.show(tag));
-            let text = format!("{} received {first} before {second}, but they were applied in reverse order", call.life);
+            let text = format!("{} received {first} before {second}, but they were applied in reverse order", call.incarnation);
             ledger.violate("command order", text);
         }
     }

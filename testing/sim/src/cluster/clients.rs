@@ -21,13 +21,13 @@ use crate::random::Random;
 use crate::report::Violation;
 
 /// The largest session limit in runs that exercise session eviction.
-const FORGOTTEN_MAX: usize = 3;
+const SMALL_SESSION_LIMIT: usize = 3;
 
 /// Picks the cluster's session limit, which is either large or very small.
 pub(super) fn sessions_max(random: &mut Random) -> usize {
     match random.chance(500) {
         true => 4_096,
-        false => random.between(1, FORGOTTEN_MAX as u64) as usize,
+        false => random.between(1, SMALL_SESSION_LIMIT as u64) as usize,
     }
 }
 
@@ -173,7 +173,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
     }
 
     /// Tags a command whose response is not checked.
-    pub(super) fn unheard(&mut self, command: &[u8]) -> Bytes {
+    pub(super) fn tag_unchecked(&mut self, command: &[u8]) -> Bytes {
         tagged(self.tag(), command)
     }
 
@@ -285,7 +285,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                 Err(ProposeError::SessionExpired { session }) => {
                     self.reached.push("session expired");
                     self.session.take_if(|known| known.id() == session);
-                    if self.sessions_max > FORGOTTEN_MAX {
+                    if self.sessions_max > SMALL_SESSION_LIMIT {
                         let text = format!("session {session} expired although the session limit was not reached");
                         self.violate("sessions", text);
                     }

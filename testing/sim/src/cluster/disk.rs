@@ -46,7 +46,7 @@ struct State {
     reads: u64,
     has_failed_to_read: bool,
     /// Whether an operation has failed since the last restart.
-    is_disturbed: bool,
+    has_failed_operation: bool,
     /// The duration of a sync, in real time.
     flush_time: Duration,
 }
@@ -170,7 +170,7 @@ impl SimDisk {
     }
 
     /// Cancels a scheduled failure.
-    pub(super) fn stay_whole(&self) {
+    pub(super) fn cancel_failure(&self) {
         self.state().failure = None;
     }
 
@@ -213,12 +213,12 @@ impl SimDisk {
 
     /// Returns whether an operation has failed since the last restart, in which case the replica is
     /// allowed to stop.
-    pub(super) fn is_disturbed(&self) -> bool {
-        self.state().is_disturbed
+    pub(super) fn has_failed_operation(&self) -> bool {
+        self.state().has_failed_operation
     }
 
     /// Cancels a scheduled power failure. Returns `false` if it has already happened.
-    pub(super) fn power_stays(&self) -> bool {
+    pub(super) fn cancel_power_failure(&self) -> bool {
         let mut state = self.state();
         let power = |(_, failure): &mut (u64, Failure)| *failure == Failure::Power;
         state.failure.take_if(power);
@@ -306,7 +306,7 @@ impl File {
 
 impl State {
     fn revive(&mut self) {
-        (self.failure, self.is_dead, self.is_disturbed) = (None, false, false);
+        (self.failure, self.is_dead, self.has_failed_operation) = (None, false, false);
         self.locks.clear();
     }
 
@@ -318,7 +318,7 @@ impl State {
             Some((at, failure)) if self.operations > at => {
                 self.failure = None;
                 self.is_dead = failure == Failure::Power;
-                self.is_disturbed = true;
+                self.has_failed_operation = true;
                 Err(io::Error::other("simulated I/O error"))
             }
             _ => Ok(()),
@@ -332,7 +332,7 @@ impl State {
             return Ok(());
         }
         self.has_failed_to_read = true;
-        self.is_disturbed = true;
+        self.has_failed_operation = true;
         Err(io::Error::other("simulated read error"))
     }
 
@@ -344,7 +344,7 @@ impl State {
     fn grow(&mut self, id: usize, length: usize) -> io::Result<()> {
         let more = length.saturating_sub(self.files[id].bytes.len()) as u64;
         if more > 0 && self.room.is_some_and(|room| self.used() + more > room) {
-            self.is_disturbed = true;
+            self.has_failed_operation = true;
             return Err(io::ErrorKind::StorageFull.into());
         }
         Ok(())

@@ -6,18 +6,18 @@ use little_raft::cluster::Message;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::Codec;
 
-use super::world::{Due, World};
+use super::world::{SimEvent, World};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Logs an event before it runs. Events not handled here are logged where they happen.
-    pub(super) fn note(&mut self, due: &Due) {
+    pub(super) fn note(&mut self, due: &SimEvent) {
         let (now, journal) = (self.now, &mut self.journal);
         match due {
-            Due::Run(id, _, part) => {
+            SimEvent::Run(id, _, part) => {
                 journal.count(now, [*id, *part as u64, 0], format_args!("{id} {part:?}"));
             }
-            Due::Wake(id, _) => journal.count(now, [*id, 0, 1], format_args!("{id} wakes up")),
-            Due::Repair(id) => journal.note(now, format_args!("{id} is repaired")),
+            SimEvent::Wake(id, _) => journal.count(now, [*id, 0, 1], format_args!("{id} wakes up")),
+            SimEvent::Repair(id) => journal.note(now, format_args!("{id} is repaired")),
             _ => {}
         }
     }

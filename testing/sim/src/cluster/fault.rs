@@ -97,7 +97,7 @@ impl Fault {
     }
 
     /// Returns whether the fault is injected by a dedicated scenario instead of at random times.
-    fn has_its_time(self) -> bool {
+    fn has_own_scenario(self) -> bool {
         matches!(
             self,
             Self::LateRead | Self::TornChange | Self::OlderCopy | Self::WipedMajority
@@ -168,7 +168,7 @@ impl Faults {
 
     /// Picks a fault that can be injected at any time.
     pub(super) fn draw(&self, random: &mut Random) -> Option<Fault> {
-        let any_time = self.0.iter().filter(|fault| !fault.has_its_time());
+        let any_time = self.0.iter().filter(|fault| !fault.has_own_scenario());
         let any_time: Vec<Fault> = any_time.copied().collect();
         (!any_time.is_empty()).then(|| random.pick(&any_time))
     }

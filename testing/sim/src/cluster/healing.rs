@@ -16,7 +16,7 @@ use little_raft_wal::DamagedDirectory;
 
 use super::disk::{MACHINE_DIR, SimDisk};
 use super::lost_data::{DataLoss, LOG_DIR};
-use super::world::{Due, World};
+use super::world::{SimEvent, World};
 use crate::clock::MILLI;
 
 /// A pending re-admission request.
@@ -42,12 +42,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Returns the re-admission request for this replica's data directory or a clone of it.
     pub(super) fn renewal_of(&self, id: u64) -> Change {
-        let old = DamagedDirectory::read(&self.seats[&id].disk.copy(), LOG_DIR.as_ref());
+        let old = DamagedDirectory::read(&self.hosts[&id].disk.copy(), LOG_DIR.as_ref());
         Change::Renew(ReplicaId(id), old.expect("copied disk should be readable").last)
     }
 
     /// Advances the current repair. Called after each step.
-    pub(super) fn look_at_renewal(&mut self) {
+    pub(super) fn poll_readmission(&mut self) {
         let answer = self.renewal.take_if(|pending| pending.is_ready());
         let is_member = |id| self.checks.members().member(ReplicaId(id)).is_some();
         match (self.data_loss.clone(), answer.map(Pending::wait)) {
@@ -59,7 +59,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.data_loss = None;
             }
             (Some(DataLoss::Damaged(id, has_state)), Some(Ok(_))) => self.move_aside(id, has_state),
-            (Some(DataLoss::Healing(id)), _) => self.look_at_healing(id),
+            (Some(DataLoss::Healing(id)), _) => self.poll_repair(id),
             _ => {}
         }
     }
@@ -73,8 +73,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return self.violate("demote before discarding", text);
         }
         self.reach("corrupted data moved aside");
-        self.say(format!("{id} moves its corrupted data aside"));
-        let disk = self.seats[&id].disk.copy();
+        self.log_event(format!("{id} moves its corrupted data aside"));
+        let disk = self.hosts[&id].disk.copy();
         let paths = disk.paths().into_iter();
         let gone = paths.filter(|path| !has_state || !path.starts_with(MACHINE_DIR));
         gone.for_each(|path| disk.lose(&path));
@@ -86,7 +86,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn begin_healing(&mut self, id: u64, disk: SimDisk) {
         let members = self.checks.members().clone();
         self.give_new_directory(id, disk);
-        let setup = &mut self.seats.get_mut(&id).expect("replica should exist").setup;
+        let setup = &mut self.hosts.get_mut(&id).expect("replica should exist").setup;
         let initial_members = &mut setup.bootstrap.initial_members;
         let is_initial = |id| initial_members.iter().any(|member| member.id == id);
         if !members.members.iter().all(|member| is_initial(member.id)) {
@@ -97,8 +97,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.down(id);
     }
 
-    fn look_at_healing(&mut self, id: u64) {
-        let directory_id = self.seats[&id].setup.bootstrap.directory_id;
+    fn poll_repair(&mut self, id: u64) {
+        let directory_id = self.hosts[&id].setup.bootstrap.directory_id;
         let members = self.checks.members();
         let own = members.member(ReplicaId(id));
         let Some(own) = own.filter(|member| member.directory_id == Some(directory_id)) else {
@@ -109,7 +109,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.checks.renewed(id, directory_id);
         if is_whole {
             self.reach("member repaired");
-            self.say(format!("{id} has been repaired"));
+            self.log_event(format!("{id} has been repaired"));
             self.data_loss = None;
             self.last_change = self.now;
         }
@@ -144,20 +144,20 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.reach("disk corrupted during repair");
         self.kill(id);
         let manifest = Path::new(LOG_DIR).join("manifest");
-        self.seats[&id].disk.lose(&manifest);
+        self.hosts[&id].disk.lose(&manifest);
         self.checks.lose(id);
-        self.data_loss = Some(DataLoss::Rotten(id, manifest));
+        self.data_loss = Some(DataLoss::Corrupted(id, manifest));
         true
     }
 
     /// Starts the repair of a replica that has detected corruption. A replica with an intact log is
     /// sometimes re-admitted anyway, as if its state had diverged.
     pub(super) fn found_damage(&mut self, id: u64, has_log: bool, has_state: bool) {
-        let fetches = has_log && !self.seats[&id].setup.is_witness && self.random.chance(800);
+        let fetches = has_log && !self.hosts[&id].setup.is_witness && self.random.chance(800);
         self.data_loss = Some(match fetches {
             true => DataLoss::Stateless(id, has_state),
             false => DataLoss::Damaged(id, has_state),
         });
-        self.at(MILLI, Due::Operate);
+        self.at(MILLI, SimEvent::Operate);
     }
 }

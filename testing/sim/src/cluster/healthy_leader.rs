@@ -12,7 +12,7 @@ use crate::report::Violation;
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Takes one follower of a settled cluster offline for several election timeouts and brings it
     /// back. The leader must not change.
-    pub(super) fn keep_the_leader(&mut self) -> Result<(), Violation> {
+    pub(super) fn check_leader_stability(&mut self) -> Result<(), Violation> {
         let Some(leader) = self.leader() else {
             return Ok(());
         };
@@ -30,7 +30,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let mut away = None;
         if !kinds.is_empty() && !spared.is_empty() {
             let (id, kind) = (self.random.pick(&spared), self.random.pick(&kinds));
-            self.say(format!("{kind:?} at {id} while {leader} is leader"));
+            self.log_event(format!("{kind:?} at {id} while {leader} is leader"));
             self.break_down(id, kind);
             away = Some(id);
         }

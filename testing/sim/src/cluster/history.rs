@@ -9,7 +9,7 @@ use super::ledger::Ledger;
 use crate::report::Violation;
 
 /// The number of operations printed before and after the offending one.
-const TOLD: usize = 30;
+const OPERATIONS_SHOWN: usize = 30;
 
 /// The start and end times of all operations, in simulated nanoseconds.
 #[derive(Debug, Default)]
@@ -78,7 +78,7 @@ impl History {
                 found,
             ));
         }
-        check(history).map_err(|violation| told(*violation))
+        check(history).map_err(|violation| with_context(*violation))
     }
 }
 
@@ -95,9 +95,9 @@ fn operation(client: usize, call: Call, called: u64, ended: Option<u64>, found: 
 }
 
 /// Trims the history to the operations around the violation.
-fn told(mut violation: little_raft_history::Violation) -> Violation {
-    violation.history.truncate(violation.at + TOLD);
-    let before = violation.at.saturating_sub(TOLD);
+fn with_context(mut violation: little_raft_history::Violation) -> Violation {
+    violation.history.truncate(violation.at + OPERATIONS_SHOWN);
+    let before = violation.at.saturating_sub(OPERATIONS_SHOWN);
     violation.history.drain(..before);
     violation.at -= before;
     Violation {
@@ -110,12 +110,12 @@ fn told(mut violation: little_raft_history::Violation) -> Violation {
 mod tests {
     use little_raft::raw::Bytes;
 
-    use super::super::ledger::{Applied, Life};
+    use super::super::ledger::{Applied, Incarnation};
     use super::*;
 
     /// The second read is only wrong because of what the first read observed.
     #[test]
-    fn a_read_that_goes_back_behind_another_is_found() {
+    fn non_monotonic_read_is_detected() {
         let mut ledger = Ledger::default();
         let applied = Applied {
             version: 0,
@@ -124,7 +124,7 @@ mod tests {
             command: Bytes::new(),
             response: String::new(),
             digest: None,
-            by: Life { id: 1, start: 1 },
+            by: Incarnation { id: 1, start: 1 },
         };
         ledger.record(5, applied);
         let mut history = History::default();

@@ -21,13 +21,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         spared.retain(|id| self.can_be_spared(*id));
         // Target the leader in half of the runs.
         if self.random.chance(500) {
-            spared.retain(|id| self.says_to_lead(*id));
+            spared.retain(|id| self.claims_leadership(*id));
         }
         if !self.faults.allows(Fault::HungDisk) || spared.is_empty() {
             return Ok(());
         }
         let id = self.random.pick(&spared);
-        self.say(format!("the disk of {id} hangs indefinitely"));
+        self.log_event(format!("the disk of {id} hangs indefinitely"));
         self.standstill(id).disk_hangs = true;
         // A leader may detect the hung disk before any command arrives.
         let until = self.now + self.random.below(400 * MILLI);

@@ -9,10 +9,10 @@ use std::fmt::Debug;
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::RawStateMachine;
 
-use super::checks::Image;
+use super::checks::LogImage;
 use super::disk::SimDisk;
 use super::fault::Fault;
-use super::world::{Due, World};
+use super::world::{SimEvent, World};
 use crate::clock::{MILLI, SECOND};
 use crate::report::{Violation, ensure};
 
@@ -29,7 +29,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let kinds = kinds.into_iter().filter(|fault| self.faults.allows(*fault));
         let kinds: Vec<Fault> = kinds.collect();
         let mut voters = self.members();
-        let all_are_full = voters.iter().all(|id| !self.seats[id].setup.is_witness);
+        let all_are_full = voters.iter().all(|id| !self.hosts[id].setup.is_witness);
         voters.retain(|id| self.can_be_spared(*id) && self.votes(*id));
         if kinds.is_empty() || voters.len() < 3 || !all_are_full {
             return Ok(());
@@ -49,7 +49,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn votes(&self, id: u64) -> bool {
-        let running = self.seats[&id].running.as_ref();
+        let running = self.hosts[&id].running.as_ref();
         running.is_some_and(|replica| replica.membership().is_voter(ReplicaId(id)))
     }
 
@@ -68,13 +68,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let mut restored = self.in_any_order([others, vec![leader]].concat());
         let last = restored.pop().expect("list should contain the leader");
 
-        let disks = restored.iter().map(|id| self.seats[id].disk.copy());
+        let disks = restored.iter().map(|id| self.hosts[id].disk.copy());
         let copies: Vec<SimDisk> = disks.collect();
         if self.leave_behind(&behind, leader, last)?.is_none() {
             return Ok(());
         }
 
-        self.say(format!(
+        self.log_event(format!(
             "{restored:?} are restored from outdated backups, and {last} has all data"
         ));
         let kept = self.begin_last_copy(last);
@@ -88,7 +88,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         self.start(last);
         let until = self.now + PATIENCE;
-        while self.seats[&last].running.is_some() && self.now < until {
+        while self.hosts[&last].running.is_some() && self.now < until {
             self.pass(20 * MILLI)?;
         }
         self.check_cause(last)?;
@@ -105,21 +105,21 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let majority = voters.len() / 2 + 1;
         let mut wiped = self.in_any_order(voters);
         let last = wiped.pop().expect("there should be at least three voters");
-        wiped.retain(|id| !self.seats[id].setup.bootstrap.initial_members.is_empty());
+        wiped.retain(|id| !self.hosts[id].setup.bootstrap.initial_members.is_empty());
         wiped.truncate(majority);
         if wiped.len() < majority {
             return Ok(());
         }
-        self.say(format!("{wiped:?} are wiped, and {last} has all data"));
+        self.log_event(format!("{wiped:?} are wiped, and {last} has all data"));
         let kept = self.begin_last_copy(last);
         for id in &wiped {
             let directory_id = self.random.next() | 1;
-            let seat = self.seats.get_mut(id).expect("replica should exist");
+            let seat = self.hosts.get_mut(id).expect("replica should exist");
             seat.setup.bootstrap.directory_id = directory_id;
             self.replace_disk(*id, SimDisk::default());
         }
         let others: Vec<u64> = self
-            .seats
+            .hosts
             .keys()
             .copied()
             .filter(|id| *id != last)
@@ -129,12 +129,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.pass(late)?;
         self.start(last);
         // Initial members only contact each other, and only until a timeout.
-        let is_initial_member = !self.seats[&last].setup.bootstrap.initial_members.is_empty();
+        let is_initial_member = !self.hosts[&last].setup.bootstrap.initial_members.is_empty();
         let is_asked = is_initial_member && late < LATE;
         let until = self.now + LATE;
         while self.now < until {
             self.pass(20 * MILLI)?;
-            let initial_member = wiped.iter().find(|id| is_asked && self.says_to_lead(**id));
+            let initial_member = wiped.iter().find(|id| is_asked && self.claims_leadership(**id));
             self.ensure(initial_member.is_none(), "single bootstrap", || {
                 format!(
                     "wiped replica {initial_member:?} became leader although {last} has all data"
@@ -147,19 +147,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Stops all replicas and disables the usual checks. Returns the log that the last copy must
     /// keep.
-    fn begin_last_copy(&mut self, last: u64) -> Image {
+    fn begin_last_copy(&mut self, last: u64) -> LogImage {
         self.ledger.open().is_closed = true;
-        for id in self.seats.keys().copied().collect::<Vec<_>>() {
+        for id in self.hosts.keys().copied().collect::<Vec<_>>() {
             self.end(id);
-            self.seats[&id].disk.survive_kill();
+            self.hosts[&id].disk.survive_kill();
         }
         self.cut.clear();
-        self.due.retain(|_, due| !matches!(due, Due::Start(_)));
-        self.seats[&last].durable.look().clone()
+        self.due.retain(|_, due| !matches!(due, SimEvent::Start(_)));
+        self.hosts[&last].durable.look().clone()
     }
 
     pub(super) fn replace_disk(&mut self, id: u64, disk: SimDisk) {
-        let seat = self.seats.get_mut(&id).expect("replica should exist");
+        let seat = self.hosts.get_mut(&id).expect("replica should exist");
         seat.disk = disk;
         seat.durable.forget();
     }
@@ -170,7 +170,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn term_and_committed(&self, id: u64) -> (u64, u64) {
-        let running = self.seats[&id].running.as_ref();
+        let running = self.hosts[&id].running.as_ref();
         let progress = running.map(|replica| replica.progress());
         progress.map_or((0, 0), |progress| (progress.term, progress.committed))
     }
@@ -211,25 +211,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         invariant: &'static str,
         what: impl FnOnce() -> String,
     ) -> Result<(), Violation> {
-        ensure(holds, invariant, what).map_err(|violation| self.told(violation))
+        ensure(holds, invariant, what).map_err(|violation| self.with_context(violation))
     }
 
     /// Checks that the last copy has stopped and reports that the others have lost entries.
     fn check_cause(&self, last: u64) -> Result<(), Violation> {
-        let seat = &self.seats[&last];
-        let names_it = seat.last_words.contains("have lost committed entries");
+        let seat = &self.hosts[&last];
+        let names_it = seat.last_error.contains("have lost committed entries");
         self.ensure(
             seat.running.is_none() && names_it,
             "last copy stops",
             || {
-                let words = &seat.last_words;
+                let words = &seat.last_error;
                 format!("the others lost entries that {last} has, but its last error is {words:?}")
             },
         )
     }
 
-    fn check_kept(&self, last: u64, kept: &Image) -> Result<(), Violation> {
-        let now = self.seats[&last].durable.look().clone();
+    fn check_kept(&self, last: u64, kept: &LogImage) -> Result<(), Violation> {
+        let now = self.hosts[&last].durable.look().clone();
         self.ensure(now.continues(kept), "last copy preserved", || {
             format!("{last} had all data ({kept}), but now has {now}")
         })

@@ -14,7 +14,7 @@ use crate::report::Violation;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Runs the scenario on a settled cluster. Random faults almost never produce this sequence.
-    pub(super) fn replace_what_is_read(&mut self) -> Result<(), Violation> {
+    pub(super) fn overwrite_during_read(&mut self) -> Result<(), Violation> {
         let is_allowed = self.faults.allows(Fault::LateRead) && !self.may_lose_contact();
         let can_be_spared = |leader: &u64| self.checks.are_enough(|other| other != *leader);
         let Some(leader) = self.leader().filter(can_be_spared) else {
@@ -25,7 +25,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let mut others = self.members();
         others.retain(|id| *id != leader);
-        self.say(format!("{leader} will step down during a log read"));
+        self.log_event(format!("{leader} will step down during a log read"));
         if self.read_uncommitted(leader, &others)?
             && let Some(successor) = self.replace_entries(leader, &others)?
         {
@@ -47,13 +47,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.pass(self.election_nanos() / 6)?;
         }
         self.break_down(leader, Fault::Kill);
-        let seat = self.seats.get_mut(&leader).expect("leader should exist");
+        let seat = self.hosts.get_mut(&leader).expect("leader should exist");
         seat.setup.tail_bytes = 0;
         self.start(leader);
         self.delay_reads(leader, true);
         // The others cannot reach each other, so only this replica can be elected.
         self.cut.retain(|link| link.0 != leader && link.1 != leader);
-        let leads = self.step_until(|world| world.says_to_lead(leader))?;
+        let leads = self.step_until(|world| world.claims_leadership(leader))?;
         self.pass(self.election_nanos() / 2)?;
         Ok(leads)
     }
@@ -76,7 +76,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         self.cut.clear();
         self.break_down(behind, Fault::Isolated);
-        self.lose_what_is_cut();
+        self.drop_partitioned_messages();
         Ok(self.commit_by(&[leader])?.then_some(successor))
     }
 
@@ -94,7 +94,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn delay_reads(&mut self, id: u64, are_delayed: bool) {
-        let seat = self.seats.get_mut(&id).expect("replica should exist");
+        let seat = self.hosts.get_mut(&id).expect("replica should exist");
         if let Some(running) = &mut seat.running {
             running.delay_reads(are_delayed);
         }

@@ -14,17 +14,17 @@ use crate::report::Violation;
 const SHOWN_MAX: usize = 60;
 
 /// The log index of a command.
-pub(super) type Place = u64;
+pub(super) type LogIndex = u64;
 
 /// One incarnation of a replica, from startup until it stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Life {
+pub(super) struct Incarnation {
     pub(super) id: u64,
     /// The incarnation number.
     pub(super) start: u64,
 }
 
-impl fmt::Display for Life {
+impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "replica {} (incarnation {})", self.id, self.start)
     }
@@ -39,7 +39,7 @@ pub(super) struct Applied {
     pub(super) command: Bytes,
     pub(super) response: String,
     pub(super) digest: Option<u64>,
-    pub(super) by: Life,
+    pub(super) by: Incarnation,
 }
 
 /// All commands of one run.
@@ -48,8 +48,8 @@ pub(super) struct Ledger {
     /// The simulated time, in nanoseconds.
     pub(super) now: u64,
     /// The first application of each command, with its time.
-    applied: BTreeMap<Place, (u64, Applied)>,
-    places: BTreeMap<u64, Place>,
+    applied: BTreeMap<LogIndex, (u64, Applied)>,
+    places: BTreeMap<u64, LogIndex>,
     pub(super) upgrade: Observed,
     pub(super) violation: Option<Violation>,
     /// Whether violations are ignored, because a scenario has deliberately destroyed durable data.
@@ -69,7 +69,7 @@ impl SharedLedger {
 
 impl Ledger {
     /// Records that a replica has applied a command.
-    pub(super) fn record(&mut self, place: Place, new: Applied) {
+    pub(super) fn record(&mut self, place: LogIndex, new: Applied) {
         if let Some((at, known)) = self.applied.get(&place) {
             if let Some(what) = known.contradicts(&new) {
                 let (first, second) = (seconds(*at), seconds(self.now));
@@ -93,7 +93,7 @@ impl Ledger {
 
     /// Checks the digest of a state restored from a snapshot, just before the command at `next` is
     /// applied.
-    pub(super) fn compare(&mut self, by: Life, next: Place, digest: Option<u64>) {
+    pub(super) fn compare(&mut self, by: Incarnation, next: LogIndex, digest: Option<u64>) {
         let before = self.applied.range(..next).next_back();
         let Some((place, (_, known))) = before else {
             return;

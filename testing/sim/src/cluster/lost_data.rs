@@ -10,10 +10,10 @@ use little_raft::cluster::{Membership, ReplicaId};
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Change, Member, Raft};
 
-use super::damage::Damage;
+use super::corruption::Corruption;
 use super::disk::SimDisk;
 use super::fault::Fault;
-use super::world::{Due, World, address};
+use super::world::{SimEvent, World, address};
 use crate::clock::{MILLI, SECOND};
 
 /// The minimum number of voters needed to tolerate the loss of one.
@@ -28,7 +28,7 @@ const QUIET_NANOS: u64 = 2 * SECOND;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DataLoss {
     /// This file is corrupted. The replica may not have detected it yet.
-    Rotten(u64, PathBuf),
+    Corrupted(u64, PathBuf),
     /// The replica has detected corruption and is requesting re-admission. The flag is true if its
     /// state machine's files are intact.
     Damaged(u64, bool),
@@ -45,15 +45,15 @@ pub(super) enum DataLoss {
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns whether a file of this replica is corrupted.
-    pub(super) fn is_rotten(&self, id: u64) -> bool {
-        matches!(&self.data_loss, Some(DataLoss::Rotten(rotten, _)) if *rotten == id)
+    pub(super) fn is_corrupted(&self, id: u64) -> bool {
+        matches!(&self.data_loss, Some(DataLoss::Corrupted(rotten, _)) if *rotten == id)
     }
 
     /// Returns whether this replica may have lost entries, which happens when their only local copy
     /// is a received snapshot that has been corrupted.
     pub(super) fn may_forget(&self, id: u64) -> bool {
         let has_arrived = |path: &Path| path.extension().is_some_and(|extension| extension == "part");
-        matches!(&self.data_loss, Some(DataLoss::Rotten(rotten, path)) if *rotten == id && has_arrived(path))
+        matches!(&self.data_loss, Some(DataLoss::Corrupted(rotten, path)) if *rotten == id && has_arrived(path))
     }
 
     /// Returns whether the cluster can tolerate any failure of `id`.
@@ -61,13 +61,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let is_settled = members.contains(&id) && self.is_unchanging();
         let newest = self.checks.members();
-        let knows_members = |member: &u64| match self.seats.get(member).map(|seat| &seat.running) {
+        let knows_members = |member: &u64| match self.hosts.get(member).map(|seat| &seat.running) {
             Some(Some(running)) => {
                 // A membership that is not durable is lost in a crash.
                 let raft = Some(running.raft()).filter(|raft| raft.durable() >= raft.committed());
                 raft.and_then(Raft::settled_membership) == Some(newest)
             }
-            Some(None) => *member != id && self.seats[member].durable.look().membership() == newest,
+            Some(None) => *member != id && self.hosts[member].durable.look().membership() == newest,
             None => false,
         };
         let all_agree = members.iter().all(knows_members) && survives(newest, id, &members);
@@ -94,18 +94,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         self.reach("disk wiped");
         self.end(id);
-        if self.seats[&id].setup.heals {
+        if self.hosts[&id].setup.heals {
             return self.begin_healing(id, SimDisk::default());
         }
         self.give_new_directory(id, SimDisk::default());
-        let seat = self.seats.get_mut(&id).expect("replica should exist");
+        let seat = self.hosts.get_mut(&id).expect("replica should exist");
         if seat.setup.bootstrap.initial_members.len() == 1 {
             // A sole initial member would bootstrap the cluster again, so start it as a new member.
             seat.setup.bootstrap.initial_members.clear();
         }
         self.data_loss = Some(DataLoss::Lost(id));
         self.down(id);
-        self.at(SECOND, Due::Operate);
+        self.at(SECOND, SimEvent::Operate);
     }
 
     /// Gives a stopped replica a disk on which it creates a new data directory at the next startup.
@@ -113,7 +113,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let directory_id = self.random.next() | 1;
         self.replace_disk(id, disk);
         self.checks.lose(id);
-        let seat = self.seats.get_mut(&id).expect("replica should exist");
+        let seat = self.hosts.get_mut(&id).expect("replica should exist");
         seat.setup.bootstrap.directory_id = directory_id;
         seat.is_gone = false;
     }
@@ -130,33 +130,33 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if !self.can_be_spared(id) {
             return;
         }
-        let seat = self.seats.get_mut(&id).expect("replica should exist");
+        let seat = self.hosts.get_mut(&id).expect("replica should exist");
         let running = seat.running.as_mut().expect("replica should be running");
         if running.rest().is_err() {
             return;
         }
         let path = self.random.pick(&seat.disk.paths());
         let damage = match path.starts_with(LOG_DIR) {
-            true => self.random.pick(&Damage::ALL),
-            false => Damage::Bit,
+            true => self.random.pick(&Corruption::ALL),
+            false => Corruption::Bit,
         };
-        if let Some(at) = damage.befall(&seat.disk, &path, &mut self.random) {
+        if let Some(at) = damage.inject(&seat.disk, &path, &mut self.random) {
             self.reach(damage.name());
             let file = path.display();
-            self.say(format!("{damage:?} at byte {at} of {file} of {id}"));
+            self.log_event(format!("{damage:?} at byte {at} of {file} of {id}"));
             self.checks.lose(id);
-            self.data_loss = Some(DataLoss::Rotten(id, path));
+            self.data_loss = Some(DataLoss::Corrupted(id, path));
             if self.random.chance(500) {
-                self.start_rotten_again();
+                self.restart_corrupted();
             }
         }
     }
 
     /// Restarts a corrupted replica. It must either detect the corruption or have lost nothing.
-    pub(super) fn start_rotten_again(&mut self) {
-        if let Some(DataLoss::Rotten(id, _)) = self.data_loss {
-            self.seats.get_mut(&id).expect("replica should exist").running = None;
-            self.seats[&id].disk.survive_kill();
+    pub(super) fn restart_corrupted(&mut self) {
+        if let Some(DataLoss::Corrupted(id, _)) = self.data_loss {
+            self.hosts.get_mut(&id).expect("replica should exist").running = None;
+            self.hosts[&id].disk.survive_kill();
             self.start(id);
         }
     }
@@ -167,23 +167,23 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let rotten = self.data_loss.take();
         self.data_loss = Some(DataLoss::Lost(id));
         let is_in =
-            |dir| matches!(&rotten, Some(DataLoss::Rotten(_, path)) if path.starts_with(dir));
+            |dir| matches!(&rotten, Some(DataLoss::Corrupted(_, path)) if path.starts_with(dir));
         let has_state = is_in(LOG_DIR);
         let has_log = !has_state || is_in(SNAPSHOTS_DIR);
-        if let Some(DataLoss::Rotten(_, path)) = rotten
+        if let Some(DataLoss::Corrupted(_, path)) = rotten
             && !error.contains(&*self.known_as(id, &path).to_string_lossy())
         {
             let text = format!("the error of replica {id} does not name the corrupted file {}: {error}", path.display());
             self.violate("corruption reporting", text);
         }
         self.reach("corruption detected");
-        self.say(format!("{id} cannot start because of corruption: {error}"));
-        let seat = self.seats.get_mut(&id).expect("replica should exist");
+        self.log_event(format!("{id} cannot start because of corruption: {error}"));
+        let seat = self.hosts.get_mut(&id).expect("replica should exist");
         seat.running = None;
         seat.is_gone = true;
         match seat.setup.heals {
             true => self.found_damage(id, has_log, has_state),
-            false => self.at(MILLI, Due::Operate),
+            false => self.at(MILLI, SimEvent::Operate),
         }
     }
 
@@ -191,7 +191,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// directory. A received snapshot is renamed when it is installed, so its final name is
     /// reported.
     fn known_as<'p>(&self, id: u64, path: &'p Path) -> &'p Path {
-        let is_gone = !self.seats[&id].disk.paths().iter().any(|existing| existing == path);
+        let is_gone = !self.hosts[&id].disk.paths().iter().any(|existing| existing == path);
         match path.extension().and_then(OsStr::to_str) {
             Some("snapshot") if is_gone => path.parent().unwrap_or(path),
             Some("part") => Path::new("snapshot"),
@@ -204,7 +204,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let is_busy = !self.changes.is_empty() || members.is_empty();
         match self.data_loss {
-            None | Some(DataLoss::Rotten(..) | DataLoss::Healing(_)) => return,
+            None | Some(DataLoss::Corrupted(..) | DataLoss::Healing(_)) => return,
             Some(DataLoss::Damaged(id, _)) => self.ask_for_renewal(id),
             Some(DataLoss::Stateless(id, has_state)) => self.fetch_state(id, has_state),
             _ if is_busy => {}
@@ -212,7 +212,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.change(id, vec![Change::Remove(ReplicaId(id))]);
             }
             Some(DataLoss::Lost(id)) => {
-                let seat = self.seats.get_mut(&id).expect("replica should exist");
+                let seat = self.hosts.get_mut(&id).expect("replica should exist");
                 (seat.running, seat.is_gone) = (None, true);
                 let is_witness = seat.setup.is_witness;
                 // A replica is added at the original address of its ID, which another replica may
@@ -224,20 +224,20 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.data_loss = Some(DataLoss::Replaced(new));
             }
             Some(DataLoss::Replaced(new)) if members.contains(&new) => {
-                self.look_at_replacement(new)
+                self.poll_replacement(new)
             }
             Some(DataLoss::Replaced(new)) => self.change(new, vec![self.joining(new)]),
         }
         let after = self.random.between(50 * MILLI, 300 * MILLI);
-        self.at(after, Due::Operate);
+        self.at(after, SimEvent::Operate);
     }
 
     /// Checks whether the replacement is complete. A delayed message may have bound the old data
     /// directory again, in which case a replica without self-healing is replaced once more.
-    fn look_at_replacement(&mut self, new: u64) {
+    fn poll_replacement(&mut self, new: u64) {
         let member = self.checks.members().member(ReplicaId(new));
         match member.and_then(|member| member.directory_id) {
-            Some(bound_to) if bound_to == self.seats[&new].setup.bootstrap.directory_id => {
+            Some(bound_to) if bound_to == self.hosts[&new].setup.bootstrap.directory_id => {
                 self.reach("lost replica replaced");
                 self.data_loss = None;
             }
@@ -252,7 +252,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.reach("replica ID reused");
         self.give_new_directory(id, SimDisk::default());
         let bootstrap = &mut self
-            .seats
+            .hosts
             .get_mut(&id)
             .expect("replica should exist")
             .setup
@@ -266,7 +266,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns the change that adds this replica as a voter.
     pub(super) fn joining(&self, id: u64) -> Change {
         Change::Add(Member {
-            witness: self.seats[&id].setup.is_witness,
+            witness: self.hosts[&id].setup.is_witness,
             ..Member::voter(id, address(id))
         })
     }

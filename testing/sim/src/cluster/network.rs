@@ -13,7 +13,7 @@ use little_raft_engine::{Answer, ChangeRequest, EngineInput, check_expected, may
 use little_raft_net::{Addresses, Answered, Report};
 
 use super::fault::Fault;
-use super::world::{Due, World, address};
+use super::world::{SimEvent, World, address};
 use crate::clock::MILLI;
 
 /// Faults that can remove a member permanently.
@@ -22,7 +22,7 @@ const DESTRUCTIVE: [Fault; 4] = [Fault::Members, Fault::Wipe, Fault::Rot, Fault:
 /// The address of each replica, and the addresses that it has for its peers.
 #[derive(Default)]
 pub(super) struct Network {
-    homes: BTreeMap<u64, Home>,
+    homes: BTreeMap<u64, Endpoint>,
     /// The open connections, each with the address that was dialed.
     connections: BTreeMap<(u64, u64), String>,
     /// The number of new addresses assigned by moves.
@@ -30,7 +30,7 @@ pub(super) struct Network {
 }
 
 #[derive(Default)]
-struct Home {
+struct Endpoint {
     address: String,
     known: Addresses,
 }
@@ -43,10 +43,10 @@ pub(super) struct Joining {
 }
 
 impl Network {
-    fn home(&mut self, id: u64) -> &mut Home {
-        let home = || Home {
+    fn home(&mut self, id: u64) -> &mut Endpoint {
+        let home = || Endpoint {
             address: address(id),
-            ..Home::default()
+            ..Endpoint::default()
         };
         self.homes.entry(id).or_insert_with(home)
     }
@@ -58,13 +58,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn runs(&self, id: u64) -> bool {
-        let seat = self.seats.get(&id);
+        let seat = self.hosts.get(&id);
         seat.is_some_and(|seat| seat.running.is_some())
     }
 
     /// Resets the connections and known addresses of a restarted replica, and reports its own
     /// address to it.
-    pub(super) fn settle_in(&mut self, id: u64) {
+    pub(super) fn reset_addresses(&mut self, id: u64) {
         if !self.has_addresses() {
             return;
         }
@@ -117,7 +117,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Adopts the addresses in the membership, closes connections to outdated addresses, and
     /// returns the member IDs.
     fn look_up_members(&mut self, from: u64) -> Vec<u64> {
-        let Some(running) = self.seats.get(&from).and_then(|seat| seat.running.as_ref()) else {
+        let Some(running) = self.hosts.get(&from).and_then(|seat| seat.running.as_ref()) else {
             return Vec::new();
         };
         let members = &running.membership().members;
@@ -177,7 +177,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn greet(&mut self, from: u64, to: u64) {
         let report = Report {
             replica: ReplicaId(from),
-            boot: self.seats[&from].start,
+            boot: self.hosts[&from].start,
             address: self.network.home(from).address.clone(),
         };
         self.network.home(to).known.hear(report);
@@ -202,7 +202,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let running = members
             .iter()
-            .filter_map(|id| self.seats[id].running.as_ref());
+            .filter_map(|id| self.hosts[id].running.as_ref());
         let mut recorded = running.flat_map(|running| &running.membership().members);
         let misplaced = recorded.find(|member| {
             let home = self.network.homes.get(&member.id.0);
@@ -225,7 +225,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns whether all members are running and have the same durable membership.
     fn know_each_other(&self, members: &[u64]) -> bool {
         let version = |id: &u64| {
-            let raft = self.seats[id].running.as_ref()?.raft();
+            let raft = self.hosts[id].running.as_ref()?.raft();
             let settled = raft.settled_membership()?;
             // A promotion is still pending, and the learner may replace the only member that does
             // not move.
@@ -282,7 +282,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         let is_witness = self.draws_witness();
-        let new = self.seats.keys().last().expect("at least one replica should exist") + 1;
+        let new = self.hosts.keys().last().expect("at least one replica should exist") + 1;
         self.seat(new, Vec::new(), is_witness);
         self.ask_to_join(new, asked);
     }
@@ -305,7 +305,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Starts the replicas that were accepted, and retries failed join requests as an operator
     /// would.
-    pub(super) fn look_at_joins(&mut self) {
+    pub(super) fn poll_joins(&mut self) {
         let all = std::mem::take(&mut self.joins).into_iter();
         let (ended, open): (Vec<_>, Vec<_>) = all.partition(|join| join.pending.is_ready());
         self.joins = open;
@@ -324,11 +324,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     fn accept(&mut self, id: u64) {
         self.reach("replica joined through a member");
-        self.at(MILLI, Due::Start(id));
+        self.at(MILLI, SimEvent::Start(id));
     }
 
     fn is_expected(&self, id: u64, asked: u64) -> bool {
-        let running = self.seats[&asked].running.as_ref();
+        let running = self.hosts[&asked].running.as_ref();
         let members = running.map(|running| &running.membership().members[..]);
         let Change::Add(newcomer) = self.joining(id) else {
             return false;
@@ -339,9 +339,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn ask_again(&mut self, id: u64) {
         let members = self.members();
         let running: Vec<u64> = self.running().filter(|other| members.contains(other)).collect();
-        if self.data_loss.is_some() || running.is_empty() || !self.is_rough {
+        if self.data_loss.is_some() || running.is_empty() || !self.injects_faults {
             // The operator stops retrying. A member that never starts would be removed manually.
-            return self.at(MILLI, Due::Start(id));
+            return self.at(MILLI, SimEvent::Start(id));
         }
         let asked = self.random.pick(&running);
         self.ask_to_join(id, asked);

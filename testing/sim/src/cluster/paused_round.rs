@@ -9,7 +9,7 @@ use little_raft::raw::RawStateMachine;
 use little_raft_core::message::Body;
 
 use super::fault::Fault;
-use super::world::{Due, World};
+use super::world::{SimEvent, World};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Occasionally pauses this replica if `sends` starts a read confirmation round.
@@ -19,20 +19,20 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             _ => None,
         });
         let round = rounds.max().unwrap_or(0);
-        let seat = self.seats.get_mut(&id).expect("replica should be running");
+        let seat = self.hosts.get_mut(&id).expect("replica should be running");
         let begins = round > seat.read_round;
         seat.read_round = seat.read_round.max(round);
-        let may_be = self.is_rough && self.faults.allows(Fault::Pause);
+        let may_be = self.injects_faults && self.faults.allows(Fault::Pause);
         if !begins || !may_be || !self.random.chance(10) {
             return;
         }
-        self.say(format!("{id} is paused during a read confirmation round"));
+        self.log_event(format!("{id} is paused during a read confirmation round"));
         self.standstill(id).is_paused = true;
         let timeout = self.election_nanos();
         let end = self.random.between(3, 6) * timeout;
-        self.at(end, Due::Repair(id));
-        self.at(end - timeout, Due::ReadOn(id, self.now + end));
-        self.at(end - 1, Due::EndOfPause(id));
+        self.at(end, SimEvent::Repair(id));
+        self.at(end - timeout, SimEvent::ReadOn(id, self.now + end));
+        self.at(end - 1, SimEvent::EndOfPause(id));
     }
 
     /// Records a coverage point if another leader committed entries during the pause.

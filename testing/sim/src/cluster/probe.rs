@@ -11,7 +11,7 @@ use little_raft_core::Codec;
 use little_raft_engine::raw::Kind;
 
 use super::disk::SimDisk;
-use super::ledger::{Applied, Life, SharedLedger};
+use super::ledger::{Applied, Incarnation, SharedLedger};
 use super::stored::Stored;
 
 /// The length of the unique tag that prefixes each command. The user's state machine does not see
@@ -22,7 +22,7 @@ pub(super) struct Probe<M> {
     machine: M,
     /// The highest version that the simulated binary supports.
     version: u32,
-    life: Life,
+    incarnation: Incarnation,
     ledger: SharedLedger,
     is_restored: bool,
     /// The on-disk state, if the state is persisted.
@@ -30,11 +30,11 @@ pub(super) struct Probe<M> {
 }
 
 impl<M: RawStateMachine> Probe<M> {
-    pub(super) fn new(machine: M, version: u32, life: Life, ledger: SharedLedger) -> Self {
+    pub(super) fn new(machine: M, version: u32, incarnation: Incarnation, ledger: SharedLedger) -> Self {
         Self {
             machine,
             version,
-            life,
+            incarnation,
             ledger,
             is_restored: false,
             kept: None,
@@ -73,12 +73,12 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
         let (place, term) = (context.index, context.term);
         if std::mem::take(&mut self.is_restored) {
             let digest = self.machine.digest();
-            self.ledger.open().compare(self.life, place, digest);
+            self.ledger.open().compare(self.incarnation, place, digest);
         }
         let tag = u64::from_le_bytes(*tagged.first_chunk().expect("command should start with a tag"));
         self.ledger
             .open()
-            .check_version(self.life, self.version, tag, context);
+            .check_version(self.incarnation, self.version, tag, context);
         let command = tagged.slice(TAG_BYTES..);
         let response = self
             .machine
@@ -90,7 +90,7 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
             command,
             response: format!("{response:?}"),
             digest: self.machine.digest(),
-            by: self.life,
+            by: self.incarnation,
         };
         self.ledger.open().record(place, applied);
         Ok(response)

@@ -26,15 +26,15 @@ pub(super) struct Read {
     pending: Pending<u64, ReadError>,
 }
 
-struct Look(Answer<u64, ReadError>);
+struct AppliedIndexRead(Answer<u64, ReadError>);
 
 /// Creates a read that returns the applied index it observes.
 pub(super) fn look<M>() -> (Pending<u64, ReadError>, Box<dyn ReadTask<Probe<M>>>) {
     let (answer, pending) = Answer::new();
-    (pending, Box::new(Look(answer)))
+    (pending, Box::new(AppliedIndexRead(answer)))
 }
 
-impl<M> ReadTask<Probe<M>> for Look {
+impl<M> ReadTask<Probe<M>> for AppliedIndexRead {
     fn run(self: Box<Self>, _: &Probe<M>, applied: u64) {
         self.0.send(Ok(applied));
     }
@@ -86,7 +86,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         // A leader's last contact starts at its election, which a slow disk may have delayed until
         // after the votes arrived.
         let campaign = 2 * self.election_nanos();
-        let Some(seat) = self.seats.get_mut(&id) else {
+        let Some(seat) = self.hosts.get_mut(&id) else {
             return;
         };
         let Some(running) = &mut seat.running else {

@@ -53,17 +53,17 @@ fn propose_until_it_stops(replica: &Replica<Histogram>) -> u64 {
 }
 
 #[test]
-fn what_was_acknowledged_is_there_after_each_power_cut() {
+fn acknowledged_commands_survive_power_failures() {
     let (mut random, disk) = (Random::new(1), SimDisk::default());
     disk.set_flush_time(FLUSH_TIME);
     let mut acknowledged = 0;
-    for life in 1..=50 {
+    for incarnation in 1..=50 {
         let replica = start(&disk);
         let count = |machine: &Histogram| machine.0.get(&0).copied().unwrap_or(0);
         let there = replica.read(count).wait().expect("single replica should serve reads");
         assert!(
             there >= acknowledged,
-            "incarnation {life} has only {there} of {acknowledged} commands"
+            "incarnation {incarnation} has only {there} of {acknowledged} commands"
         );
         disk.fail_after(random.below(200), Failure::Power);
         acknowledged = acknowledged.max(propose_until_it_stops(&replica));

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_printed_run_is_the_one_that_is_repeated() {
+    fn run_encoding_round_trips() {
         let mut options = Options {
             replicas: Some((3, 5)),
             faults: "kill,all-lose-power".parse().expect("fault names should be valid"),
@@ -76,13 +76,13 @@ mod tests {
     }
 
     #[test]
-    fn a_test_is_repeated_by_its_name() {
+    fn command_names_the_current_test() {
         let command = command(7, &Options::default());
         assert!(
             command.starts_with("LITTLE_RAFT_REPEAT=7:12000:0:0:"),
             "{command}"
         );
-        let test = "cluster::repeat::tests::a_test_is_repeated_by_its_name -- --exact --nocapture";
+        let test = "cluster::repeat::tests::command_names_the_current_test -- --exact --nocapture";
         assert!(command.ends_with(test), "{command}");
     }
 }

@@ -14,21 +14,21 @@ use little_raft::error::StopReason;
 use little_raft::internals::{Campaign, WalStorage};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::{Event, RaftEvent, State};
-use little_raft::storage::{Base, Identity, SnapshotFiles, Storage, Write};
+use little_raft::storage::{SnapshotMeta, Identity, SnapshotFiles, Storage, Write};
 use little_raft_core::message::SnapshotOutcome;
 use little_raft_core::{Config, Entry, Input, Now};
 use little_raft_engine::storage::save;
 use little_raft_engine::{
-    Applier, ApplierConfig, ApplyWork, Begun, Engine, EngineConfig, EngineInput, FileWork, Files,
-    FullSnapshot, Job, Label, LogWork, LogWriter, Opening, PieceReader, ReadTask, Reading,
-    Recording, Source, SourceWanted, StoredPiece,
+    Applier, ApplierConfig, ApplyWork, ReplicaParts, Engine, EngineConfig, EngineInput, FileWork, Files,
+    FullSnapshot, Job, SnapshotLabel, LogWork, LogWriter, Opening, ChunkReader, ReadTask, Reading,
+    Recording, Source, SourceRequest, StoredChunk,
 };
 use little_raft_tools::record::player::Player;
 use little_raft_wal::Options;
 
-use super::checks::{Durable, Watched};
+use super::checks::{Durable, RecordingStorage};
 use super::disk::{Failure, SimDisk};
-use super::duties::OnDuty;
+use super::leader_tasks::RunningTasks;
 use super::fault::Fault;
 use super::progress::Progress;
 use crate::random::Random;
@@ -75,7 +75,7 @@ impl Setup {
             tail_bytes: self.tail_bytes,
         };
         let storage = WalStorage::on(Arc::new(disk.clone()), "replica", options);
-        Box::new(Watched {
+        Box::new(RecordingStorage {
             storage: storage.without_threads(),
             durable: durable.clone(),
         })
@@ -105,7 +105,7 @@ pub(super) struct Replica<M: RawStateMachine> {
     /// Whether all reads are held back in `late_reads`.
     delays_reads: bool,
     to_apply: VecDeque<ApplyWork<M>>,
-    saving: Option<(Base, FullSnapshot<M::Snapshot>)>,
+    saving: Option<(SnapshotMeta, FullSnapshot<M::Snapshot>)>,
     /// The snapshots being sent to followers.
     readers: Vec<(ReplicaId, Reader)>,
     /// The sender of the latest snapshot chunk.
@@ -116,14 +116,14 @@ pub(super) struct Replica<M: RawStateMachine> {
     /// The applied index that was last reported to the engine.
     reported: Option<u64>,
     /// The background tasks that the replica runs as leader.
-    pub(super) on_duty: Option<OnDuty<M>>,
+    pub(super) on_duty: Option<RunningTasks<M>>,
     /// Replays the flight recording to verify that it matches the core's behavior.
     player: Player,
 }
 
 /// A snapshot being sent to a follower.
 struct Reader {
-    label: Label,
+    label: SnapshotLabel,
     stream: Bytes,
     /// The offsets of the chunks that the engine has requested.
     wanted: Receiver<u64>,
@@ -153,7 +153,7 @@ struct Read {
 
 /// The output of one work item.
 #[derive(Default)]
-pub(super) struct Came {
+pub(super) struct StepOutput {
     pub(super) messages: Vec<Message>,
     pub(super) write: Option<Write>,
     /// The next part of the flight recording.
@@ -186,7 +186,7 @@ impl<M: RawStateMachine> Replica<M> {
             .map_err(|error| error.to_string())?;
         let config = config(Config::new(opening.identity()));
         let begun = opening.begin(machine, config, setup.engine, setup.applier, now);
-        let Begun {
+        let ReplicaParts {
             mut engine,
             log,
             files,
@@ -251,7 +251,7 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Returns a complete snapshot for a member that has lost its state.
-    pub(super) fn snapshot_for(&self, wanted: SourceWanted) -> Option<(Base, Vec<u8>)> {
+    pub(super) fn snapshot_for(&self, wanted: SourceRequest) -> Option<(SnapshotMeta, Vec<u8>)> {
         let (mut source, mut stream) = (self.applier.source(wanted)?, Vec::new());
         source.write_from(0, &mut stream).ok()?;
         Some((source.label().base().clone(), stream))
@@ -298,7 +298,7 @@ impl<M: RawStateMachine> Replica<M> {
         part: Part,
         now: Now,
         random: &mut Random,
-    ) -> Result<Came, String> {
+    ) -> Result<StepOutput, String> {
         match part {
             Part::Core => return Ok(self.run_core(now)),
             Part::Log => return self.run_log(random),
@@ -314,11 +314,11 @@ impl<M: RawStateMachine> Replica<M> {
             Part::Saver => self.run_saver(),
             Part::Sender => self.read_pieces(),
         }
-        Ok(Came::default())
+        Ok(StepOutput::default())
     }
 
     /// Runs the engine as the real runtime does: inputs first, then timers, then outputs.
-    fn run_core(&mut self, now: Now) -> Came {
+    fn run_core(&mut self, now: Now) -> StepOutput {
         let election_before = self.engine.raft().config().timing.election;
         for event in mem::take(&mut self.inbox) {
             self.engine.step(now, event);
@@ -331,7 +331,7 @@ impl<M: RawStateMachine> Replica<M> {
             let played = self.player.play(bytes, part.begins_piece, &mut |_, _| {});
             assert!(played.is_ok(), "replay diverged from the flight recording");
         }
-        let mut came = Came {
+        let mut output = StepOutput {
             messages: outputs
                 .messages
                 .into_iter()
@@ -340,7 +340,7 @@ impl<M: RawStateMachine> Replica<M> {
             write: outputs.write.as_ref().map(|work| work.write.clone()),
             stop: outputs.stop,
             record: outputs.record,
-            ..Came::default()
+            ..StepOutput::default()
         };
         let election = self
             .engine
@@ -349,7 +349,7 @@ impl<M: RawStateMachine> Replica<M> {
             .timing
             .election
             .min(election_before);
-        came.deserted = outputs.events.iter().find_map(|event| match event {
+        output.deserted = outputs.events.iter().find_map(|event| match event {
             Event::Raft(RaftEvent::Campaigns(Campaign::Silence(leader, time)))
                 if *time < election =>
             {
@@ -357,7 +357,7 @@ impl<M: RawStateMachine> Replica<M> {
             }
             _ => None,
         });
-        came.reached = self.end_late_reads(&outputs.files);
+        output.reached = self.end_late_reads(&outputs.files);
         self.writes.extend(outputs.write);
         let installs = outputs
             .apply
@@ -368,7 +368,7 @@ impl<M: RawStateMachine> Replica<M> {
         self.to_apply.extend(outputs.apply);
         outputs.ended.wake_all();
         self.readers.retain_mut(|(_, reader)| reader.is_needed());
-        came
+        output
     }
 
     /// Reads the snapshot chunks that the engine has requested.
@@ -387,19 +387,19 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Completes a log read. The log may have changed since the read started.
-    fn end_read(&mut self, read: Read) -> Came {
-        let mut came = Came::default();
+    fn end_read(&mut self, read: Read) -> StepOutput {
+        let mut output = StepOutput::default();
         let raft = self.engine.raft();
         if raft.term() > read.term || self.delays_reads {
             self.late_reads.insert(read.to, read);
-            return came;
+            return output;
         }
         let is_in_log = |entry: &Entry| raft.term_at(entry.position.index) == Some(entry.position.term);
         if raft.state() == State::Leader && !read.entries.iter().all(is_in_log) {
-            came.noted = Some("fetched entries no longer in the log");
+            output.noted = Some("fetched entries no longer in the log");
         }
         self.give(EngineInput::Raft(Input::Fetched(read.to, read.entries)));
-        came
+        output
     }
 
     /// Completes each delayed read whose entries are requested again, and returns any coverage
@@ -427,7 +427,7 @@ impl<M: RawStateMachine> Replica<M> {
         reached
     }
 
-    fn run_store(&mut self, work: FileWork) -> Came {
+    fn run_store(&mut self, work: FileWork) -> StepOutput {
         let is_question = match &work {
             FileWork::Piece(_, piece) => piece.data.is_empty() && !piece.done,
             FileWork::Fetch(fetch) => {
@@ -440,23 +440,23 @@ impl<M: RawStateMachine> Replica<M> {
                         entries,
                     });
                 }
-                return Came::default();
+                return StepOutput::default();
             }
         };
         let input = self.files.run(work);
-        let mut came = Came::default();
-        if let EngineInput::PieceStored(StoredPiece { from, reply, .. }) = &input {
+        let mut output = StepOutput::default();
+        if let EngineInput::ChunkStored(StoredChunk { from, reply, .. }) = &input {
             if let (true, SnapshotOutcome::Stored(length)) = (is_question, reply.outcome) {
-                came.reached = Some(begun(length, self.received_from, *from));
-                came.begins_snapshot = true;
+                output.reached = Some(begun(length, self.received_from, *from));
+                output.begins_snapshot = true;
             }
             self.received_from = Some(*from);
         }
         self.give(input);
-        came
+        output
     }
 
-    fn run_log(&mut self, random: &mut Random) -> Result<Came, String> {
+    fn run_log(&mut self, random: &mut Random) -> Result<StepOutput, String> {
         // The last writes may have arrived during the sync, so they wait for the next one.
         let waiting = self.writes.len() as u64;
         let later = self
@@ -470,11 +470,11 @@ impl<M: RawStateMachine> Replica<M> {
         if random.chance(50) {
             self.log.maintain().map_err(|error| error.to_string())?;
         }
-        Ok(Came {
+        Ok(StepOutput {
             messages: Vec::from_iter(outcome.acknowledgement.map(|reply| *reply)),
             noted,
             reached: self.is_full.then_some("write blocked by a full disk"),
-            ..Came::default()
+            ..StepOutput::default()
         })
     }
 
@@ -527,7 +527,7 @@ impl<M: RawStateMachine> Replica<M> {
             next: None,
         };
         self.readers.push((to, reader));
-        Ok(Reading::Found(PieceReader { label, offsets }))
+        Ok(Reading::Found(ChunkReader { label, offsets }))
     }
 
     fn run_saver(&mut self) {
@@ -561,8 +561,8 @@ impl<M: RawStateMachine> Replica<M> {
         let parts = [Part::Log, Part::Applier, Part::Store, Part::Saver];
         let busy: Vec<Part> = parts.into_iter().filter(|part| self.has_work(*part)).collect();
         if !busy.is_empty() {
-            let nobody_hears_of_it = self.run(random.pick(&busy), Now::default(), random);
-            drop(nobody_hears_of_it);
+            let discarded = self.run(random.pick(&busy), Now::default(), random);
+            drop(discarded);
         }
         // Prevent the state machine from writing when it is dropped.
         disk.fail_after(0, Failure::Power);

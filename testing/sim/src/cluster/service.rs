@@ -17,7 +17,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Submits commands to the members of a settled cluster. All must be applied, because no fault
     /// is active.
     pub(super) fn serve_all(&mut self) -> Result<(), Violation> {
-        let is_full = |id: &u64| !self.seats[id].setup.is_witness;
+        let is_full = |id: &u64| !self.hosts[id].setup.is_witness;
         let members: Vec<u64> = self.members().into_iter().filter(is_full).collect();
         if members.is_empty() {
             return Ok(());
@@ -32,7 +32,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.pass(2 * SECOND)?;
         let now = self.clients.counts;
         let applied = now.applied - before.applied;
-        // A few concurrent commands can reach a low limit on uncommitted bytes. `look_at_errors`
+        // A few concurrent commands can reach a low limit on uncommitted bytes. `check_errors`
         // checks that the limit is low in this run.
         let busy = (now.busy - before.busy).min(COMMANDS / 4);
         if applied + busy < COMMANDS {
@@ -49,7 +49,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Makes all wall clocks jump and transfers leadership. Entry timestamps must only adjust
     /// gradually.
-    pub(super) fn keep_the_time(&mut self) -> Result<(), Violation> {
+    pub(super) fn check_clock_jumps(&mut self) -> Result<(), Violation> {
         let Some(leader) = self
             .leader()
             .filter(|_| self.faults.allows(Fault::WallClock))
@@ -60,7 +60,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.ask_for_command(leader);
         self.pass(100 * MILLI)?;
         let earlier = self.checks.newest_time();
-        for seat in self.seats.values_mut() {
+        for seat in self.hosts.values_mut() {
             seat.wall_offset = self.random.below(2 * HOUR);
         }
         self.hand_over(leader);

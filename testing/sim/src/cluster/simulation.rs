@@ -9,9 +9,9 @@ use std::sync::Arc;
 use little_raft::raw::RawStateMachine;
 
 use super::disk::SimDisk;
-use super::duties::{Duties, Finder};
+use super::leader_tasks::{LeaderTasks, TaskFactory};
 use super::fault::{Fault, Faults};
-use super::reached::coverage;
+use super::coverage_points::coverage;
 use super::repeat;
 use super::world::World;
 use super::{Chance, Failed, Passed};
@@ -67,7 +67,7 @@ pub struct Simulation<'a, M> {
     pub options: Options,
     make: Box<dyn Fn(&SimDisk) -> io::Result<M> + 'a>,
     workload: Box<dyn FnMut(&mut Random) -> Vec<u8> + 'a>,
-    finder: Option<Finder<M>>,
+    finder: Option<TaskFactory<M>>,
 }
 
 impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
@@ -95,9 +95,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
 
     /// Adds background tasks, which `find` creates from each leader's state machine. A run fails if
     /// any task is unfinished at the end.
-    pub fn with_duties(
+    pub fn with_leader_tasks(
         mut self,
-        find: impl Fn(&M) -> Box<dyn Duties> + Send + Sync + 'static,
+        find: impl Fn(&M) -> Box<dyn LeaderTasks> + Send + Sync + 'static,
     ) -> Self {
         self.finder = Some(Arc::new(find));
         self
@@ -134,7 +134,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
             world.run(self.options.rough_ms * MILLI)
         }));
         let ended = ended.unwrap_or_else(|panic| {
-            Err(world.told(Violation {
+            Err(world.with_context(Violation {
                 invariant: "no panic",
                 what: text_of(&*panic),
             }))

@@ -8,17 +8,17 @@ use little_raft::cluster::{Member, Membership, Role};
 use little_raft::raw::RawStateMachine;
 
 use super::fault::Fault;
-use super::world::{Due, World};
+use super::world::{SimEvent, World};
 use crate::clock::{MILLI, SECOND};
 use crate::random::Random;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Schedules a partition if this leader has started a joint membership change.
-    pub(super) fn endanger_change(&mut self, leader: u64) {
-        if !self.is_rough || !self.faults.allows(Fault::TornChange) {
+    pub(super) fn schedule_change_partition(&mut self, leader: u64) {
+        if !self.injects_faults || !self.faults.allows(Fault::TornChange) {
             return;
         }
-        let running = self.seats[&leader].running.as_ref();
+        let running = self.hosts[&leader].running.as_ref();
         let members = running.map(|replica| replica.membership());
         let joint = members.filter(|membership| membership.is_joint() && membership.version > self.endangered_change);
         let Some(version) = joint.map(|joint| joint.version) else {
@@ -27,31 +27,31 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.endangered_change = version;
         let most = self.random.pick(&[MILLI, 5 * MILLI, 20 * MILLI]);
         let after = self.random.below(most);
-        self.at(after, Due::TearChange(leader));
+        self.at(after, SimEvent::TearChange(leader));
     }
 
     /// Partitions the cluster if the change is still in progress.
     pub(super) fn tear_change(&mut self, leader: u64) {
-        let running = self.seats[&leader].running.as_ref();
+        let running = self.hosts[&leader].running.as_ref();
         let raft = running.map(|replica| replica.raft());
-        let Some(raft) = raft.filter(|raft| self.is_rough && raft.settled_membership().is_none())
+        let Some(raft) = raft.filter(|raft| self.injects_faults && raft.settled_membership().is_none())
         else {
             return;
         };
         let (members, committed) = (raft.membership().clone(), raft.committed());
         let ours = side_of(leader, &members, &mut self.random);
         self.reach(Fault::TornChange.name());
-        self.say(format!(
+        self.log_event(format!(
             "{ours:?} are partitioned from the others during a membership change"
         ));
         let after = self.random.between(50 * MILLI, 3 * SECOND);
         self.part(&ours, after);
-        self.at(after - 1, Due::EndOfTear(leader, committed));
+        self.at(after - 1, SimEvent::EndOfTear(leader, committed));
     }
 
     /// Records a coverage point if the other side committed entries during the partition.
     pub(super) fn end_of_tear(&mut self, leader: u64, committed: u64) {
-        let running = self.seats[&leader].running.as_ref();
+        let running = self.hosts[&leader].running.as_ref();
         let ours = running.map_or(committed, |replica| replica.raft().committed());
         if ours == committed && self.checks.committed() > committed {
             self.reach("other partition committed during membership change");

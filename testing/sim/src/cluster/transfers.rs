@@ -8,7 +8,7 @@ use little_raft::error::TransferError;
 use little_raft::raw::RawStateMachine;
 use little_raft_engine::{Answer, EngineInput, TransferRequest};
 
-use super::world::{Due, World};
+use super::world::{SimEvent, World};
 use crate::clock::MILLI;
 
 /// A pending leadership transfer, with the replica that it was requested on.
@@ -31,7 +31,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks all completed transfers. The reported successor must be a different replica that has
     /// actually been leader.
-    pub(super) fn look_at_handovers(&mut self) {
+    pub(super) fn poll_transfers(&mut self) {
         let all = std::mem::take(&mut self.handovers).into_iter();
         let (ended, open): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
         self.handovers = open;
@@ -49,25 +49,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Starts a graceful shutdown. A leader first transfers leadership and waits for its successor.
     pub(super) fn begin_to_stop(&mut self, id: u64) {
         let mut after = 0;
-        if self.says_to_lead(id) {
+        if self.claims_leadership(id) {
             self.hand_over(id);
             after = self.random.below(500 * MILLI);
         }
-        let start = self.seats[&id].start;
-        self.at(after, Due::Stop(id, start));
+        let start = self.hosts[&id].start;
+        self.at(after, SimEvent::Stop(id, start));
     }
 
     pub(super) fn stop(&mut self, id: u64, start: u64) {
-        let seat = self.seats.get_mut(&id).expect("replica should exist");
+        let seat = self.hosts.get_mut(&id).expect("replica should exist");
         let running = seat.running.take_if(|_| seat.start == start);
         let Some(running) = running else { return };
         match running.stop() {
             Ok(()) => {
                 self.reach("graceful shutdown completed");
-                self.seats[&id].disk.survive_kill();
+                self.hosts[&id].disk.survive_kill();
                 self.down(id);
             }
-            Err(error) => self.broke(id, &error),
+            Err(error) => self.handle_error(id, &error),
         }
     }
 }

@@ -10,16 +10,16 @@ use little_raft::raw::RawStateMachine;
 use little_raft_core::Now;
 
 use super::checks::Durable;
-use super::either::Either;
+use super::any_replica::AnyReplica;
 use super::fault::Fault;
 use super::replica::Part;
-use super::world::{Due, World, time};
+use super::world::{SimEvent, World, time};
 use crate::clock::{Clock, MILLI, SECOND};
 use crate::report::Violation;
 
 /// A replica that runs on a cloned disk.
 pub(super) struct Twin<M: RawStateMachine<Response: Debug>> {
-    running: Either<M>,
+    running: AnyReplica<M>,
     clock: Clock,
     until: u64,
 }
@@ -34,7 +34,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.random.next(),
             self.now + self.random.between(SECOND, 5 * SECOND),
         );
-        let seat = &self.seats[&id];
+        let seat = &self.hosts[&id];
         let (disk, clock) = (seat.disk.copy(), seat.clock);
         let now = time(self.now, seat);
         let Ok(running) = self.open(id, seed, &disk, &Durable::default(), now) else {
@@ -46,7 +46,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             clock,
             until,
         });
-        self.at(MILLI, Due::Twin);
+        self.at(MILLI, SimEvent::Twin);
         if self.data_loss.is_none() && !self.may_lose_contact() && self.random.chance(500) {
             self.let_copy_ask(id);
         }
@@ -81,7 +81,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Runs the clone's timers. It receives no messages, so it only sends vote requests.
     pub(super) fn run_twin(&mut self) {
-        let Some(twin) = self.twin.as_mut().filter(|_| self.is_rough) else {
+        let Some(twin) = self.twin.as_mut().filter(|_| self.injects_faults) else {
             self.twin = None;
             return;
         };
@@ -90,17 +90,17 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             wall: self.now,
         };
         twin.running.wake();
-        let came = twin.running.run(Part::Core, now, &mut self.random);
+        let output = twin.running.run(Part::Core, now, &mut self.random);
         let wake = twin.clock.reaches(twin.running.deadline());
         let is_over = wake > twin.until;
-        let messages = came.map(|came| came.messages).unwrap_or_default();
+        let messages = output.map(|output| output.messages).unwrap_or_default();
         if !messages.is_empty() {
             self.reach("clone requested votes");
         }
         messages.into_iter().for_each(|message| self.send(message));
         match is_over {
             true => self.twin = None,
-            false => self.at(wake.saturating_sub(self.now).max(MILLI), Due::Twin),
+            false => self.at(wake.saturating_sub(self.now).max(MILLI), SimEvent::Twin),
         }
     }
 }

@@ -10,8 +10,8 @@ use little_raft::Context;
 use little_raft::error::{StartError, StopReason};
 use little_raft::raw::RawStateMachine;
 
-use super::ledger::{Ledger, Life};
-use super::world::{Due, World};
+use super::ledger::{Ledger, Incarnation};
+use super::world::{SimEvent, World};
 use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
 
@@ -42,7 +42,7 @@ pub(super) struct Observed {
 
 impl Ledger {
     /// Checks that a binary may apply a command in this context.
-    pub(super) fn check_version(&mut self, by: Life, binary: u32, tag: u64, context: &Context) {
+    pub(super) fn check_version(&mut self, by: Incarnation, binary: u32, tag: u64, context: &Context) {
         let Context { index, version, .. } = *context;
         self.upgrade.version = self.upgrade.version.max(version);
         if version > binary {
@@ -59,7 +59,7 @@ impl Ledger {
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns the version that the replica's binary supports.
     pub(super) fn binary_version(&self, id: u64) -> u32 {
-        match (self.upgrades, self.seats[&id].binary.is_new) {
+        match (self.upgrades, self.hosts[&id].binary.is_new) {
             (false, _) => M::VERSION,
             (true, false) => OLD,
             (true, true) => NEW,
@@ -72,8 +72,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if !self.upgrades || self.holdout == Some(id) || self.ledger.open().last() == 0 {
             return;
         }
-        let is_new = !self.is_rough || self.random.chance(800);
-        let binary = &mut self.seats.get_mut(&id).expect("replica should exist").binary;
+        let is_new = !self.injects_faults || self.random.chance(800);
+        let binary = &mut self.hosts.get_mut(&id).expect("replica should exist").binary;
         binary.was_new |= is_new;
         if std::mem::replace(&mut binary.is_new, is_new) && !is_new {
             self.reach(ROLLED_BACK);
@@ -82,21 +82,21 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Restarts one old replica, and schedules the next step.
     pub(super) fn continue_upgrade(&mut self) {
-        if !self.upgrades || !self.is_rough {
+        if !self.upgrades || !self.injects_faults {
             return;
         }
         let old = self
             .running()
             .find(|id| self.is_outdated(*id) && self.holdout != Some(*id));
         if let Some(id) = old.filter(|_| self.ledger.open().last() > 0) {
-            self.stop(id, self.seats[&id].start);
+            self.stop(id, self.hosts[&id].start);
         }
         let after = self.random.between(100 * MILLI, 2 * SECOND);
-        self.at(after, Due::Upgrade);
+        self.at(after, SimEvent::Upgrade);
     }
 
     fn is_outdated(&self, id: u64) -> bool {
-        let seat = &self.seats[&id];
+        let seat = &self.hosts[&id];
         !seat.binary.is_new && !seat.setup.is_witness
     }
 
@@ -119,13 +119,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn lock_out(&mut self, id: u64) {
         self.reach(LOCKED_OUT);
         self.holdout.take_if(|holdout| *holdout == id);
-        self.say(format!("the binary of {id} is too old"));
-        let seat = &self.seats[&id];
+        self.log_event(format!("the binary of {id} is too old"));
+        let seat = &self.hosts[&id];
         if !seat.binary.was_new && !seat.setup.bootstrap.initial_members.is_empty() {
             let text = format!("the version increased, but replica {id} has never run the new binary");
             self.violate("version gating", text);
         }
-        self.seats[&id].disk.survive_kill();
+        self.hosts[&id].disk.survive_kill();
         self.down(id);
     }
 
@@ -141,7 +141,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         for id in old.into_iter().rev() {
             self.pass(2 * self.election_nanos())?;
             self.holdout.take_if(|holdout| *holdout == id);
-            self.stop(id, self.seats[&id].start);
+            self.stop(id, self.hosts[&id].start);
             self.settle()?;
         }
         self.holdout = None;

@@ -21,8 +21,8 @@ use super::checks::{Checks, Durable, Step};
 use super::clients::{Clients, sessions_max};
 use super::conditions::Change;
 use super::disk::SimDisk;
-use super::duties::Finder;
-use super::either::Either;
+use super::leader_tasks::TaskFactory;
+use super::any_replica::AnyReplica;
 use super::environment::{Environment, draw_timing};
 use super::fault::{Fault, Faults};
 use super::healing::Renewal;
@@ -32,7 +32,7 @@ use super::network::{Joining, Network};
 use super::probe::Probe;
 use super::replica::{Part, Setup};
 use super::simulation::Options;
-use super::standstill::Standstill;
+use super::stall::Stall;
 use super::transfers::Handover;
 use super::twin::Twin;
 use super::upgrade::Binary;
@@ -43,7 +43,7 @@ use crate::report::Violation;
 
 /// The time that the cluster has to recover after all faults are repaired.
 const RECOVERY_NANOS: u64 = 60 * SECOND;
-const SAY_LAST: usize = 60;
+const EVENTS_SHOWN: usize = 60;
 /// The maximum number of scheduled events. Only a message storm exceeds it.
 const DUE_MAX: usize = 50_000;
 /// The choices for the number of entries between snapshots.
@@ -52,7 +52,7 @@ const WITNESSES_SEED: u64 = 0x7769_746e_6573_7365;
 const ENVIRONMENT_SEED: u64 = 0x7765_6174_6865_7221;
 
 /// A scheduled event.
-pub(super) enum Due {
+pub(super) enum SimEvent {
     Run(u64, u64, Part),
     Wake(u64, u64),
     Arrive(Box<Message>),
@@ -76,7 +76,7 @@ pub(super) enum Due {
     /// A leader that was paused during a read confirmation round resumes.
     EndOfPause(u64),
     /// Each leader runs its background tasks.
-    Attend,
+    RunLeaderTasks,
     /// The next replica of a rolling upgrade restarts.
     Upgrade,
     /// The clone of a replica runs its timers.
@@ -88,13 +88,13 @@ pub(super) enum Due {
 }
 
 /// The host of a replica. Its disk outlives the replica's process.
-pub(super) struct Seat<M: RawStateMachine<Response: Debug>> {
+pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     pub(super) disk: SimDisk,
     /// The log that must be on its disk.
     pub(super) durable: Durable,
     pub(super) setup: Setup,
     pub(super) binary: Binary,
-    pub(super) running: Option<Either<M>>,
+    pub(super) running: Option<AnyReplica<M>>,
     /// The incarnation number. Events for earlier incarnations are ignored.
     pub(super) start: u64,
     pub(super) busy: BTreeSet<Part>,
@@ -107,22 +107,22 @@ pub(super) struct Seat<M: RawStateMachine<Response: Debug>> {
     pub(super) is_slow: bool,
     /// Whether messages to it are delayed.
     pub(super) is_far: bool,
-    pub(super) standstill: Standstill,
+    pub(super) standstill: Stall,
     pub(super) is_gone: bool,
     /// The arrival time of the last message.
     pub(super) heard: u64,
     /// The error with which the replica last stopped.
-    pub(super) last_words: String,
+    pub(super) last_error: String,
 }
 
 pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) now: u64,
     pub(super) count: u64,
-    pub(super) due: BTreeMap<(u64, u64), Due>,
+    pub(super) due: BTreeMap<(u64, u64), SimEvent>,
     pub(super) random: Random,
     pub(super) make: &'a dyn Fn(&SimDisk) -> io::Result<M>,
     pub(super) workload: &'a mut dyn FnMut(&mut Random) -> Vec<u8>,
-    pub(super) seats: BTreeMap<u64, Seat<M>>,
+    pub(super) hosts: BTreeMap<u64, Host<M>>,
     pub(super) initial_members: Vec<Member>,
     /// The ID of the cluster that new replicas join.
     pub(super) cluster: u64,
@@ -138,7 +138,7 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) network: Network,
     pub(super) handovers: Vec<Handover>,
     /// Creates the leaders' background tasks, if there are any.
-    pub(super) finder: Option<Finder<M>>,
+    pub(super) finder: Option<TaskFactory<M>>,
     /// The membership versions for which a conditional change has succeeded.
     pub(super) changed: BTreeSet<u64>,
     pub(super) last_change: u64,
@@ -149,7 +149,7 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) renewal: Option<Renewal>,
     pub(super) twin: Option<Twin<M>>,
     /// The replicas that received a forged removal notice.
-    pub(super) deceived: BTreeSet<u64>,
+    pub(super) got_forged_removal: BTreeSet<u64>,
     pub(super) leaders: BTreeMap<u64, u64>,
     /// The random number generator that selects witnesses, if the run has any.
     pub(super) witnesses: Option<Random>,
@@ -172,9 +172,9 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) strand_until: u64,
     /// The arrival time of the last message on each link, tracked after the fault phase.
     arrivals: BTreeMap<(u64, u64), u64>,
-    pub(super) is_rough: bool,
+    pub(super) injects_faults: bool,
     pub(super) journal: Journal,
-    pub(super) story: Vec<String>,
+    pub(super) recent_events: Vec<String>,
     pub(super) reached: BTreeMap<&'static str, u64>,
 }
 
@@ -215,7 +215,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             random,
             make,
             workload,
-            seats: BTreeMap::new(),
+            hosts: BTreeMap::new(),
             initial_members,
             faults,
             environment,
@@ -234,7 +234,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             data_loss: None,
             renewal: None,
             twin: None,
-            deceived: BTreeSet::new(),
+            got_forged_removal: BTreeSet::new(),
             leaders: BTreeMap::new(),
             witnesses,
             records: BTreeMap::new(),
@@ -248,9 +248,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             snapshot_entries,
             strand_until: 0,
             arrivals: BTreeMap::new(),
-            is_rough: true,
+            injects_faults: true,
             journal: Journal::new(options.trace),
-            story: Vec::new(),
+            recent_events: Vec::new(),
             reached: BTreeMap::new(),
         };
         for id in 1..=replicas {
@@ -269,17 +269,17 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         if self.leases.is_some() {
             self.reach("lease reads enabled");
         }
-        for id in self.seats.keys().copied().collect::<Vec<_>>() {
+        for id in self.hosts.keys().copied().collect::<Vec<_>>() {
             self.start(id);
         }
-        self.at(MILLI, Due::Ask);
-        self.at(50 * MILLI, Due::Fault);
-        self.attend();
+        self.at(MILLI, SimEvent::Ask);
+        self.at(50 * MILLI, SimEvent::Fault);
+        self.run_leader_tasks();
         self.continue_upgrade();
         while self.now < rough_nanos {
             self.step()?;
         }
-        self.is_rough = false;
+        self.injects_faults = false;
         self.repair_half()?;
         self.repair_all();
         self.settle()?;
@@ -288,28 +288,28 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.settle()?;
         self.finish_upgrade()?;
         self.serve_all()?;
-        self.keep_the_time()?;
+        self.check_clock_jumps()?;
         self.settle()?;
-        self.keep_the_leader()?;
+        self.check_leader_stability()?;
         self.settle()?;
-        self.lose_the_leader()?;
+        self.check_failover()?;
         self.settle()?;
         self.renew_while_one_is_away()?;
         self.settle()?;
         self.refuse_a_copy()?;
         self.settle()?;
-        self.replace_what_is_read()?;
+        self.overwrite_during_read()?;
         self.settle()?;
         self.read_with_half_a_quorum()?;
         self.settle()?;
         self.hang_a_disk()?;
-        self.start_rotten_again();
+        self.restart_corrupted();
         self.settle()?;
-        self.finish_duties()?;
+        self.finish_leader_tasks()?;
         self.settle()?;
         let applied = self.members_running().map(|running| running.applied());
         self.clients.check(applied.min().unwrap_or(0));
-        self.check_alike();
+        self.check_digests();
         self.check()?;
         self.leave_one_copy()
     }
@@ -344,81 +344,81 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         };
         self.note(&due);
         match due {
-            Due::Run(id, start, part) => self.run_part(id, start, part),
-            Due::Wake(id, start) => {
-                if let Some(seat) = self.seat_of(id, start) {
+            SimEvent::Run(id, start, part) => self.run_part(id, start, part),
+            SimEvent::Wake(id, start) => {
+                if let Some(seat) = self.host_of(id, start) {
                     seat.wake_at = u64::MAX;
                     self.wake(id);
                 }
             }
-            Due::Arrive(message) => {
+            SimEvent::Arrive(message) => {
                 let message = self.carried(&message);
                 let to = message.to.0;
-                let seat = self.seats.get_mut(&to);
+                let seat = self.hosts.get_mut(&to);
                 if let Some(seat) = seat.filter(|seat| seat.running.is_some()) {
                     seat.heard = self.now;
                     self.checks.arrives(self.now, &message);
                 }
                 self.give(to, EngineInput::message(message.into()));
             }
-            Due::Unreachable(id, peer) => {
+            SimEvent::Unreachable(id, peer) => {
                 let input = Input::Unreachable(ReplicaId(peer));
                 self.give(id, EngineInput::Raft(input));
             }
-            Due::Ask => self.ask(),
-            Due::Fault => self.next_fault(),
-            Due::Interrupt(id) => self.interrupt(id),
-            Due::Start(id) => self.start(id),
-            Due::Strand(id) => self.strand(id),
-            Due::CutOff(id) => self.cut_off(id),
-            Due::ReadOn(id, until) => self.read_on(id, until),
-            Due::Rush(id) => self.ask_of(id),
-            Due::Repair(id) => self.repair(id),
-            Due::Stop(id, start) => self.stop(id, start),
-            Due::Operate => self.operate(),
-            Due::EndOfPause(id) => self.end_of_pause(id),
-            Due::Attend => self.attend(),
-            Due::Upgrade => self.continue_upgrade(),
-            Due::Twin => self.run_twin(),
-            Due::TearChange(leader) => self.tear_change(leader),
-            Due::EndOfTear(leader, committed) => self.end_of_tear(leader, committed),
+            SimEvent::Ask => self.ask(),
+            SimEvent::Fault => self.next_fault(),
+            SimEvent::Interrupt(id) => self.interrupt(id),
+            SimEvent::Start(id) => self.start(id),
+            SimEvent::Strand(id) => self.strand(id),
+            SimEvent::CutOff(id) => self.cut_off(id),
+            SimEvent::ReadOn(id, until) => self.read_on(id, until),
+            SimEvent::Rush(id) => self.ask_of(id),
+            SimEvent::Repair(id) => self.repair(id),
+            SimEvent::Stop(id, start) => self.stop(id, start),
+            SimEvent::Operate => self.operate(),
+            SimEvent::EndOfPause(id) => self.end_of_pause(id),
+            SimEvent::RunLeaderTasks => self.run_leader_tasks(),
+            SimEvent::Upgrade => self.continue_upgrade(),
+            SimEvent::Twin => self.run_twin(),
+            SimEvent::TearChange(leader) => self.tear_change(leader),
+            SimEvent::EndOfTear(leader, committed) => self.end_of_tear(leader, committed),
         }
         self.clients.look();
         let reached = std::mem::take(&mut self.clients.reached);
         for what in reached.into_iter().chain(self.checks.reached()) {
             self.reach(what);
         }
-        self.look_at_errors();
-        self.look_at_changes();
-        self.look_at_joins();
-        self.look_at_renewal();
-        self.look_at_handovers();
+        self.check_errors();
+        self.poll_changes();
+        self.poll_joins();
+        self.poll_readmission();
+        self.poll_transfers();
         self.check()
     }
 
     pub(super) fn check(&mut self) -> Result<(), Violation> {
         let violation = self.ledger.open().violation.take();
-        violation.map_or(Ok(()), |violation| Err(self.told(violation)))
+        violation.map_or(Ok(()), |violation| Err(self.with_context(violation)))
     }
 
     /// Appends the most recent events to a violation's description.
-    pub(super) fn told(&self, Violation { invariant, what }: Violation) -> Violation {
-        let from = self.story.len().saturating_sub(SAY_LAST);
-        let what = format!("{what}\n  {}", self.story[from..].join("\n  "));
+    pub(super) fn with_context(&self, Violation { invariant, what }: Violation) -> Violation {
+        let from = self.recent_events.len().saturating_sub(EVENTS_SHOWN);
+        let what = format!("{what}\n  {}", self.recent_events[from..].join("\n  "));
         Violation { invariant, what }
     }
 
-    pub(super) fn say(&mut self, text: String) {
+    pub(super) fn log_event(&mut self, text: String) {
         let millis = self.now / MILLI;
         self.journal.note(self.now, format_args!("{text}"));
-        self.story.push(format!("{millis:>6} ms  {text}"));
+        self.recent_events.push(format!("{millis:>6} ms  {text}"));
     }
 
     pub(super) fn reach(&mut self, what: &'static str) {
         *self.reached.entry(what).or_default() += 1;
     }
 
-    pub(super) fn at(&mut self, after: u64, due: Due) {
+    pub(super) fn at(&mut self, after: u64, due: SimEvent) {
         self.count += 1;
         self.due.insert((self.now + after, self.count), due);
     }
@@ -465,7 +465,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             stored_every: self.stored_every,
             piece_pause_max: random.pick(&[MILLI, 10 * MILLI, 100 * MILLI]),
         };
-        let seat = Seat {
+        let seat = Host {
             disk: SimDisk::default(),
             durable: self.checks.seat(id, directory_id, is_witness),
             setup,
@@ -479,12 +479,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             read_round: 0,
             is_slow: false,
             is_far: false,
-            standstill: Standstill::default(),
+            standstill: Stall::default(),
             is_gone: false,
             heard: 0,
-            last_words: String::new(),
+            last_error: String::new(),
         };
-        self.seats.insert(id, seat);
+        self.hosts.insert(id, seat);
     }
 
     /// Decides randomly whether the next replica is a witness.
@@ -501,15 +501,15 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.timing.election.as_nanos() as u64
     }
 
-    fn seat_of(&mut self, id: u64, start: u64) -> Option<&mut Seat<M>> {
-        let seat = self.seats.get_mut(&id)?;
+    fn host_of(&mut self, id: u64, start: u64) -> Option<&mut Host<M>> {
+        let seat = self.hosts.get_mut(&id)?;
         (seat.start == start && seat.running.is_some()).then_some(seat)
     }
 
     /// Signals that a replica's deadline has passed.
     pub(super) fn wake(&mut self, id: u64) {
         let running = self
-            .seats
+            .hosts
             .get_mut(&id)
             .and_then(|seat| seat.running.as_mut());
         if let Some(running) = running {
@@ -520,7 +520,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     pub(super) fn give(&mut self, id: u64, input: EngineInput<Probe<M>>) {
         let running = self
-            .seats
+            .hosts
             .get_mut(&id)
             .and_then(|seat| seat.running.as_mut());
         if let Some(running) = running {
@@ -531,7 +531,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     /// Schedules the next work item of each of a replica's components.
     pub(super) fn schedule(&mut self, id: u64) {
-        let Some(seat) = self.seats.get_mut(&id) else {
+        let Some(seat) = self.hosts.get_mut(&id) else {
             return;
         };
         let Some(running) = &seat.running else {
@@ -541,7 +541,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let environment = self.environment;
         // At a low transfer rate, a snapshot might never catch up with a log that keeps growing and
         // being compacted.
-        let pause = if self.is_rough {
+        let pause = if self.injects_faults {
             seat.setup.piece_pause_max
         } else {
             MILLI
@@ -562,7 +562,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             if running.has_work(part) && seat.busy.insert(part) {
                 todo.push((
                     environment.some(&mut self.random, MICRO, most),
-                    Due::Run(id, seat.start, part),
+                    SimEvent::Run(id, seat.start, part),
                 ));
             }
         }
@@ -571,7 +571,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         // A busy engine checks its deadline without being woken.
         if deadline != u64::MAX && wake < seat.wake_at && !seat.busy.contains(&Part::Core) {
             seat.wake_at = wake;
-            todo.push((wake.saturating_sub(self.now), Due::Wake(id, seat.start)));
+            todo.push((wake.saturating_sub(self.now), SimEvent::Wake(id, seat.start)));
         }
         todo.into_iter()
             .for_each(|(after, due)| self.at(after, due));
@@ -579,7 +579,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     fn run_part(&mut self, id: u64, start: u64, part: Part) {
         let now = self.now;
-        let Some(seat) = self.seats.get_mut(&id) else {
+        let Some(seat) = self.hosts.get_mut(&id) else {
             return;
         };
         if seat.start != start {
@@ -590,11 +590,11 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let Some(running) = &mut seat.running else {
             return;
         };
-        let came = match running.run(part, now, &mut self.random) {
-            Ok(came) => came,
-            Err(error) => return self.broke(id, &error),
+        let output = match running.run(part, now, &mut self.random) {
+            Ok(output) => output,
+            Err(error) => return self.handle_error(id, &error),
         };
-        if let Some(part) = came.record.filter(|_| self.is_recorded) {
+        if let Some(part) = output.record.filter(|_| self.is_recorded) {
             let record = self.records.entry(id);
             let record = record.or_insert_with(|| Record::new(&address(id)));
             record.add(playback::Part {
@@ -603,11 +603,11 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 ahead: self.now.wrapping_sub(now.monotonic) as i64,
             });
         }
-        if let Some(leader) = came.deserted {
+        if let Some(leader) = output.deserted {
             let text = format!("{id} campaigns despite recent contact with its leader {leader}");
             return self.violate("no disruptive campaigns", text);
         }
-        if let Some(reason) = came.stop {
+        if let Some(reason) = output.stop {
             return self.ended(id, &reason);
         }
         if part == Part::Core && !self.ledger.open().is_closed {
@@ -615,8 +615,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 now: self.now,
                 id: ReplicaId(id),
                 raft: running.raft(),
-                sends: &came.messages,
-                write: came.write.as_ref(),
+                sends: &output.messages,
+                write: output.write.as_ref(),
             };
             if let Err(violation) = self.checks.stepped(&step) {
                 return self.violate(violation.invariant, violation.what);
@@ -625,40 +625,40 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let progress = running.progress();
         if part == Part::Log
             && !self.ledger.open().is_closed
-            && let Err(violation) = self.checks.flushed(ReplicaId(id), &came.messages)
+            && let Err(violation) = self.checks.flushed(ReplicaId(id), &output.messages)
         {
             return self.violate(violation.invariant, violation.what);
         }
         if progress.state == State::Leader {
             self.leads(id, progress.term);
-            self.endanger_change(id);
+            self.schedule_change_partition(id);
         }
-        self.pause_in_round(id, &came.messages);
-        came.messages
+        self.pause_in_round(id, &output.messages);
+        output.messages
             .into_iter()
             .for_each(|message| self.send(message));
         self.schedule(id);
-        let counted = came.noted.into_iter().chain(came.reached);
+        let counted = output.noted.into_iter().chain(output.reached);
         counted.for_each(|what| self.reach(what));
-        if came.begins_snapshot {
+        if output.begins_snapshot {
             let after = self.random.between(MILLI, 100 * MILLI);
-            self.at(after, Due::Interrupt(id));
+            self.at(after, SimEvent::Interrupt(id));
         }
     }
 
     /// Handles a stop requested by the replica's engine.
     fn ended(&mut self, id: u64, reason: &StopReason) {
         let is_removed = *reason == StopReason::Removed;
-        if is_removed && self.deceived.remove(&id) {
+        if is_removed && self.got_forged_removal.remove(&id) {
             self.reach("replica stopped by a forged removal notice");
             return self.kill(id);
         }
-        let seat = self.seats.get_mut(&id).expect("replica should exist");
+        let seat = self.hosts.get_mut(&id).expect("replica should exist");
         seat.running = None;
-        seat.last_words = reason.to_string();
-        self.say(format!("{id} stops: {reason}"));
+        seat.last_error = reason.to_string();
+        self.log_event(format!("{id} stops: {reason}"));
         if is_removed {
-            self.seats.get_mut(&id).expect("replica should exist").is_gone = true;
+            self.hosts.get_mut(&id).expect("replica should exist").is_gone = true;
             self.reach("replica removed");
         } else {
             self.violate("no unexpected stops", format!("replica {id} stops: {reason}"));
@@ -667,11 +667,11 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     /// Handles a replica that stopped with an error. Only a disk failure, corruption or an outdated
     /// binary justifies that.
-    pub(super) fn broke(&mut self, id: u64, error: &str) {
-        match self.seats[&id].disk.is_disturbed() {
-            true => self.fell(id, error),
+    pub(super) fn handle_error(&mut self, id: u64, error: &str) {
+        match self.hosts[&id].disk.has_failed_operation() {
+            true => self.stop_after_disk_failure(id, error),
             false if self.is_too_old(error) => self.lock_out(id),
-            false if self.is_rotten(id) => self.give_up(id, error),
+            false if self.is_corrupted(id) => self.give_up(id, error),
             false => self.violate("no unexpected stops", format!("replica {id} stops: {error}")),
         }
     }
@@ -685,11 +685,11 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             Some(_) => {}
             None => {
                 self.reach("leader elected");
-                self.say(format!("{id} becomes leader of term {term}"));
+                self.log_event(format!("{id} becomes leader of term {term}"));
                 if self.now < self.strand_until {
                     let most = self.random.pick(&[MILLI, 20 * MILLI, 200 * MILLI]);
                     let after = self.random.below(most);
-                    self.at(after, Due::Strand(id));
+                    self.at(after, SimEvent::Strand(id));
                 }
                 self.rush_to(id);
             }
@@ -710,13 +710,13 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let is_doubted = is_cut || self.cut.contains(&(to, from));
         if is_doubted && self.random.chance(300) {
             let after = self.random.below(50 * MILLI);
-            self.at(after, Due::Unreachable(from, to));
+            self.at(after, SimEvent::Unreachable(from, to));
         }
         if is_cut || self.random.chance(environment.loss) {
             return;
         }
         for _ in 0..=u64::from(self.random.chance(environment.copies)) {
-            let is_far = self.seats.get(&to).is_some_and(|seat| seat.is_far);
+            let is_far = self.hosts.get(&to).is_some_and(|seat| seat.is_far);
             let late = self.random.chance(environment.late) || is_far;
             let most = if late {
                 environment.late_max
@@ -724,18 +724,18 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 environment.delay_max
             };
             let mut after = environment.some(&mut self.random, 20 * MICRO, most);
-            if !self.is_rough {
+            if !self.injects_faults {
                 // A fault-free link preserves message order.
                 let last = self.arrivals.entry((from, to)).or_default();
                 after = after.max(last.saturating_sub(self.now) + 1);
                 *last = self.now + after;
             }
-            self.at(after, Due::Arrive(Box::new(message.clone())));
+            self.at(after, SimEvent::Arrive(Box::new(message.clone())));
         }
     }
 
     fn ask(&mut self) {
-        if !self.is_rough {
+        if !self.injects_faults {
             return;
         }
         let ids: Vec<u64> = self.running().collect();
@@ -748,15 +748,15 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             }
         }
         let after = self.random.between(MILLI, 40 * MILLI);
-        self.at(after, Due::Ask);
+        self.at(after, SimEvent::Ask);
     }
 
     /// Schedules a burst of requests from clients that were waiting for a leader.
     fn rush_to(&mut self, id: u64) {
-        let clients = u64::from(self.is_rough) * self.random.below(4);
+        let clients = u64::from(self.injects_faults) * self.random.below(4);
         for _ in 0..clients {
             let after = self.random.below(5 * MILLI);
-            self.at(after, Due::Rush(id));
+            self.at(after, SimEvent::Rush(id));
         }
     }
 
@@ -780,12 +780,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let input = self
             .clients
             .ask_for_command(&mut self.random, call, &mut *self.workload);
-        self.give(call.life.id, input);
+        self.give(call.incarnation.id, input);
     }
 
     pub(super) fn running(&self) -> impl Iterator<Item = u64> {
-        let seats = self.seats.iter();
-        seats
+        let hosts = self.hosts.iter();
+        hosts
             .filter(|(_, seat)| seat.running.is_some())
             .map(|(id, _)| *id)
     }
@@ -808,7 +808,7 @@ pub(super) fn address(id: u64) -> String {
 }
 
 /// Returns the current readings of a replica's clocks.
-pub(super) fn time<M: RawStateMachine<Response: Debug>>(now: u64, seat: &Seat<M>) -> Now {
+pub(super) fn time<M: RawStateMachine<Response: Debug>>(now: u64, seat: &Host<M>) -> Now {
     Now {
         monotonic: seat.clock.shows(now),
         wall: now + seat.wall_offset,

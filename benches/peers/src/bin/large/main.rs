@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 const WRITERS: usize = 16;
 const VALUE_BYTES: usize = 15_000;
 /// The number of keys per transaction.
-const TOGETHER: usize = 50;
+const KEYS_PER_TXN: usize = 50;
 
 /// The name and duration in seconds of each step.
 type Times = Vec<(&'static str, f64)>;
@@ -86,8 +86,8 @@ async fn write(member: &Member, keys: usize) {
         let client = Client::connect([&member.client], None).await;
         let mut client = client.expect("server should accept connections").kv_client();
         writing.spawn(async move {
-            for first in (writer * TOGETHER..keys).step_by(WRITERS * TOGETHER) {
-                let numbers = first..keys.min(first + TOGETHER);
+            for first in (writer * KEYS_PER_TXN..keys).step_by(WRITERS * KEYS_PER_TXN) {
+                let numbers = first..keys.min(first + KEYS_PER_TXN);
                 let puts = numbers.map(|n| TxnOp::put(format!("key/{n:08}"), value(n), None));
                 let txn = Txn::new().and_then(puts.collect::<Vec<_>>());
                 client.txn(txn).await.expect("transaction should succeed");

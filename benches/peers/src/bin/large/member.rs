@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use etcd_client::{Client, GetOptions};
 
 /// The readiness timeout, which is enough for a server to read 20 GB.
-const BOUND: Duration = Duration::from_secs(1200);
+const TIMEOUT: Duration = Duration::from_secs(1200);
 
 /// A running server. Dropping it kills the process and deletes its data.
 pub struct Member {
@@ -67,7 +67,7 @@ impl Member {
     pub async fn ready(&self, keys: i64) -> Client {
         let (begun, count) = (Instant::now(), GetOptions::new().with_prefix());
         let count = count.with_count_only().with_serializable();
-        while begun.elapsed() < BOUND {
+        while begun.elapsed() < TIMEOUT {
             if let Ok(mut client) = Client::connect([&self.client], None).await
                 && let Ok(found) = client.get("key/", Some(count.clone())).await
                 && found.count() >= keys

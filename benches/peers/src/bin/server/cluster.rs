@@ -10,7 +10,7 @@ use etcd_client::Client;
 
 const MEMBERS: usize = 3;
 /// The startup timeout, which is enough for three servers on a busy host.
-const BOUND: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The unit in which Linux reports CPU time.
 const TICK: Duration = Duration::from_millis(10);
 
@@ -69,7 +69,7 @@ impl Cluster {
                     return url.clone();
                 }
             }
-            assert!(begun.elapsed() < BOUND, "timed out waiting for a leader");
+            assert!(begun.elapsed() < TIMEOUT, "timed out waiting for a leader");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }

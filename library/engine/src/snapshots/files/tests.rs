@@ -8,7 +8,7 @@ use little_raft_core::{Membership, Position};
 use super::*;
 use crate::memory_storage::MemoryStorage;
 use crate::raw::Snapshot;
-use crate::snapshots::pieces::FullSnapshot;
+use crate::snapshots::stream::FullSnapshot;
 use crate::storage::Storage;
 use crate::tests::Nothing;
 
@@ -44,7 +44,7 @@ impl Receiver {
 
 fn take(store: &mut Files, from: ReplicaId, piece: InstallSnapshot) -> SnapshotOutcome {
     match store.run::<Nothing>(FileWork::Piece(from, piece.into())) {
-        EngineInput::PieceStored(stored) => stored.reply.outcome,
+        EngineInput::ChunkStored(stored) => stored.reply.outcome,
         _ => panic!("expected the result of storing a chunk"),
     }
 }
@@ -69,9 +69,9 @@ fn kept(stream: &[u8]) -> Content {
 fn piece(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> InstallSnapshot {
     InstallSnapshot {
         number: 1,
-        base: Base {
+        base: SnapshotMeta {
             position: AT,
-            ..Base::default()
+            ..SnapshotMeta::default()
         },
         content,
         offset: range.start as u64,
@@ -90,7 +90,7 @@ fn question(piece: &InstallSnapshot) -> InstallSnapshot {
 }
 
 #[test]
-fn a_received_snapshot_is_whole_or_not_there() {
+fn received_snapshot_is_intact_or_absent() {
     let mut receiver = Receiver::new();
     let sound = whole("a state");
     for place in 0..sound.len() {
@@ -110,7 +110,7 @@ fn a_received_snapshot_is_whole_or_not_there() {
 }
 
 #[test]
-fn one_content_is_gone_on_with_by_whoever_has_it() {
+fn stored_snapshot_can_be_resumed_by_another_sender() {
     let mut receiver = Receiver::new();
     let stream = whole("a state");
     let content = kept(&stream);
@@ -125,13 +125,13 @@ fn one_content_is_gone_on_with_by_whoever_has_it() {
 }
 
 #[test]
-fn contents_of_one_position_are_never_put_together() {
+fn chunks_of_different_snapshots_are_never_mixed() {
     let (one, two) = (whole("one state"), whole("the state"));
     assert_eq!(one.len(), two.len());
-    let mut members = Base {
+    let mut members = SnapshotMeta {
         position: AT,
         membership: Membership::default(),
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     members.membership.version = 7;
     let with_other_members = InstallSnapshot {
@@ -179,7 +179,7 @@ fn contents_of_one_position_are_never_put_together() {
 }
 
 #[test]
-fn what_is_made_as_it_is_sent_is_gone_on_with_by_its_sender_alone() {
+fn streamed_snapshot_can_only_be_resumed_by_its_sender() {
     let mut receiver = Receiver::new();
     let stream = whole("a state");
     let content = Content::Streamed(1);
@@ -192,7 +192,7 @@ fn what_is_made_as_it_is_sent_is_gone_on_with_by_its_sender_alone() {
 }
 
 #[test]
-fn pieces_that_cannot_be_are_refused() {
+fn invalid_chunks_are_rejected() {
     let mut receiver = Receiver::new();
     let stream = whole("a state");
     let content = kept(&stream);

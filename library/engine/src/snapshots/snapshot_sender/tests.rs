@@ -2,12 +2,12 @@
 
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
-use little_raft_core::Base;
+use little_raft_core::SnapshotMeta;
 use little_raft_core::message::SnapshotOutcome::{Received, Refused, Stored};
 
 use super::*;
-use crate::snapshots::pieces::FullSnapshot;
-use crate::snapshots::source::{Label, Source};
+use crate::snapshots::stream::FullSnapshot;
+use crate::snapshots::source::{SnapshotLabel, Source};
 
 const FOLLOWER: ReplicaId = ReplicaId(2);
 const SECOND: u64 = 1_000_000_000;
@@ -67,11 +67,11 @@ impl Leader {
             return self.run();
         }
         let words = all.iter().map(|sending| match sending {
-            Sending::Find(wanted) => match wanted.except {
+            SenderAction::Find(wanted) => match wanted.except {
                 None => format!("find {}", wanted.index_min),
                 Some(position) => format!("find {} except {position}", wanted.index_min),
             },
-            Sending::Send(_, piece) => {
+            SenderAction::Send(_, piece) => {
                 self.number = piece.number;
                 match piece.data.is_empty() {
                     true => "probe".into(),
@@ -91,7 +91,7 @@ impl Leader {
         let (offsets, wanted) = channel();
         self.wanted = Some(wanted);
         let label = label(index);
-        self.read(Reading::Found(PieceReader { label, offsets }));
+        self.read(Reading::Found(ChunkReader { label, offsets }));
     }
 
     fn read(&mut self, reading: Reading) {
@@ -112,10 +112,10 @@ impl Leader {
     }
 }
 
-fn label(index: u64) -> Label {
-    let base = Base {
+fn label(index: u64) -> SnapshotLabel {
+    let base = SnapshotMeta {
         position: Position::new(index, 1),
-        ..Base::default()
+        ..SnapshotMeta::default()
     };
     let (sessions, view) = (Bytes::new(), Vec::new());
     Source::made(base, 1, FullSnapshot { sessions, view })
@@ -124,7 +124,7 @@ fn label(index: u64) -> Label {
 }
 
 #[test]
-fn p45_doubled_pieces() {
+fn p45_duplicate_replies_are_ignored() {
     let mut leader = Leader::sending();
     let question = leader.number;
     assert_eq!(leader.reply(Stored(0)), "chunk at 0");
@@ -151,7 +151,7 @@ fn p45_late_reply_of_an_earlier_snapshot() {
 }
 
 #[test]
-fn p45_lost_piece_is_sent_again() {
+fn p45_lost_chunk_is_resent() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Stored(0)), "chunk at 0");
     assert_eq!(leader.run_after(ELECTION - 1), "");
@@ -162,7 +162,7 @@ fn p45_lost_piece_is_sent_again() {
 
 /// Resending a chunk would delay the next one even further.
 #[test]
-fn p53_slow_link_gets_each_piece_once() {
+fn p53_slow_link_gets_each_chunk_once() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Stored(0)), "chunk at 0");
     for _ in 0..20 {
@@ -182,7 +182,7 @@ fn p45_snapshot_continues_an_interrupted_one() {
 }
 
 #[test]
-fn p45_receiver_has_lost_its_pieces() {
+fn p45_receiver_loses_its_chunks() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Stored(4)), "chunk at 4");
     assert_eq!(leader.reply(Stored(0)), "chunk at 0");
@@ -221,7 +221,7 @@ fn p45_snapshot_without_replies_is_given_up() {
 }
 
 #[test]
-fn p45_refused_pieces_are_not_sent_at_once() {
+fn p45_rejected_snapshot_is_retried_after_backoff() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Refused), "");
     assert_eq!(leader.run_after(10 * ELECTION - 1), "");
@@ -229,7 +229,7 @@ fn p45_refused_pieces_are_not_sent_at_once() {
 }
 
 #[test]
-fn p45_what_was_refused_is_not_sent_again() {
+fn p45_rejected_snapshot_is_not_resent() {
     let next_after = |end| {
         let mut leader = Leader::sending();
         leader.reply(end);
@@ -240,7 +240,7 @@ fn p45_what_was_refused_is_not_sent_again() {
 }
 
 #[test]
-fn a_snapshot_that_cannot_be_read_is_not_started_again_at_once() {
+fn unreadable_snapshot_is_retried_after_backoff() {
     let mut leader = Leader::sending();
     leader.read(Reading::Failed);
     assert_eq!(leader.run_after(ELECTION - 1), "");
@@ -252,14 +252,14 @@ fn a_snapshot_that_cannot_be_read_is_not_started_again_at_once() {
 
 /// The follower would need a second snapshot afterwards.
 #[test]
-fn a_snapshot_from_before_the_log_is_not_sent_on() {
+fn transfer_of_outdated_snapshot_is_abandoned() {
     let mut leader = Leader::sending();
     leader.needs = Some(10);
     assert_eq!(leader.reply(Stored(0)), "find 10");
 }
 
 #[test]
-fn pieces_leave_at_the_stated_rate() {
+fn chunks_respect_the_rate_limit() {
     let mut leader = Leader::new(Some(2));
     leader.run();
     leader.find(9);

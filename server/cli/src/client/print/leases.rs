@@ -15,7 +15,7 @@ impl Printer {
         let LeaseGrantResponse { id, ttl, error, .. } = answer;
         let text = format!("lease {id:016x} granted with TTL({ttl}s)");
         let fields = json!({"ID": id, "TTL": ttl, "Error": error});
-        self.text_or_json(&text, || beside(&answer.header, fields))
+        self.text_or_json(&text, || merge_header(&answer.header, fields))
     }
 
     pub fn lease_time_to_live(
@@ -38,7 +38,7 @@ impl Printer {
             // Go encodes a nil slice as null.
             let keys = described.get("keys");
             let fields = json!({"id": id, "ttl": ttl, "granted-ttl": granted, "keys": keys});
-            beside(&answer.header, fields)
+            merge_header(&answer.header, fields)
         })
     }
 
@@ -47,14 +47,14 @@ impl Printer {
         let mut text = format!("found {} leases", answer.leases.len());
         text.extend(leases.clone().map(|lease| format!("\n{:016x}", lease.id)));
         let leases: Value = leases.map(|lease| json!({"id": lease.id})).collect();
-        self.text_or_json(&text, || beside(&answer.header, json!({"leases": leases})))
+        self.text_or_json(&text, || merge_header(&answer.header, json!({"leases": leases})))
     }
 
     pub fn lease_kept(&mut self, answer: &LeaseKeepAliveResponse) -> Result<(), ClientError> {
         let LeaseKeepAliveResponse { id, ttl, .. } = answer;
         let text = format!("lease {id:016x} keepalived with TTL({ttl})");
         self.text_or_json(&text, || {
-            beside(&answer.header, json!({"ID": id, "TTL": ttl}))
+            merge_header(&answer.header, json!({"ID": id, "TTL": ttl}))
         })
     }
 
@@ -68,7 +68,7 @@ impl Printer {
 }
 
 /// Merges the header's fields and `fields` into one object, to match the Go client's lease types.
-fn beside(header: &Option<ResponseHeader>, fields: Value) -> Value {
+fn merge_header(header: &Option<ResponseHeader>, fields: Value) -> Value {
     let mut all = json::header(header);
     if let (Value::Object(all), Value::Object(fields)) = (&mut all, fields) {
         all.extend(fields);

@@ -18,11 +18,11 @@ use tokio::sync::mpsc::{Sender, channel};
 use tonic::Status;
 
 use crate::demo::client::{Client, Outcome};
-use crate::demo::controls::Done;
-use crate::demo::watch::Stage;
+use crate::demo::controls::ActionResult;
+use crate::demo::watch::DemoState;
 
 /// The timeout for a read or write.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval between checks for reachable replicas.
 const PAUSE: Duration = Duration::from_millis(300);
 
@@ -37,9 +37,9 @@ pub struct Value {
 }
 
 /// Writes a key at most once.
-pub async fn put(stage: &Stage, key: &str, value: &str) -> Done {
+pub async fn put(stage: &DemoState, key: &str, value: &str) -> ActionResult {
     for which in stage.reachable() {
-        match stage.clients[which].put(key, value, PATIENCE).await {
+        match stage.clients[which].put(key, value, TIMEOUT).await {
             Outcome::Acknowledged { revision } => {
                 return Ok(Text {
                     en: format!("OK, revision {revision}"),
@@ -68,9 +68,9 @@ pub fn no_leader() -> Text {
 }
 
 /// Reads a key, or returns `None` if no replica can serve the read.
-pub async fn get(stage: &Stage, key: &str) -> Option<Value> {
+pub async fn get(stage: &DemoState, key: &str) -> Option<Value> {
     for which in stage.reachable() {
-        if let Ok(found) = stage.clients[which].get(key, PATIENCE).await {
+        if let Ok(found) = stage.clients[which].get(key, TIMEOUT).await {
             return Some(found.map_or_else(|| gone(0), value));
         }
     }
@@ -99,7 +99,7 @@ pub struct Watched {
 }
 
 /// Streams the current value of a key and then every change, failing over between replicas.
-pub async fn watch(Given(stage): Given<Arc<Stage>>, Query(watched): Query<Watched>) -> Response {
+pub async fn watch(Given(stage): Given<Arc<DemoState>>, Query(watched): Query<Watched>) -> Response {
     let (tell, told) = channel(16);
     tokio::spawn(async move {
         tokio::select! {
@@ -113,7 +113,7 @@ pub async fn watch(Given(stage): Given<Arc<Stage>>, Query(watched): Query<Watche
     }))
 }
 
-async fn watch_for_ever(stage: &Stage, key: &str, tell: &Sender<Value>) {
+async fn watch_for_ever(stage: &DemoState, key: &str, tell: &Sender<Value>) {
     let mut last = None;
     loop {
         for which in stage.reachable() {
@@ -129,7 +129,7 @@ async fn watch_for_ever(stage: &Stage, key: &str, tell: &Sender<Value>) {
 
 /// Waits until a replica is paused, killed or partitioned, which does not always close its
 /// connections.
-async fn until_unreachable(stage: &Stage, which: usize) {
+async fn until_unreachable(stage: &DemoState, which: usize) {
     while stage.reachable().contains(&which) {
         tokio::time::sleep(PAUSE).await;
     }
@@ -157,7 +157,7 @@ async fn watch_at(
     // change.
     let begun = answers.message().await?.and_then(|response| response.header);
     let begun = begun.map_or(0, |header| header.revision);
-    let found = client.get(key, PATIENCE).await?;
+    let found = client.get(key, TIMEOUT).await?;
     let mut values = vec![found.map_or_else(|| gone(begun), value)];
     loop {
         for value in values {

@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use little_raft_page::answers::{About, Mode, events, files, only_from_here};
+use little_raft_page::answers::{About, Mode, events, files, same_origin_only};
 use little_raft_page::frame::{Condition, Frame, Kind, PageEvent, Part, Text};
 use little_raft_page::moments::now;
 use serde::Deserialize;
@@ -20,9 +20,9 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use super::DemoError;
-use super::controls::{Deed, Done};
+use super::controls::{Action, ActionResult};
 use super::replicas::{COUNT, SEATS, State};
-use super::watch::{Stage, lock};
+use super::watch::{DemoState, lock};
 use crate::client::Connection;
 use crate::page::{Followed, follow};
 
@@ -36,7 +36,7 @@ pub struct Page {
 /// A request from the dashboard.
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
-enum Wish {
+enum DashboardRequest {
     Kill { replica: String },
     Pause { replica: String },
     Resume { replica: String },
@@ -51,7 +51,7 @@ enum Wish {
 
 impl Page {
     /// Starts serving the dashboard on the loopback interface.
-    pub async fn serve(stage: &Arc<Stage>) -> Result<Self, DemoError> {
+    pub async fn serve(stage: &Arc<DemoState>) -> Result<Self, DemoError> {
         let refused = |source| DemoError::System {
             action: "bind the dashboard's port",
             source,
@@ -70,7 +70,7 @@ impl Page {
     }
 }
 
-fn followed(stage: &Arc<Stage>) -> Arc<Followed> {
+fn followed(stage: &Arc<DemoState>) -> Arc<Followed> {
     let (endpoints, stage) = (endpoints(stage), Arc::clone(stage));
     let group = follow(endpoints, Connection::to, move |frame| {
         show_processes(&stage, frame);
@@ -78,7 +78,7 @@ fn followed(stage: &Arc<Stage>) -> Arc<Followed> {
     Arc::new(group)
 }
 
-fn endpoints(stage: &Stage) -> Vec<String> {
+fn endpoints(stage: &DemoState) -> Vec<String> {
     let replicas = stage.replicas();
     (0..COUNT)
         .map(|which| replicas.client_address(which))
@@ -86,8 +86,8 @@ fn endpoints(stage: &Stage) -> Vec<String> {
 }
 
 /// Adds the process states and user actions to `frame`, since the replicas cannot report them.
-fn show_processes(stage: &Stage, frame: &mut Frame) {
-    frame.events.append(&mut lock(&stage.deeds));
+fn show_processes(stage: &DemoState, frame: &mut Frame) {
+    frame.events.append(&mut lock(&stage.user_events));
     let mut replicas = stage.replicas();
     for replica in &mut frame.replicas {
         let Some(which) = seat(&replica.name) else {
@@ -112,7 +112,7 @@ fn seat(name: &str) -> Option<usize> {
     (1..=SEATS).contains(&number).then(|| number - 1)
 }
 
-fn router(stage: &Arc<Stage>, group: Arc<Followed>, address: SocketAddr) -> Router {
+fn router(stage: &Arc<DemoState>, group: Arc<Followed>, address: SocketAddr) -> Router {
     let about = About {
         mode: Mode::Demo,
         endpoints: endpoints(stage),
@@ -125,32 +125,32 @@ fn router(stage: &Arc<Stage>, group: Arc<Followed>, address: SocketAddr) -> Rout
         .with_state(Arc::clone(stage))
         .route("/frames", get(frames));
     let own = own.merge(files(about));
-    only_from_here(own, address)
+    same_origin_only(own, address)
 }
 
-async fn act(Given(stage): Given<Arc<Stage>>, Json(wish): Json<Wish>) -> Response {
-    if !stage.is_free.load(Ordering::Relaxed) {
+async fn act(Given(stage): Given<Arc<DemoState>>, Json(wish): Json<DashboardRequest>) -> Response {
+    if !stage.controls_enabled.load(Ordering::Relaxed) {
         return answer(Err(Text {
             en: "The tour is still running. Wait for it to finish, or skip it with --no-tour.".into(),
             zh: "演示还在进行，结束后就轮到您；加上 --no-tour 则立即开始。".into(),
         }));
     }
     let (deed, replica) = match wish {
-        Wish::Kill { replica } => (Deed::Kill, replica),
-        Wish::Pause { replica } => (Deed::Pause, replica),
-        Wish::Resume { replica } => (Deed::Resume, replica),
-        Wish::Start { replica } => (Deed::Start, replica),
-        Wish::CutOff { replica } => (Deed::CutOff, replica),
-        Wish::Mend { replica } => (Deed::Mend, replica),
-        Wish::Replace { replica } => {
+        DashboardRequest::Kill { replica } => (Action::Kill, replica),
+        DashboardRequest::Pause { replica } => (Action::Pause, replica),
+        DashboardRequest::Resume { replica } => (Action::Resume, replica),
+        DashboardRequest::Start { replica } => (Action::Start, replica),
+        DashboardRequest::CutOff { replica } => (Action::CutOff, replica),
+        DashboardRequest::Mend { replica } => (Action::Mend, replica),
+        DashboardRequest::Replace { replica } => {
             return answer(match seat(&replica) {
                 Some(which) => stage.replace(which).await,
                 None => unknown(&replica),
             });
         }
-        Wish::Add => return answer(stage.add().await),
-        Wish::Put { key, value } => return answer(key::put(&stage, &key, &value).await),
-        Wish::Get { key } => {
+        DashboardRequest::Add => return answer(stage.add().await),
+        DashboardRequest::Put { key, value } => return answer(key::put(&stage, &key, &value).await),
+        DashboardRequest::Get { key } => {
             return match key::get(&stage, &key).await {
                 Some(value) => Json(value).into_response(),
                 None => answer(Err(key::no_leader())),
@@ -162,10 +162,10 @@ async fn act(Given(stage): Given<Arc<Stage>>, Json(wish): Json<Wish>) -> Respons
     };
     let done = stage.act(deed, which);
     if let Ok(text) = &done {
-        lock(&stage.deeds).push(PageEvent {
+        lock(&stage.user_events).push(PageEvent {
             time: now(),
             kind: Kind::Remark,
-            is_cause: matches!(deed, Deed::Kill | Deed::Pause | Deed::CutOff),
+            is_cause: matches!(deed, Action::Kill | Action::Pause | Action::CutOff),
             text: text.clone(),
             ..PageEvent::default()
         });
@@ -173,14 +173,14 @@ async fn act(Given(stage): Given<Arc<Stage>>, Json(wish): Json<Wish>) -> Respons
     answer(done)
 }
 
-fn unknown(replica: &str) -> Done {
+fn unknown(replica: &str) -> ActionResult {
     Err(Text {
         en: format!("There is no replica {replica}."),
         zh: format!("没有副本 {replica}。"),
     })
 }
 
-fn answer(done: Done) -> Response {
+fn answer(done: ActionResult) -> Response {
     let (code, text) = match done {
         Ok(text) => (StatusCode::OK, text),
         Err(text) => (StatusCode::CONFLICT, text),
@@ -194,7 +194,7 @@ mod tests {
     use crate::demo::replicas::name;
 
     #[test]
-    fn names_are_those_of_seats() {
+    fn replica_names_map_to_slots() {
         assert!((0..SEATS).all(|which| seat(&name(which)) == Some(which)));
         assert_eq!([seat("0"), seat("11"), seat("x")], [None; 3]);
     }

@@ -66,7 +66,7 @@ impl Gateway {
         let origin = Connection::of(&extensions).origin;
         if let Some(api) = &self.api {
             // Authorize the request before parsing its body.
-            api.let_pass(&grpc_head(&path, &metadata, &extensions))
+            api.authorize(&grpc_head(&path, &metadata, &extensions))
                 .await?;
         }
         let mut messages = Messages {

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_the_public_key_knows_the_tokens_of_who_has_the_private_one() {
+    fn public_key_verifies_tokens_signed_with_private_key() {
         let [one, other] = [(); 2].map(|()| KeyPair::generate().expect("key generation should succeed"));
         let private = file("private", &one.serialize_pem());
         let public = file("public", &one.public_key_pem());
@@ -252,7 +252,7 @@ mod tests {
 
     /// Checks the validity period of etcd-style tokens from an external issuer.
     #[test]
-    fn a_token_counts_until_its_end() {
+    fn token_is_valid_until_it_expires() {
         let secret = file("secret", "secret");
         let jwt = Jwt::new(args(Algorithm::HS256, Some(&secret), None));
         let jwt = Tokens::Jwt(jwt.expect("key should be valid").into());

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::bucket::Entries;
 use super::page::{Entry, Pages};
 use super::{KEY, META, damaged, registry, version};
-use crate::store::{Point, REVISION_MAX, Record, Revision, Summary};
+use crate::store::{Checkpoint, REVISION_MAX, Record, Revision, Summary};
 
 /// The keys of the finished and the scheduled compaction revision.
 pub const COMPACTED: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
@@ -23,7 +23,7 @@ const NEWEST: (u32, u32) = (3, 7);
 pub struct Snapshot {
     pages: Pages,
     buckets: BTreeMap<Bytes, Bytes>,
-    point: Point,
+    point: Checkpoint,
     summary: Summary,
 }
 
@@ -57,7 +57,7 @@ impl Snapshot {
         let mut snapshot = Self {
             pages,
             buckets,
-            point: Point::default(),
+            point: Checkpoint::default(),
             summary: Summary::default(),
         };
         snapshot.check_version()?;
@@ -73,7 +73,7 @@ impl Snapshot {
     }
 
     /// Returns the snapshot's metadata.
-    pub fn point(&self) -> &Point {
+    pub fn point(&self) -> &Checkpoint {
         &self.point
     }
 
@@ -148,8 +148,8 @@ impl Snapshot {
         Ok(summary)
     }
 
-    fn read_point(&self) -> io::Result<Point> {
-        let mut point = Point::default();
+    fn read_point(&self) -> io::Result<Checkpoint> {
+        let mut point = Checkpoint::default();
         for name in COMPACTED {
             if let Some(stored) = self.meta(name)? {
                 let (revision, _) = version::decode_revision(&stored)?;

@@ -5,7 +5,7 @@ use little_raft_api::mvccpb::Event;
 use super::*;
 
 /// Returns all matching events starting at revision `from`, across any number of batches.
-fn events(reader: &Reader, wanted: &Wanted, mut from: i64) -> Vec<Event> {
+fn events(reader: &Reader, wanted: &EventFilter, mut from: i64) -> Vec<Event> {
     let mut all = Vec::new();
     while from <= reader.revision() {
         let page = reader.events(wanted, from, true).unwrap();
@@ -17,8 +17,8 @@ fn events(reader: &Reader, wanted: &Wanted, mut from: i64) -> Vec<Event> {
 }
 
 #[test]
-fn a_watch_of_few_keys_hears_what_one_of_all_keys_hears_of_them() {
-    let mut driven = Driven::in_memory();
+fn narrow_watch_matches_filtered_full_watch() {
+    let mut driven = TestStore::in_memory();
     let long = "x".repeat(1000);
     for round in 0..30 {
         for key in 0..100 {
@@ -42,11 +42,11 @@ fn a_watch_of_few_keys_hears_what_one_of_all_keys_hears_of_them() {
     }
     let reader = driven.reader();
     for from in [300, 304, 2_000, 2_200, 3_030, 3_031] {
-        let all = events(&reader, &Wanted::all(), from);
+        let all = events(&reader, &EventFilter::all(), from);
         for (key, range_end) in [("key11", ""), ("key10", "key20"), ("o", "\0"), ("none", "")] {
-            let wanted = Wanted {
+            let wanted = EventFilter {
                 range_end: Bytes::from_static(range_end.as_bytes()),
-                ..Wanted::key(Bytes::from_static(key.as_bytes()))
+                ..EventFilter::key(Bytes::from_static(key.as_bytes()))
             };
             let is_wanted = |event: &&Event| {
                 let event_key = &event.kv.as_ref().unwrap().key;
@@ -67,12 +67,12 @@ fn a_watch_of_few_keys_hears_what_one_of_all_keys_hears_of_them() {
 /// Regression test: a snapshot may replace the state between a flush's write and its checkpoint
 /// update. The stale checkpoint then hid the snapshot's latest events from all watches.
 #[test]
-fn a_watch_hears_all_of_a_snapshot_that_is_installed_as_a_flush_ends() {
-    let mut source = Driven::in_memory();
+fn snapshot_installed_during_flush_loses_no_events() {
+    let mut source = TestStore::in_memory();
     for number in 0..20 {
         source.apply(put(&format!("key{number}"), "x")).unwrap();
     }
-    let mut driven = Driven::in_memory();
+    let mut driven = TestStore::in_memory();
     for number in 0..10 {
         driven.apply(put(&format!("key{number}"), "x")).unwrap();
     }
@@ -85,6 +85,6 @@ fn a_watch_hears_all_of_a_snapshot_that_is_installed_as_a_flush_ends() {
         .unwrap();
     driven.commit();
     driven.store.shared().write().flushed(written);
-    let heard = |driven: &Driven| events(&driven.reader(), &Wanted::all(), 15);
+    let heard = |driven: &TestStore| events(&driven.reader(), &EventFilter::all(), 15);
     assert_eq!(heard(&driven), heard(&source));
 }

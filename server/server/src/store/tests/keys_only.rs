@@ -9,9 +9,9 @@ const VALUE_BYTES: usize = 100_000;
 
 /// The index holds everything except the value, for old versions too.
 #[test]
-fn a_list_of_keys_alone_reads_no_values() {
-    let file = damage::File::default();
-    let mut driven = Driven::new(damage::open(&file).unwrap());
+fn keys_only_range_reads_no_values() {
+    let file = corruption::File::default();
+    let mut driven = TestStore::new(corruption::open(&file).unwrap());
     let lease = LeaseGrantRequest { ttl: 60, id: 7 };
     driven.apply(Kind::LeaseGrant(lease)).unwrap();
     let value = "x".repeat(VALUE_BYTES);

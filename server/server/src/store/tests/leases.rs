@@ -46,8 +46,8 @@ fn known(reader: &Reader) -> (Vec<i64>, Vec<Bytes>) {
 
 /// A client may choose its lease ID and reuse it.
 #[test]
-fn the_end_of_a_lease_spares_the_next_one_with_its_id() {
-    let mut driven = Driven::in_memory();
+fn expiry_spares_a_new_lease_with_the_same_id() {
+    let mut driven = TestStore::in_memory();
     driven.apply(grant(7, 10)).unwrap();
     let revoke = LeaseRevokeRequest { id: 7 };
     driven.apply(Kind::LeaseRevoke(revoke)).unwrap();
@@ -58,8 +58,8 @@ fn the_end_of_a_lease_spares_the_next_one_with_its_id() {
 }
 
 #[test]
-fn a_lease_ends_when_the_leader_has_not_heard_of_it() {
-    let mut driven = Driven::in_memory();
+fn lease_expires_without_keep_alive() {
+    let mut driven = TestStore::in_memory();
     let reader = driven.reader();
     driven.apply(grant(7, 10)).unwrap();
     driven.apply(bound("a", 7)).unwrap();
@@ -81,7 +81,7 @@ fn a_lease_ends_when_the_leader_has_not_heard_of_it() {
         assert_eq!(ended.iter().map(|lease| lease.id).collect::<Vec<_>>(), [7]);
         assert_eq!(reader.next_lease_end(), None);
         assert!(ask(&driven.store, (2, 28), 7, true).is_ending);
-        reader.lease_goes_on(7);
+        reader.reschedule_lease(7);
     }
     let revision = reader.revision();
     driven.apply(expire(7)).unwrap();
@@ -95,8 +95,8 @@ fn a_lease_ends_when_the_leader_has_not_heard_of_it() {
 }
 
 #[test]
-fn a_refused_transaction_binds_no_key() {
-    let mut driven = Driven::in_memory();
+fn rejected_transaction_leaves_lease_keys_unchanged() {
+    let mut driven = TestStore::in_memory();
     driven.apply(grant(7, 10)).unwrap();
     driven.apply(bound("a", 7)).unwrap();
     let future = RangeRequest {
@@ -115,8 +115,8 @@ fn a_refused_transaction_binds_no_key() {
 }
 
 /// Returns a store with leases 7 and 8, and keys that are or were attached to them.
-fn leased(store: Store) -> Driven {
-    let mut driven = Driven::new(store);
+fn leased(store: Store) -> TestStore {
+    let mut driven = TestStore::new(store);
     for id in [7, 8, 9] {
         driven.apply(grant(id, 10)).unwrap();
     }
@@ -134,14 +134,14 @@ fn expected() -> (Vec<i64>, Vec<Bytes>) {
 
 #[test]
 fn leases_survive_a_restart() {
-    let folder = Folder::new("leases");
+    let folder = TempDir::new("leases");
     let open = || Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap();
     let driven = leased(open());
     let digest = driven.store.digest();
     driven.store.flush().unwrap();
     // Leases must survive both a restart and compaction of the file.
     drop(driven);
-    let mut again = Driven::new(open());
+    let mut again = TestStore::new(open());
     assert_eq!(known(&again.reader()), expected());
     assert_eq!(again.store.digest(), digest);
     again.apply(compact(5)).unwrap();
@@ -151,13 +151,13 @@ fn leases_survive_a_restart() {
 }
 
 #[test]
-fn leases_travel_in_snapshots_and_backups_and_go_on_in_another_cluster() {
+fn leases_survive_snapshot_backup_and_revision_bump() {
     let driven = leased(Store::in_memory().unwrap());
     let mut backup = Vec::new();
     let mut view = driven.reader().view().unwrap();
     view.write_to(&mut backup).unwrap();
     for bytes in [snapshot_of(&driven), backup] {
-        let mut restored = Driven::in_memory();
+        let mut restored = TestStore::in_memory();
         restored.store.restore(&mut &bytes[..]).unwrap();
         restored.commit();
         assert_eq!(known(&restored.reader()), expected());
@@ -174,9 +174,9 @@ fn leases_travel_in_snapshots_and_backups_and_go_on_in_another_cluster() {
 }
 
 #[test]
-fn stores_with_other_leases_have_another_digest() {
+fn digest_depends_on_leases() {
     let digest = |kinds: Vec<Kind>| {
-        let mut driven = Driven::in_memory();
+        let mut driven = TestStore::in_memory();
         for kind in kinds {
             driven.time += SECOND;
             driven.apply(kind).unwrap();

@@ -11,7 +11,7 @@ const FOUND: u64 = 256;
 /// The bytes charged for selecting and reading a two-byte key with a five-byte value.
 const READ: u64 = FOUND + 32 + 2 + 5;
 
-fn apply_within(driven: &mut Driven, kind: Kind, limits: Option<Limits>) -> Result<(), Refusal> {
+fn apply_within(driven: &mut TestStore, kind: Kind, limits: Option<Limits>) -> Result<(), Refusal> {
     driven.index += 1;
     let kind = Some(kind);
     let command = Bytes::from(
@@ -57,9 +57,9 @@ fn compare(target: CompareTarget) -> Compare {
 
 /// Returns stores that have applied the same commands but are at different stages of flushing and
 /// cleanup.
-fn members() -> [Driven; 3] {
+fn members() -> [TestStore; 3] {
     let history = || {
-        let mut driven = Driven::in_memory();
+        let mut driven = TestStore::in_memory();
         for key in ["a1", "a2", "a3", "c1", "c2", "d1"] {
             driven.apply(put(key, "value")).unwrap();
         }
@@ -75,7 +75,7 @@ fn members() -> [Driven; 3] {
 }
 
 #[test]
-fn a_command_is_refused_by_all_members_or_by_none() {
+fn all_members_agree_on_rejecting_a_command() {
     use Request::{RequestDeleteRange as Delete, RequestPut as Put, RequestRange as Get};
 
     let returns_old = DeleteRangeRequest {
@@ -163,8 +163,8 @@ fn a_command_is_refused_by_all_members_or_by_none() {
 }
 
 #[test]
-fn a_small_request_with_a_huge_answer_is_refused() {
-    let mut driven = Driven::in_memory();
+fn small_request_with_huge_response_is_rejected() {
+    let mut driven = TestStore::in_memory();
     let megabyte = "x".repeat(1 << 20);
     for number in 0..40 {
         driven.apply(put(&format!("a{number}"), &megabyte)).unwrap();
@@ -186,9 +186,9 @@ fn a_small_request_with_a_huge_answer_is_refused() {
 
 /// Every member applies a command, but only one has the waiting client.
 #[test]
-fn values_are_read_only_for_whoever_waits() {
-    let file = damage::File::default();
-    let mut driven = Driven::new(damage::open(&file).unwrap());
+fn values_are_read_only_for_the_waiting_client() {
+    let file = corruption::File::default();
+    let mut driven = TestStore::new(corruption::open(&file).unwrap());
     let page = "x".repeat(4096);
     for number in 0..100 {
         driven.apply(put(&format!("a{number}"), &page)).unwrap();
@@ -203,15 +203,15 @@ fn values_are_read_only_for_whoever_waits() {
 }
 
 #[test]
-fn a_deletion_that_returns_nothing_may_be_of_any_size() {
+fn deletion_without_prev_kv_is_unlimited() {
     let deletion = encode(Kind::DeleteRange(delete("a", "b")));
     assert_eq!(Command::decode(deletion).unwrap().limits, None);
 }
 
 /// Replaying an old log must produce the same state as on the other members.
 #[test]
-fn a_command_of_an_older_log_has_no_limits() {
-    let mut driven = Driven::in_memory();
+fn command_from_old_log_has_no_limits() {
+    let mut driven = TestStore::in_memory();
     driven.apply(put("a1", "value")).unwrap();
     let read = txn(vec![], vec![Request::RequestRange(get("a", "b"))]);
     let none = Some(Limits::default());

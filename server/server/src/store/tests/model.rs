@@ -55,7 +55,7 @@ impl Random {
     }
 }
 
-fn step(driven: &mut Driven, model: &mut Model, random: &mut Random) {
+fn step(driven: &mut TestStore, model: &mut Model, random: &mut Random) {
     let (mut contents, revision) = model.newest();
     match random.below(10) {
         0..5 => {
@@ -107,7 +107,7 @@ fn step(driven: &mut Driven, model: &mut Model, random: &mut Random) {
     }
 }
 
-fn check(driven: &Driven, model: &Model, random: &mut Random) {
+fn check(driven: &TestStore, model: &Model, random: &mut Random) {
     let newest = model.history.len() as i64 - 1;
     let revision = random.below(newest as u64 + 2) as i64;
     let sort_target = random.below(5) as i32;
@@ -173,7 +173,7 @@ fn check(driven: &Driven, model: &Model, random: &mut Random) {
 fn random_operations_agree_with_the_model() {
     for seed in 1..=60_u64 {
         let mut random = Random(0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(seed));
-        let mut driven = Driven::in_memory();
+        let mut driven = TestStore::in_memory();
         let mut model = Model {
             history: vec![BTreeMap::new(), BTreeMap::new()],
             compacted: -1,
@@ -184,7 +184,7 @@ fn random_operations_agree_with_the_model() {
             check(&driven, &model, &mut random);
         }
         let bytes = snapshot_of(&driven);
-        let mut restored = Driven::in_memory();
+        let mut restored = TestStore::in_memory();
         restored.store.restore(&mut &bytes[..]).unwrap();
         restored.commit();
         assert_eq!(

@@ -7,8 +7,8 @@ use super::*;
 const KEYS: usize = 100;
 const VALUE_BYTES: usize = 20_000;
 
-fn filled() -> Driven {
-    let mut driven = Driven::in_memory();
+fn filled() -> TestStore {
+    let mut driven = TestStore::in_memory();
     for number in 0..KEYS {
         let value = "x".repeat(VALUE_BYTES);
         driven
@@ -38,7 +38,7 @@ fn merged(mut stream: RangeStream) -> (RangeResponse, usize) {
 }
 
 #[test]
-fn the_pieces_together_are_the_whole() {
+fn merged_chunks_equal_the_whole_range() {
     let driven = filled();
     let reader = driven.reader();
     let cases = [
@@ -98,7 +98,7 @@ fn the_pieces_together_are_the_whole() {
 }
 
 #[test]
-fn later_writes_are_not_in_it_and_a_compaction_ends_it() {
+fn stream_ignores_later_writes_and_fails_after_compaction() {
     let mut driven = filled();
     let reader = driven.reader();
     let [mut one, mut other] = [(); 2].map(|()| begin(&reader, all()));

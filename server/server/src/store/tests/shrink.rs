@@ -11,7 +11,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Writes `count` one-megabyte values followed by small ones, then deletes the large values and
 /// compacts.
-fn fill_and_delete(driven: &mut Driven, count: usize) {
+fn fill_and_delete(driven: &mut TestStore, count: usize) {
     let (large, small) = ("x".repeat(1_000_000), "x".repeat(150_000));
     for n in 0..count {
         driven.apply(put(&format!("large{n}"), &large)).unwrap();
@@ -33,12 +33,12 @@ fn bytes(path: &Path) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_file_shrinks_when_asked_and_views_and_writes_go_on() {
-    let folder = Folder::new("shrink");
+async fn defragmentation_does_not_block_views_or_writes() {
+    let folder = TempDir::new("shrink");
     // Simulate a partial copy left by a crash.
     let left = folder.file().with_extension("smaller");
     std::fs::write(&left, "not a store").unwrap();
-    let mut driven = Driven::new(Store::open(&folder.file()).unwrap());
+    let mut driven = TestStore::new(Store::open(&folder.file()).unwrap());
     fill_and_delete(&mut driven, 30);
     let mut view = driven.store.snapshot().unwrap();
     let reader = driven.reader();
@@ -64,16 +64,16 @@ async fn the_file_shrinks_when_asked_and_views_and_writes_go_on() {
     let newest = driven.reader().hash();
     assert_ne!(newest, hash);
     drop((view, driven));
-    let driven = Driven::new(Store::open(&folder.file()).unwrap());
+    let driven = TestStore::new(Store::open(&folder.file()).unwrap());
     assert_eq!(driven.reader().hash(), newest);
 }
 
 /// A request must wake the maintenance thread instead of waiting for its one-second poll. Only the
 /// fastest attempt counts, because the host may be busy.
 #[tokio::test]
-async fn whoever_asks_for_a_smaller_file_is_not_kept_waiting() {
-    let folder = Folder::new("shrink-soon");
-    let driven = Driven::new(Store::open(&folder.file()).unwrap());
+async fn defragmentation_request_starts_immediately() {
+    let folder = TempDir::new("shrink-soon");
+    let driven = TestStore::new(Store::open(&folder.file()).unwrap());
     let mut quickest = TIMEOUT;
     for _ in 0..5 {
         let begun = Instant::now();
@@ -85,9 +85,9 @@ async fn whoever_asks_for_a_smaller_file_is_not_kept_waiting() {
 }
 
 #[test]
-fn a_file_that_is_nearly_empty_shrinks_by_itself() {
-    let folder = Folder::new("shrinks");
-    let mut driven = Driven::new(Store::open(&folder.file()).unwrap());
+fn nearly_empty_file_is_defragmented_automatically() {
+    let folder = TempDir::new("shrinks");
+    let mut driven = TestStore::new(Store::open(&folder.file()).unwrap());
     fill_and_delete(&mut driven, 100);
     let begun = Instant::now();
     while bytes(&folder.file()) > 10 * MIB {
@@ -100,13 +100,13 @@ fn a_file_that_is_nearly_empty_shrinks_by_itself() {
 
 /// The copy contains stale records at that point, so it must start over.
 #[test]
-fn a_snapshot_that_is_installed_during_the_copy_wins() {
-    let mut source = Driven::in_memory();
+fn snapshot_installed_during_copy_restarts_it() {
+    let mut source = TestStore::in_memory();
     source.apply(put("new", "1")).unwrap();
     let snapshot = snapshot_of(&source);
-    let folder = Folder::new("shrink-restore");
+    let folder = TempDir::new("shrink-restore");
     let disk = Disk::open(&folder.file()).unwrap();
-    let mut driven = Driven::new(Store::without_thread(disk).unwrap());
+    let mut driven = TestStore::new(Store::without_thread(disk).unwrap());
     let value = "x".repeat(1_000_000);
     for n in 0..10 {
         driven.apply(put(&format!("old{n}"), &value)).unwrap();
@@ -126,6 +126,6 @@ fn a_snapshot_that_is_installed_during_the_copy_wins() {
     let expected = Ok(pairs(&[("new", "1")]));
     assert_eq!(contents(&driven.reader(), 0), expected);
     drop(driven);
-    let driven = Driven::new(Store::open(&folder.file()).unwrap());
+    let driven = TestStore::new(Store::open(&folder.file()).unwrap());
     assert_eq!(contents(&driven.reader(), 0), expected);
 }

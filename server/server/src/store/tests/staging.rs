@@ -11,7 +11,7 @@ const AT: Position = Position::new(3, 1);
 
 /// Returns a snapshot with three keys, and its hash.
 fn snapshot() -> (Vec<u8>, u32) {
-    let mut other = Driven::in_memory();
+    let mut other = TestStore::in_memory();
     for key in ["a", "b", "c"] {
         other.apply(put(key, "of the snapshot")).unwrap();
     }
@@ -26,43 +26,43 @@ fn snapshot() -> (Vec<u8>, u32) {
 }
 
 /// Opens a store with one key.
-fn lagging(folder: &Folder) -> Driven {
-    let mut driven = Driven::new(Store::open(&folder.file()).unwrap());
+fn lagging(folder: &TempDir) -> TestStore {
+    let mut driven = TestStore::new(Store::open(&folder.file()).unwrap());
     driven.apply(put("old", "x")).unwrap();
     driven.store.flush().unwrap();
     driven
 }
 
-fn reopen(driven: Driven, folder: &Folder) -> Driven {
+fn reopen(driven: TestStore, folder: &TempDir) -> TestStore {
     drop(driven);
-    Driven::new(Store::open(&folder.file()).unwrap())
+    TestStore::new(Store::open(&folder.file()).unwrap())
 }
 
-fn stage(driven: &Driven, mut snapshot: &[u8]) -> io::Result<String> {
+fn stage(driven: &TestStore, mut snapshot: &[u8]) -> io::Result<String> {
     let name = driven.store.stager().unwrap().stage(AT, &mut snapshot)?;
     Ok(String::from_utf8(name).unwrap())
 }
 
-fn install(driven: &mut Driven, name: &str) -> io::Result<()> {
+fn install(driven: &mut TestStore, name: &str) -> io::Result<()> {
     driven.store.restore(&mut name.as_bytes())?;
     driven.index = AT.index;
     driven.commit();
     Ok(())
 }
 
-fn files(folder: &Folder) -> Vec<PathBuf> {
+fn files(folder: &TempDir) -> Vec<PathBuf> {
     let files = fs::read_dir(&folder.0).unwrap();
     files.map(|file| file.unwrap().path()).collect()
 }
 
-fn keys(driven: &Driven) -> i64 {
+fn keys(driven: &TestStore) -> i64 {
     driven.reader().range(&all()).unwrap().0.count
 }
 
 #[test]
-fn the_file_that_arrives_becomes_the_store_also_after_a_restart() {
+fn staged_file_becomes_the_store_even_after_restart() {
     for restarts in [false, true] {
-        let (folder, (snapshot, hash)) = (Folder::new("staged"), snapshot());
+        let (folder, (snapshot, hash)) = (TempDir::new("staged"), snapshot());
         let mut driven = lagging(&folder);
         let name = stage(&driven, &snapshot).unwrap();
         let inode = |path: PathBuf| fs::metadata(path).unwrap().ino();
@@ -89,8 +89,8 @@ fn the_file_that_arrives_becomes_the_store_also_after_a_restart() {
 }
 
 #[test]
-fn a_snapshot_that_breaks_off_leaves_nothing() {
-    let (folder, (snapshot, _)) = (Folder::new("staged-broken"), snapshot());
+fn interrupted_snapshot_leaves_no_files() {
+    let (folder, (snapshot, _)) = (TempDir::new("staged-broken"), snapshot());
     let driven = lagging(&folder);
     assert!(stage(&driven, &snapshot[..snapshot.len() - 1]).is_err());
     assert_eq!(files(&folder), [folder.file()]);
@@ -101,8 +101,8 @@ fn a_snapshot_that_breaks_off_leaves_nothing() {
 }
 
 #[test]
-fn a_received_file_goes_when_the_store_has_caught_up_without_it() {
-    let (folder, (snapshot, _)) = (Folder::new("staged-unused"), snapshot());
+fn unused_staged_file_is_removed_after_catching_up() {
+    let (folder, (snapshot, _)) = (TempDir::new("staged-unused"), snapshot());
     let mut driven = lagging(&folder);
     let name = stage(&driven, &snapshot).unwrap();
     driven.apply(put("second", "x")).unwrap();
@@ -114,8 +114,8 @@ fn a_received_file_goes_when_the_store_has_caught_up_without_it() {
 }
 
 #[test]
-fn a_received_file_that_has_rotted_counts_as_gone() {
-    let (folder, (snapshot, _)) = (Folder::new("staged-rotten"), snapshot());
+fn corrupt_staged_file_is_treated_as_missing() {
+    let (folder, (snapshot, _)) = (TempDir::new("staged-rotten"), snapshot());
     let driven = lagging(&folder);
     let name = stage(&driven, &snapshot).unwrap();
     let mut driven = reopen(driven, &folder);
@@ -133,8 +133,8 @@ fn a_received_file_that_has_rotted_counts_as_gone() {
 
 /// Simulates a process that exited before the library saved the first file's name.
 #[test]
-fn a_file_that_the_start_has_not_taken_makes_room_for_the_next() {
-    let (folder, (snapshot, _)) = (Folder::new("staged-orphan"), snapshot());
+fn orphaned_staged_file_is_removed_by_the_next_snapshot() {
+    let (folder, (snapshot, _)) = (TempDir::new("staged-orphan"), snapshot());
     let driven = lagging(&folder);
     let orphan = stage(&driven, &snapshot).unwrap();
     let driven = reopen(driven, &folder);

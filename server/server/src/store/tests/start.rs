@@ -3,9 +3,9 @@
 use super::*;
 
 #[test]
-fn a_start_after_a_crash_reads_the_file_once() {
-    let file = damage::File::default();
-    let mut driven = Driven::new(damage::open(&file).unwrap());
+fn startup_after_crash_reads_the_file_once() {
+    let file = corruption::File::default();
+    let mut driven = TestStore::new(corruption::open(&file).unwrap());
     // A record of this size nearly fills its pages.
     let value = "x".repeat(65_000);
     for n in 0..100 {
@@ -14,7 +14,7 @@ fn a_start_after_a_crash_reads_the_file_once() {
     driven.store.flush().unwrap();
     let bytes = driven.reader().bytes();
     let left = file.copy();
-    let started = damage::open(&left).unwrap();
+    let started = corruption::open(&left).unwrap();
     assert_eq!(started.reader().bytes(), bytes);
     // redb's debug assertions read all pages a second time.
     let times = if cfg!(debug_assertions) { 2 } else { 1 };
@@ -24,9 +24,9 @@ fn a_start_after_a_crash_reads_the_file_once() {
 
 /// Early versions did not store an aggregate checksum.
 #[test]
-fn a_file_without_a_sum_gets_one() {
-    let file = damage::File::default();
-    let mut driven = Driven::new(damage::open(&file).unwrap());
+fn missing_aggregate_checksum_is_added() {
+    let file = corruption::File::default();
+    let mut driven = TestStore::new(corruption::open(&file).unwrap());
     driven.apply(put("key", "1")).unwrap();
     driven.store.flush().unwrap();
     drop(driven);
@@ -43,18 +43,18 @@ fn a_file_without_a_sum_gets_one() {
     );
     write.commit().unwrap();
 
-    let mut driven = Driven::new(damage::open(&file).unwrap());
+    let mut driven = TestStore::new(corruption::open(&file).unwrap());
     driven.apply(put("key", "2")).unwrap();
     driven.store.flush().unwrap();
     drop(driven);
-    let driven = Driven::new(damage::open(&file).unwrap());
+    let driven = TestStore::new(corruption::open(&file).unwrap());
     assert_eq!(contents(&driven.reader(), 0), Ok(pairs(&[("key", "2")])));
 }
 
 #[test]
-fn a_record_that_is_missing_is_noticed_at_the_start() {
-    let file = damage::File::default();
-    let mut driven = Driven::new(damage::open(&file).unwrap());
+fn missing_record_is_detected_at_startup() {
+    let file = corruption::File::default();
+    let mut driven = TestStore::new(corruption::open(&file).unwrap());
     driven.apply(put("key", "1")).unwrap();
     driven.apply(put("key", "2")).unwrap();
     driven.store.flush().unwrap();
@@ -71,6 +71,6 @@ fn a_record_that_is_missing_is_noticed_at_the_start() {
             .is_some()
     );
     write.commit().unwrap();
-    let error = damage::open(&file).map(drop).unwrap_err().to_string();
+    let error = corruption::open(&file).map(drop).unwrap_err().to_string();
     assert!(error.contains("records are missing"), "{error}");
 }

@@ -6,12 +6,12 @@ use little_raft_api::etcdserverpb::PutRequest;
 use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_cli::demo::client::timed;
 
-use super::roamer::Roamer;
+use super::roamer::FailoverClient;
 use crate::rules::leases::Beat;
 
-const PATIENCE: Duration = Duration::from_millis(800);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(800);
 
-pub async fn write(mut roamer: Roamer) -> Vec<Beat> {
+pub async fn write(mut roamer: FailoverClient) -> Vec<Beat> {
     let (end, mut beats) = (roamer.end(), Vec::new());
     let writing = async {
         loop {
@@ -20,8 +20,8 @@ pub async fn write(mut roamer: Roamer) -> Vec<Beat> {
                 ..PutRequest::default()
             };
             let mut kv = KvClient::new(roamer.server().channel());
-            let answer = timed(PATIENCE, kv.put(put)).await;
-            if let Ok(answer) = roamer.heed(answer) {
+            let answer = timed(REQUEST_TIMEOUT, kv.put(put)).await;
+            if let Ok(answer) = roamer.check_response(answer) {
                 beats.push(Beat {
                     at: roamer.now(),
                     term: answer.header.expect("response should have a header").raft_term,

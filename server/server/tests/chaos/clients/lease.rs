@@ -8,12 +8,12 @@ use little_raft_cli::demo::client::{Client, timed};
 use tonic::codegen::tokio_stream;
 use tonic::{Response, Status};
 
-const PATIENCE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub async fn grant(server: &Client, ttl: i64) -> Result<LeaseGrantResponse, Status> {
     let mut leases = LeaseClient::new(server.channel());
     timed(
-        PATIENCE,
+        REQUEST_TIMEOUT,
         leases.lease_grant(LeaseGrantRequest { id: 0, ttl }),
     )
     .await
@@ -30,5 +30,5 @@ pub async fn keep_alive(server: &Client, id: i64) -> Result<i64, Status> {
             .map(Response::new)
             .ok_or_else(|| Status::unknown("stream closed without a response"))
     };
-    Ok(timed(PATIENCE, renewed).await?.ttl)
+    Ok(timed(REQUEST_TIMEOUT, renewed).await?.ttl)
 }

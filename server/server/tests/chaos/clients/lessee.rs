@@ -6,9 +6,9 @@ use little_raft_api::etcdserverpb::PutRequest;
 use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_cli::demo::client::{Outcome, timed};
 
-use super::PATIENCE;
+use super::REQUEST_TIMEOUT;
 use super::lease::{grant, keep_alive};
-use super::roamer::Roamer;
+use super::roamer::FailoverClient;
 use crate::rules::leases::Lease;
 
 /// The range of TTLs, in seconds.
@@ -18,7 +18,7 @@ const RENEWALS_MAX: u64 = 3;
 const RENEWED_AT: (u64, u64) = (10, 80);
 
 /// Acquires leases one after another and returns their histories.
-pub async fn rent(mut roamer: Roamer, number: usize) -> Vec<Lease> {
+pub async fn rent(mut roamer: FailoverClient, number: usize) -> Vec<Lease> {
     let (end, mut all) = (roamer.end(), Vec::new());
     let renting = async {
         for attempt in 0.. {
@@ -37,11 +37,11 @@ pub async fn rent(mut roamer: Roamer, number: usize) -> Vec<Lease> {
 }
 
 /// Grants a lease and attaches `key`. Returns `None` unless both steps are confirmed.
-async fn begin(roamer: &mut Roamer, key: String) -> Option<(i64, Lease)> {
+async fn begin(roamer: &mut FailoverClient, key: String) -> Option<(i64, Lease)> {
     let ttl = roamer.random.between(TTL.0, TTL.1) as i64;
     let sent = roamer.now();
     let granted = grant(&roamer.server(), ttl).await;
-    let granted = roamer.heed(granted).ok()?;
+    let granted = roamer.check_response(granted).ok()?;
     let renewed = (sent, roamer.now());
     let put = PutRequest {
         key: key.clone().into(),
@@ -49,8 +49,8 @@ async fn begin(roamer: &mut Roamer, key: String) -> Option<(i64, Lease)> {
         ..PutRequest::default()
     };
     let mut kv = KvClient::new(roamer.server().channel());
-    let put = timed(PATIENCE, kv.put(put)).await;
-    roamer.heed(put).ok()?;
+    let put = timed(REQUEST_TIMEOUT, kv.put(put)).await;
+    roamer.check_response(put).ok()?;
     let lease = Lease {
         key,
         ttl: Duration::from_secs(granted.ttl as u64),
@@ -63,7 +63,7 @@ async fn begin(roamer: &mut Roamer, key: String) -> Option<(i64, Lease)> {
 }
 
 /// Renews the lease a few times, and polls its key until it is deleted.
-async fn live(roamer: &mut Roamer, id: i64, lease: &mut Lease) {
+async fn live(roamer: &mut FailoverClient, id: i64, lease: &mut Lease) {
     let mut renewals = roamer.random.below(RENEWALS_MAX + 1);
     let mut renew_at = lease.next_renewal(roamer);
     while lease.gone.is_none() {
@@ -78,10 +78,10 @@ async fn live(roamer: &mut Roamer, id: i64, lease: &mut Lease) {
     }
 }
 
-async fn renew(roamer: &mut Roamer, id: i64, lease: &mut Lease) {
+async fn renew(roamer: &mut FailoverClient, id: i64, lease: &mut Lease) {
     let sent = roamer.now();
     let renewed = keep_alive(&roamer.server(), id).await;
-    match roamer.heed(renewed) {
+    match roamer.check_response(renewed) {
         Ok(0) => lease.gone = Some(roamer.now()),
         Ok(_) => lease.renewed = (sent, roamer.now()),
         Err(status) => {
@@ -94,10 +94,10 @@ async fn renew(roamer: &mut Roamer, id: i64, lease: &mut Lease) {
     }
 }
 
-async fn look(roamer: &mut Roamer, lease: &mut Lease) {
+async fn look(roamer: &mut FailoverClient, lease: &mut Lease) {
     let sent = roamer.now();
-    let found = roamer.server().get(&lease.key, PATIENCE).await;
-    match roamer.heed(found) {
+    let found = roamer.server().get(&lease.key, REQUEST_TIMEOUT).await;
+    match roamer.check_response(found) {
         Ok(Some(_)) => lease.there = Some(sent),
         Ok(None) => lease.gone = Some(roamer.now()),
         Err(_) => {}
@@ -105,7 +105,7 @@ async fn look(roamer: &mut Roamer, lease: &mut Lease) {
 }
 
 impl Lease {
-    fn next_renewal(&self, roamer: &mut Roamer) -> Duration {
+    fn next_renewal(&self, roamer: &mut FailoverClient) -> Duration {
         let percent = roamer.random.between(RENEWED_AT.0, RENEWED_AT.1) as u32;
         self.renewed.0 + self.ttl * percent / 100
     }

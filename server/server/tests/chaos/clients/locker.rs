@@ -14,9 +14,9 @@ use little_raft_api::lock::{LockRequest, LockResponse, UnlockRequest};
 use little_raft_cli::demo::client::{Client, timed};
 use tonic::Status;
 
-use super::PATIENCE;
+use super::REQUEST_TIMEOUT;
 use super::lease::{grant, keep_alive};
-use super::roamer::Roamer;
+use super::roamer::FailoverClient;
 use crate::rules::fencing::Held;
 
 /// The minimum TTL that servers grant, in seconds.
@@ -36,7 +36,7 @@ enum End {
 }
 
 /// Acquires the lock repeatedly, and returns the revisions at which it was held.
-pub async fn hold_and_write(mut roamer: Roamer) -> Vec<Held> {
+pub async fn hold_and_write(mut roamer: FailoverClient) -> Vec<Held> {
     let (end, mut held) = (roamer.end(), Vec::new());
     let holding = async {
         loop {
@@ -50,7 +50,7 @@ pub async fn hold_and_write(mut roamer: Roamer) -> Vec<Held> {
     held
 }
 
-async fn hold(roamer: &mut Roamer, key: Bytes, guard: i64, held: &mut Vec<Held>) {
+async fn hold(roamer: &mut FailoverClient, key: Bytes, guard: i64, held: &mut Vec<Held>) {
     write(roamer, &key, guard, held).await;
     match roamer.random.pick(&[End::Unlock, End::Die, End::Sleep]) {
         End::Unlock => unlock(roamer, key).await,
@@ -63,14 +63,14 @@ async fn hold(roamer: &mut Roamer, key: Bytes, guard: i64, held: &mut Vec<Held>)
 }
 
 /// Waits for the lock, and returns the lock key and its creation revision.
-async fn take(roamer: &mut Roamer, held: &mut Vec<Held>) -> Option<(Bytes, i64)> {
+async fn take(roamer: &mut FailoverClient, held: &mut Vec<Held>) -> Option<(Bytes, i64)> {
     let lease = grant(&roamer.server(), TTL).await;
-    let lease = roamer.heed(lease).ok()?.id;
+    let lease = roamer.check_response(lease).ok()?.id;
     let locked = lock(&roamer.server(), lease).await;
-    let LockResponse { header, key } = roamer.heed(locked).ok()?;
+    let LockResponse { header, key } = roamer.check_response(locked).ok()?;
     let name = String::from_utf8_lossy(&key);
-    let found = roamer.server().get(&name, PATIENCE).await;
-    let guard = roamer.heed(found).ok()??.create_revision;
+    let found = roamer.server().get(&name, REQUEST_TIMEOUT).await;
+    let guard = roamer.check_response(found).ok()??.create_revision;
     held.push(Held {
         revision: header?.revision,
         guard,
@@ -94,19 +94,19 @@ async fn lock(server: &Client, lease: i64) -> Result<LockResponse, Status> {
     }
 }
 
-async fn unlock(roamer: &mut Roamer, key: Bytes) {
+async fn unlock(roamer: &mut FailoverClient, key: Bytes) {
     let mut locks = LockClient::new(roamer.server().channel());
-    let unlocked = timed(PATIENCE, locks.unlock(UnlockRequest { key })).await;
+    let unlocked = timed(REQUEST_TIMEOUT, locks.unlock(UnlockRequest { key })).await;
     // If this fails, the lock is released when the lease expires.
-    drop(roamer.heed(unlocked));
+    drop(roamer.check_response(unlocked));
 }
 
 /// Performs writes that succeed only while the lock key is unchanged.
-async fn write(roamer: &mut Roamer, key: &Bytes, guard: i64, held: &mut Vec<Held>) {
+async fn write(roamer: &mut FailoverClient, key: &Bytes, guard: i64, held: &mut Vec<Held>) {
     for _ in 0..WRITES {
         let mut kv = KvClient::new(roamer.server().channel());
-        let written = timed(PATIENCE, kv.txn(guarded(key, guard))).await;
-        if let Ok(written) = roamer.heed(written)
+        let written = timed(REQUEST_TIMEOUT, kv.txn(guarded(key, guard))).await;
+        if let Ok(written) = roamer.check_response(written)
             && written.succeeded
         {
             held.push(Held {

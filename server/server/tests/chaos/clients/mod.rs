@@ -16,14 +16,14 @@ use little_raft_cli::demo::client::{Client, Outcome};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{Cluster, MENDED_TIMEOUT};
+use crate::cluster::{Cluster, RECOVERY_TIMEOUT};
 use crate::journal::Journal;
 use crate::random::Random;
 use crate::rules::fencing::Held;
 use crate::rules::leases::{Beat, Lease};
 use crate::rules::watches::Event;
 use crate::rules::{fencing, leases, watches};
-use roamer::Roamer;
+use roamer::FailoverClient;
 use watcher::Goal;
 
 const WATCHERS: usize = 3;
@@ -39,7 +39,7 @@ const PREFIXES: [&str; 7] = [
     "lock/",
     "register/",
 ];
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The running clients of each kind.
 pub struct Clients {
@@ -55,7 +55,7 @@ impl Clients {
     pub fn start(servers: &[Client], journal: &Arc<Journal>, random: &mut Random) -> Self {
         let end = CancellationToken::new();
         let goal = Arc::new(Goal::default());
-        let mut roamer = || Roamer::new(servers, journal, &end, random.branch());
+        let mut roamer = || FailoverClient::new(servers, journal, &end, random.branch());
         Self {
             watchers: (0..WATCHERS)
                 .map(|_| tokio::spawn(watcher::watch_all(roamer(), Arc::clone(&goal))))
@@ -112,8 +112,8 @@ async fn all<T>(clients: Vec<JoinHandle<T>>) -> Vec<T> {
 /// Writes the final key, which stops the watchers, and returns its revision.
 async fn write_last(server: &Client) -> Result<i64, String> {
     let begun = Instant::now();
-    while begun.elapsed() < MENDED_TIMEOUT {
-        if let Outcome::Acknowledged { revision } = server.put("last", "", PATIENCE).await {
+    while begun.elapsed() < RECOVERY_TIMEOUT {
+        if let Outcome::Acknowledged { revision } = server.put("last", "", REQUEST_TIMEOUT).await {
             return Ok(revision);
         }
     }

@@ -11,7 +11,7 @@ use crate::journal::Journal;
 use crate::random::Random;
 
 /// Switches to a random server after a failure.
-pub struct Roamer {
+pub struct FailoverClient {
     pub random: Random,
     servers: Vec<Client>,
     at: usize,
@@ -19,7 +19,7 @@ pub struct Roamer {
     end: CancellationToken,
 }
 
-impl Roamer {
+impl FailoverClient {
     pub fn new(
         servers: &[Client],
         journal: &Arc<Journal>,
@@ -49,14 +49,14 @@ impl Roamer {
         self.servers[self.at].clone()
     }
 
-    pub fn wander(&mut self) {
+    pub fn switch_server(&mut self) {
         self.at = self.random.below(self.servers.len() as u64) as usize;
     }
 
     /// Passes `answer` through, switching servers if it is an error.
-    pub fn heed<T>(&mut self, answer: Result<T, Status>) -> Result<T, Status> {
+    pub fn check_response<T>(&mut self, answer: Result<T, Status>) -> Result<T, Status> {
         if answer.is_err() {
-            self.wander();
+            self.switch_server();
         }
         answer
     }

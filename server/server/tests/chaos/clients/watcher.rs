@@ -11,12 +11,12 @@ use little_raft_api::mvccpb::event::EventType;
 use little_raft_cli::demo::client::Client;
 use tokio::time::timeout;
 
-use super::roamer::Roamer;
+use super::roamer::FailoverClient;
 use crate::rules::watches::Event;
 use crate::watches::{Watches, watch};
 
 /// The timeout after which a watcher leaves an unresponsive server.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of responses to read from one server.
 const ANSWERS_MAX: u64 = 2_000;
 
@@ -47,12 +47,12 @@ fn brief(event: &mvccpb::Event) -> Option<Event> {
 }
 
 /// Collects all events up to at least the final revision.
-pub async fn watch_all(mut roamer: Roamer, goal: Arc<Goal>) -> Result<Vec<Event>, String> {
+pub async fn watch_all(mut roamer: FailoverClient, goal: Arc<Goal>) -> Result<Vec<Event>, String> {
     let mut heard = Vec::new();
     while !goal.is_reached(newest(&heard)) {
         let answers = roamer.random.between(1, ANSWERS_MAX);
         listen(&roamer.server(), &mut heard, answers, &goal).await?;
-        roamer.wander();
+        roamer.switch_server();
         roamer.pause(0, 50).await;
     }
     Ok(heard)
@@ -76,11 +76,11 @@ async fn listen(
     };
     let first = RequestUnion::CreateRequest(all);
     let opened = Watches::open_with(server.channel(), first, false);
-    let Ok(Ok(mut watches)) = timeout(PATIENCE, opened).await else {
+    let Ok(Ok(mut watches)) = timeout(REQUEST_TIMEOUT, opened).await else {
         return Ok(());
     };
     for _ in 0..answers {
-        let answer = timeout(PATIENCE, watches.answers.message()).await;
+        let answer = timeout(REQUEST_TIMEOUT, watches.answers.message()).await;
         let Ok(Ok(Some(answer))) = answer else {
             return Ok(());
         };

@@ -33,13 +33,13 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_that_passes_on_is_right_in_whatever_order_it_is_told() {
+    fn valid_history_passes_in_any_order() {
         let history = HISTORY.into_iter().rev().map(held);
         assert_eq!(check(history.collect()), Ok(()));
     }
 
     #[test]
-    fn a_write_of_the_last_holder_is_found() {
+    fn write_by_previous_holder_is_detected() {
         let mut history: Vec<Held> = HISTORY.into_iter().map(held).collect();
         history.push(held((14, 5)));
         assert!(check(history).is_err());

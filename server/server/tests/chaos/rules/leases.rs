@@ -105,22 +105,22 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_goes_when_its_lease_ends_is_right() {
+    fn timely_expiry_passes() {
         assert_eq!(check(&[lease(13, 14)], &beats(&[0], 0..0)), Ok(()));
     }
 
     #[test]
-    fn a_key_that_goes_early_is_found() {
+    fn early_expiry_is_detected() {
         assert!(check(&[lease(11, 12)], &beats(&[0], 0..0)).is_err());
     }
 
     #[test]
-    fn a_key_that_stays_is_found() {
+    fn late_expiry_is_detected() {
         assert!(check(&[lease(16, 17)], &beats(&[0], 0..0)).is_err());
     }
 
     #[test]
-    fn a_key_may_stay_longer_after_a_change_of_leaders_and_without_one() {
+    fn leader_change_or_outage_may_delay_expiry() {
         assert_eq!(check(&[lease(16, 17)], &beats(&[0, 12], 0..0)), Ok(()));
         assert!(check(&[lease(18, 19)], &beats(&[0, 12], 0..0)).is_err());
         assert_eq!(check(&[lease(16, 17)], &beats(&[0], 11..13)), Ok(()));

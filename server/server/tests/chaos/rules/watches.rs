@@ -74,12 +74,12 @@ mod tests {
     }
 
     #[test]
-    fn each_event_once_and_in_order_is_right() {
+    fn complete_ordered_history_passes() {
         assert_eq!(check(&history()), Ok(()));
     }
 
     #[test]
-    fn an_event_that_is_missing_or_repeated_or_late_is_found() {
+    fn missing_repeated_or_reordered_event_is_detected() {
         for number in 0..history().len() {
             let mut missing = history();
             missing.remove(number);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_in_which_a_key_was_deleted_and_came_back_is_found() {
+    fn gap_spanning_delete_and_recreate_is_detected() {
         let mut gap = history();
         gap.drain(3..5);
         assert!(check(&gap).is_err());

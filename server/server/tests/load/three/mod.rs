@@ -10,7 +10,7 @@ use little_raft_api::etcdserverpb::StatusResponse;
 use little_raft_cli::demo::client::Client;
 use little_raft_cli::demo::ledger::Ledger;
 use little_raft_cli::demo::replicas::{COUNT, Replicas, SEATS, State};
-use little_raft_cli::demo::writer::{Pace, SHORT_PATIENCE, Writer};
+use little_raft_cli::demo::writer::{Pace, SHORT_TIMEOUT, Writer};
 use tonic::transport::Channel;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -82,7 +82,7 @@ impl Three {
 
     /// Starts a writer with a short timeout, for tests that kill replicas.
     pub fn write(&self, lanes: usize) -> Writer {
-        self.write_with(lanes, SHORT_PATIENCE)
+        self.write_with(lanes, SHORT_TIMEOUT)
     }
 
     /// Starts a writer whose timeout is long enough for every write to complete.

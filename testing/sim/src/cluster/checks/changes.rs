@@ -7,11 +7,11 @@ use std::mem;
 
 use little_raft::cluster::{Member, Membership};
 use little_raft::raw::Position;
-use little_raft::storage::{Base, Write};
+use little_raft::storage::{SnapshotMeta, Write};
 
 use super::Step;
 use super::committed::Committed;
-use super::image::Image;
+use super::image::LogImage;
 use super::quorum::is_voter;
 use crate::report::{Violation, ensure};
 
@@ -27,7 +27,7 @@ pub(super) struct Changes {
 
 impl Changes {
     /// Records the memberships in the log that a replica starts with.
-    pub(super) fn restored(&mut self, log: &Image) {
+    pub(super) fn restored(&mut self, log: &LogImage) {
         // A joining replica does not have the initial membership.
         let knows_initial_members = !log.base.membership.members.is_empty();
         let is_bootstrapped = knows_initial_members
@@ -66,7 +66,7 @@ impl Changes {
     pub(super) fn stepped(
         &mut self,
         step: &Step<'_>,
-        log: &Image,
+        log: &LogImage,
         committed: &Committed,
     ) -> Result<(), Violation> {
         if let Some(write) = step.write {
@@ -82,7 +82,7 @@ impl Changes {
     fn written(
         &mut self,
         step: &Step<'_>,
-        log: &Image,
+        log: &LogImage,
         write: &Write,
         committed: &Committed,
     ) -> Result<(), Violation> {
@@ -105,14 +105,14 @@ impl Changes {
             ensure(committed.has(before), "one change at a time", || {
                 format!("{position} changes the membership at {before}, which is not committed")
             })?;
-            ensure(committed.has_of(position), "change after commit", || {
+            ensure(committed.has_earlier_in_term(position), "change after commit", || {
                 format!("{position} changes the membership before a commit in its term")
             })?;
         }
         Ok(())
     }
 
-    fn check_base(&self, step: &Step<'_>, base: &Base) -> Result<(), Violation> {
+    fn check_base(&self, step: &Step<'_>, base: &SnapshotMeta) -> Result<(), Violation> {
         let (index, theirs) = (base.position.index, &base.membership);
         let known = self.committed.range(..=index).next_back();
         let known = known.map(|(_, membership)| membership);

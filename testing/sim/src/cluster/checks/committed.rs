@@ -37,7 +37,7 @@ impl Committed {
     }
 
     /// Returns whether an earlier entry of the same term is committed.
-    pub(super) fn has_of(&self, position: Position) -> bool {
+    pub(super) fn has_earlier_in_term(&self, position: Position) -> bool {
         let before = self.entries.len().min(position.index as usize - 1);
         let entries = &self.entries[..before];
         let later = entries.partition_point(|(term, _)| *term <= position.term);

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use little_raft::raw::Position;
 use little_raft_core::{Membership, ReplicaId};
 
-use super::Known;
+use super::ReplicaModel;
 use super::quorum::{has_quorum, is_voter};
 use crate::report::{Violation, ensure};
 
-type Replicas = BTreeMap<ReplicaId, Known>;
+type Replicas = BTreeMap<ReplicaId, ReplicaModel>;
 
 /// Checks all disks when an entry is first committed. `members` lists the memberships that may have
 /// committed it.
@@ -20,7 +20,7 @@ pub(super) fn check(
     committed: Position,
 ) -> Result<(), Violation> {
     // A lost disk counts as having the entry, because no algorithm can prevent such a loss.
-    let holds = |replica: &Known| replica.is_lost || replica.durable.look().holds(committed);
+    let holds = |replica: &ReplicaModel| replica.is_lost || replica.durable.look().holds(committed);
     let holds = |id| replicas.get(&id).is_none_or(holds);
     let is_held = members.iter().any(|membership| has_quorum(membership, holds));
     ensure(is_held, "durability", || {
@@ -42,14 +42,14 @@ fn is_electable(replicas: &Replicas, id: ReplicaId) -> bool {
     // A member refers to the data directory it is bound to or, if it is unbound, to the first one
     // with that ID.
     let is_meant = |id| {
-        let known: Option<&Known> = replicas.get(&id);
+        let known: Option<&ReplicaModel> = replicas.get(&id);
         match members.member(id).and_then(|member| member.directory_id) {
             Some(bound_to) => known.is_some_and(|replica| replica.directory_id == bound_to),
             None => known.is_none_or(|replica| !replica.is_successor),
         }
     };
     let grants = |id| {
-        let voter: Option<&Known> = replicas.get(&id).filter(|_| is_meant(id));
+        let voter: Option<&ReplicaModel> = replicas.get(&id).filter(|_| is_meant(id));
         voter.is_some_and(|replica| !replica.is_lost && last >= replica.durable.look().last())
     };
     is_voter(&members, id) && is_meant(id) && has_quorum(&members, grants)

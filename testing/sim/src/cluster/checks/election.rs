@@ -8,7 +8,7 @@ use little_raft_core::message::{Body, VoteKind};
 use little_raft_core::{ReplicaId, State};
 
 use super::quorum::has_quorum;
-use super::{Known, Step};
+use super::{ReplicaModel, Step};
 use crate::report::{Violation, ensure};
 
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Election {
     pub(super) fn is_new_leader(
         &mut self,
         step: &Step<'_>,
-        known: &Known,
+        known: &ReplicaModel,
     ) -> Result<bool, Violation> {
         if step.raft.state() != State::Leader {
             return self.check_followed(step).map(|()| false);

@@ -1,4 +1,4 @@
-//! A model of the log that must be on a replica's disk. [`Watched`] builds it by intercepting all
+//! A model of the log that must be on a replica's disk. [`RecordingStorage`] builds it by intercepting all
 //! writes, so the checks never read the disk.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -8,23 +8,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use little_raft::cluster::Membership;
 use little_raft::error::StorageError;
 use little_raft::raw::Position;
-use little_raft::storage::{Base, LogReader, Opened, SnapshotFiles, Space, Storage, Write};
+use little_raft::storage::{SnapshotMeta, LogReader, Opened, SnapshotFiles, Space, Storage, Write};
 use little_raft_core::{HardState, Identity, Restored};
 
-use super::restart::Kept;
+use super::restart::ExpectedContent;
 
 /// The part of a log that the checks need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::cluster) struct Image {
+pub(in crate::cluster) struct LogImage {
     pub(super) hard: HardState,
-    pub(super) base: Base,
+    pub(super) base: SnapshotMeta,
     /// The terms of the entries after the snapshot.
     terms: VecDeque<u64>,
     /// The memberships among the entries, by index.
     pub(super) changes: BTreeMap<u64, Membership>,
 }
 
-impl Image {
+impl LogImage {
     /// Returns whether the replica has recorded that it lost entries.
     pub(in crate::cluster) fn has_lost(&self) -> bool {
         self.hard.lost_up_to.is_some()
@@ -68,7 +68,7 @@ impl Image {
         }
     }
 
-    fn begin_at(&mut self, base: &Base) {
+    fn begin_at(&mut self, base: &SnapshotMeta) {
         let Position { index, term } = base.position;
         if self.term_at(index) == Some(term) {
             self.terms
@@ -138,7 +138,7 @@ impl Image {
     }
 }
 
-impl fmt::Display for Image {
+impl fmt::Display for LogImage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { hard, base, .. } = self;
         let (from, last) = (base.position, self.last());
@@ -153,23 +153,23 @@ impl fmt::Display for Image {
 /// The log that survives a crash of the replica.
 #[derive(Clone, Debug, Default)]
 pub(in crate::cluster) struct Durable {
-    log: Arc<Mutex<Image>>,
-    kept: Arc<Mutex<Kept>>,
+    log: Arc<Mutex<LogImage>>,
+    kept: Arc<Mutex<ExpectedContent>>,
 }
 
 impl Durable {
     /// Returns the durable log.
-    pub(in crate::cluster) fn look(&self) -> MutexGuard<'_, Image> {
+    pub(in crate::cluster) fn look(&self) -> MutexGuard<'_, LogImage> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, ExpectedContent> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Clears the expected content, because the disk was replaced or modified by the operator.
     pub(in crate::cluster) fn forget(&self) {
-        *self.kept() = Kept::default();
+        *self.kept() = ExpectedContent::default();
     }
 
     /// Returns the first difference between the stored data and the data found at startup, if any.
@@ -180,17 +180,17 @@ impl Durable {
 }
 
 /// A storage wrapper that records all writes. Every successful append must be durable.
-pub(in crate::cluster) struct Watched<S> {
+pub(in crate::cluster) struct RecordingStorage<S> {
     pub(in crate::cluster) storage: S,
     pub(in crate::cluster) durable: Durable,
 }
 
-impl<S: Storage> Storage for Watched<S> {
+impl<S: Storage> Storage for RecordingStorage<S> {
     fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
         let opened = self.storage.open(bootstrap)?;
         let mut log = self.durable.look();
         self.durable.kept().compare(&log, &opened.restored);
-        *log = Image::restored(&opened.restored);
+        *log = LogImage::restored(&opened.restored);
         drop(log);
         Ok(opened)
     }

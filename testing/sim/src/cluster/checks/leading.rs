@@ -8,7 +8,7 @@ use little_raft::status::State;
 use little_raft_core::message::{AppendOutcome, Body};
 
 use super::quorum::has_quorum;
-use super::{Known, Step};
+use super::{ReplicaModel, Step};
 use crate::clock::MILLI;
 use crate::report::{Violation, ensure};
 
@@ -27,7 +27,7 @@ struct Peer {
 
 /// The replies that a leader has received in its current term.
 #[derive(Debug)]
-struct Reign {
+struct Leadership {
     term: u64,
     boot: u64,
     /// The members in the order of the leader's membership.
@@ -36,7 +36,7 @@ struct Reign {
 
 #[derive(Debug, Default)]
 pub(super) struct Leading {
-    reigns: BTreeMap<ReplicaId, Reign>,
+    leaderships: BTreeMap<ReplicaId, Leadership>,
     /// For each (receiver, sender) pair, the latest incarnation number seen. The receiver ignores
     /// earlier incarnations.
     starts: BTreeMap<(ReplicaId, ReplicaId), u64>,
@@ -52,7 +52,7 @@ impl Leading {
     /// the old ones.
     pub(super) fn renewed(&mut self, id: ReplicaId) {
         self.starts.retain(|(_, of), _| *of != id);
-        let peers = self.reigns.values_mut().flat_map(|leadership| &mut leadership.peers);
+        let peers = self.leaderships.values_mut().flat_map(|leadership| &mut leadership.peers);
         peers.filter(|peer| peer.id == id).for_each(|peer| peer.matched = 0);
     }
 
@@ -68,10 +68,10 @@ impl Leading {
         if is_known {
             self.starts.insert(pair, message.boot);
         }
-        let Some(reign) = self.reigns.get_mut(&message.to) else {
+        let Some(leadership) = self.leaderships.get_mut(&message.to) else {
             return;
         };
-        let mut peers = reign.peers.iter_mut();
+        let mut peers = leadership.peers.iter_mut();
         let Some(peer) = peers.find(|peer| peer.id == message.from) else {
             return;
         };
@@ -80,7 +80,7 @@ impl Leading {
             (peer.boot, peer.matched) = (message.boot, 0);
         }
         if let Body::AppendEntriesReply(reply) = &message.body
-            && reign.term == message.term
+            && leadership.term == message.term
         {
             peer.heard = now;
             if let AppendOutcome::Matched(index) = reply.outcome {
@@ -89,28 +89,28 @@ impl Leading {
         }
     }
 
-    pub(super) fn stepped(&mut self, step: &Step<'_>, known: &Known) -> Result<(), Violation> {
+    pub(super) fn stepped(&mut self, step: &Step<'_>, known: &ReplicaModel) -> Result<(), Violation> {
         if step.raft.state() != State::Leader {
-            self.reigns.remove(&step.id);
+            self.leaderships.remove(&step.id);
             return Ok(());
         }
         let (term, boot) = (step.raft.term(), known.boot);
-        let reign = self.reigns.entry(step.id).or_insert(Reign {
+        let leadership = self.leaderships.entry(step.id).or_insert(Leadership {
             term,
             boot,
             peers: Vec::new(),
         });
-        if (reign.term, reign.boot) != (term, boot) {
-            (reign.term, reign.boot) = (term, boot);
-            reign.peers.clear();
+        if (leadership.term, leadership.boot) != (term, boot) {
+            (leadership.term, leadership.boot) = (term, boot);
+            leadership.peers.clear();
         }
-        reign.know(step.now, step.raft.membership());
-        reign.commits_at_once(step)?;
-        reign.has_contact(step, known)
+        leadership.know(step.now, step.raft.membership());
+        leadership.commits_at_once(step)?;
+        leadership.has_contact(step, known)
     }
 }
 
-impl Reign {
+impl Leadership {
     /// Updates the member list. A new member counts as having just replied.
     fn know(&mut self, now: u64, membership: &Membership) {
         let ids = membership.members.iter().map(|member| member.id);
@@ -154,7 +154,7 @@ impl Reign {
 
     /// Checks that a quorum has replied recently. The leader measures from the time it sent the
     /// request, which is earlier than the reply.
-    fn has_contact(&self, step: &Step<'_>, known: &Known) -> Result<(), Violation> {
+    fn has_contact(&self, step: &Step<'_>, known: &ReplicaModel) -> Result<(), Violation> {
         let now = step.now;
         let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI;
         let has_answered = |peer: &Peer| peer.heard + PATIENCE >= now;

@@ -10,7 +10,7 @@ use little_raft::storage::Write;
 use little_raft_core::{Codec, Entry};
 
 use super::Step;
-use super::image::Image;
+use super::image::LogImage;
 use crate::random::hash;
 use crate::report::{Violation, ensure};
 
@@ -29,7 +29,7 @@ impl Matching {
     pub(super) fn written(
         &mut self,
         step: &Step<'_>,
-        log: &Image,
+        log: &LogImage,
         write: &Write,
     ) -> Result<(), Violation> {
         let Some(first) = write.entries.first() else {
@@ -91,7 +91,7 @@ impl Matching {
 }
 
 /// Checks that the core's in-memory terms match the entries that it has written.
-pub(super) fn check_whole(step: &Step<'_>, log: &Image) -> Result<(), Violation> {
+pub(super) fn check_whole(step: &Step<'_>, log: &LogImage) -> Result<(), Violation> {
     let (raft, last) = (step.raft, log.last());
     let first = raft.base().index.max(log.base.position.index);
     let differs = (first..=last.index).find(|&index| log.term_at(index) != raft.term_at(index));

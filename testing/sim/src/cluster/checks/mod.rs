@@ -5,11 +5,11 @@ mod changes;
 mod committed;
 mod durability;
 mod election;
-mod enough;
+mod availability;
 mod image;
 mod leading;
 mod matching;
-mod promises;
+mod persistence;
 mod quorum;
 mod restart;
 mod situations;
@@ -24,7 +24,7 @@ use little_raft_core::{Entry, Membership, Raft, ReplicaId};
 use self::changes::Changes;
 use self::committed::Committed;
 use self::election::Election;
-pub(super) use self::image::{Durable, Image, Watched};
+pub(super) use self::image::{Durable, LogImage, RecordingStorage};
 use self::leading::Leading;
 use self::matching::Matching;
 pub(super) use self::situations::SITUATIONS;
@@ -33,7 +33,7 @@ use crate::report::Violation;
 
 /// The state that the checks track for each replica.
 #[derive(Debug, Default)]
-struct Known {
+struct ReplicaModel {
     /// The incarnation number.
     boot: u64,
     /// The ID of the data directory that the cluster expects. A replica with a different one has
@@ -42,7 +42,7 @@ struct Known {
     is_witness: bool,
     durable: Durable,
     /// The log including writes that are not yet durable.
-    logical: Image,
+    logical: LogImage,
     /// The time at which the process last resumed after a pause.
     awake_since: u64,
     /// Whether its disk may have lost data.
@@ -65,7 +65,7 @@ pub(super) struct Step<'a> {
 /// All checks of one run.
 #[derive(Debug, Default)]
 pub(super) struct Checks {
-    replicas: BTreeMap<ReplicaId, Known>,
+    replicas: BTreeMap<ReplicaId, ReplicaModel>,
     election: Election,
     matching: Matching,
     changes: Changes,
@@ -86,10 +86,10 @@ impl Checks {
 
     /// Adds a replica, and returns the handle through which its storage records durable writes.
     pub(super) fn seat(&mut self, id: u64, directory_id: u64, is_witness: bool) -> Durable {
-        let known = Known {
+        let known = ReplicaModel {
             directory_id,
             is_witness,
-            ..Known::default()
+            ..ReplicaModel::default()
         };
         let durable = known.durable.clone();
         self.replicas.insert(ReplicaId(id), known);
@@ -193,14 +193,14 @@ impl Checks {
         }
         self.situations.writes(step, known);
         if let Some(write) = step.write {
-            promises::check_vote(step, known.logical.hard, write.hard_state)?;
+            persistence::check_vote(step, known.logical.hard, write.hard_state)?;
             self.matching.written(step, &known.logical, write)?;
             known.logical.take(write);
             members.extend(write.entries.iter().filter_map(Entry::membership));
         }
         let is_new = std::mem::take(&mut known.is_new);
         let known = &self.replicas[&step.id];
-        promises::check(step.sends, &known.durable.look())?;
+        persistence::check(step.sends, &known.durable.look())?;
         self.election.voted(step.sends);
         if self.election.is_new_leader(step, known)? {
             self.committed.leader_is_complete(step)?;
@@ -235,7 +235,7 @@ impl Checks {
         // The leader of a later term may have overwritten the entries in the same sync.
         match sends.iter().all(|reply| reply.term < disk.hard.term) {
             true => Ok(()),
-            false => promises::check(sends, &disk),
+            false => persistence::check(sends, &disk),
         }
     }
 

@@ -7,11 +7,11 @@ use little_raft::raw::Position;
 use little_raft::storage::Write;
 use little_raft_core::{Entry, Restored};
 
-use super::image::Image;
+use super::image::LogImage;
 
 /// The content that a disk must return at the next startup.
 #[derive(Debug, Default)]
-pub(super) struct Kept {
+pub(super) struct ExpectedContent {
     /// Whether the directory has been opened before. A new one is empty.
     pub(super) is_known: bool,
     /// The writes of the append in progress.
@@ -19,12 +19,12 @@ pub(super) struct Kept {
     /// All entries ever appended. Two entries at the same position are equal (Raft §5.3).
     entries: BTreeMap<Position, Entry>,
     /// The log found at the last startup.
-    found: Image,
+    found: LogImage,
     /// The first difference found at a startup.
     difference: Option<String>,
 }
 
-impl Kept {
+impl ExpectedContent {
     pub(super) fn begin(&mut self, writes: &[Write]) {
         self.unfinished = writes.to_vec();
         let entries = writes.iter().flat_map(|write| write.entries.iter());
@@ -37,8 +37,8 @@ impl Kept {
     }
 
     /// Compares the restored log with `log`, the disk's content after the last completed append.
-    pub(super) fn compare(&mut self, log: &Image, restored: &Restored) {
-        let found = Image::restored(restored);
+    pub(super) fn compare(&mut self, log: &LogImage, restored: &Restored) {
+        let found = LogImage::restored(restored);
         if self.is_known && self.difference.is_none() {
             let differs = !self.may_leave(log, &found);
             let text = || format!("the disk held {log}, but startup found {found}");
@@ -55,7 +55,7 @@ impl Kept {
     ///
     /// Startup may reset the log to a snapshot, but only if the snapshot covers an entry that the
     /// log lacks.
-    pub(super) fn take_difference(&mut self, log: &Image) -> Option<String> {
+    pub(super) fn take_difference(&mut self, log: &LogImage) -> Option<String> {
         let (found, base) = (&self.found, log.base.position);
         let is_dropped = found.term_at(base.index) == Some(base.term) && !log.continues(found);
         let dropped = is_dropped.then(|| format!("startup found {found}, but kept only {log}"));
@@ -63,7 +63,7 @@ impl Kept {
     }
 
     /// Returns whether a crash can leave `found` on a disk that held `log`.
-    fn may_leave(&self, log: &Image, found: &Image) -> bool {
+    fn may_leave(&self, log: &LogImage, found: &LogImage) -> bool {
         let mut log = log.clone();
         let mut unfinished = self.unfinished.iter();
         while log != *found {

@@ -8,8 +8,8 @@ use little_raft::raw::Position;
 use little_raft::status::State;
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 
-use super::image::Image;
-use super::{Known, Step};
+use super::image::LogImage;
+use super::{ReplicaModel, Step};
 
 /// All coverage points counted in this module.
 pub(in crate::cluster) const SITUATIONS: &[&str] = &[
@@ -62,7 +62,7 @@ impl Situations {
 
     /// Counts the coverage points of a restart. `logical` is the log before the crash, including
     /// unsynced writes.
-    pub(super) fn started(&mut self, id: ReplicaId, logical: &Image, log: &Image) {
+    pub(super) fn started(&mut self, id: ReplicaId, logical: &LogImage, log: &LogImage) {
         let lost = logical.last() > log.last();
         self.add(lost, "unsynced writes lost in a crash");
         let seen = self.seen.entry(id).or_default();
@@ -95,7 +95,7 @@ impl Situations {
     }
 
     /// Counts the coverage points of a write. Must be called before the write is added to the log.
-    pub(super) fn writes(&mut self, step: &Step<'_>, known: &Known) {
+    pub(super) fn writes(&mut self, step: &Step<'_>, known: &ReplicaModel) {
         let (Some(write), log) = (step.write, &known.logical) else {
             return;
         };

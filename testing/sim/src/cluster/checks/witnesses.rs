@@ -3,7 +3,7 @@
 
 use little_raft_core::{Member, Membership, Role};
 
-use super::{Checks, Known, Step};
+use super::{Checks, ReplicaModel, Step};
 use crate::report::{Violation, ensure};
 
 impl Checks {
@@ -20,7 +20,7 @@ impl Checks {
         };
         let position = base.position;
         let full = self.replicas.values().filter(|replica| !replica.is_witness);
-        let holds = |replica: &&Known| replica.is_lost || replica.durable.look().holds(position);
+        let holds = |replica: &&ReplicaModel| replica.is_lost || replica.durable.look().holds(position);
         let holders = full.filter(holds).count();
         let all = self.replicas.values();
         let needed = all.map(|replica| enough(replica.durable.look().membership()));

@@ -1,0 +1,125 @@
+//! The staging directory of a restore.
+//!
+//! The data directory may be a mount point, which cannot be renamed. A restore therefore writes to
+//! a subdirectory, moves the files up, and removes the subdirectory last. A replica refuses to
+//! start while the subdirectory exists, so a crash cannot leave it running on partial data.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use little_raft_archive::WorkDir;
+
+use crate::options::STATE_DIR;
+
+const FOLDER: &str = "restoring";
+
+/// The staging directory of a restore in progress. Unless the restore finishes, the directory is
+/// removed on drop or interrupt.
+pub struct StagingDir {
+    data_dir: PathBuf,
+    folder: WorkDir,
+}
+
+/// Fails if the data directory contains an incomplete restore.
+pub fn refuse(data_dir: &Path) -> Result<(), String> {
+    match data_dir.join(FOLDER).exists() {
+        true => Err(format!(
+            "the restore into {} is incomplete; if it is no longer running, empty the directory \
+             and restore again",
+            data_dir.display()
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Checks that a restore may use this data directory, without changing it.
+pub fn check_unused(data_dir: &Path) -> Result<(), String> {
+    refuse(data_dir)?;
+    let shown = data_dir.display();
+    match is_empty(data_dir) {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(format!(
+            "{shown} is not empty; move it aside, or use a new data directory"
+        )),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(format!("cannot create {shown}: {error}")),
+    }
+}
+
+impl StagingDir {
+    /// Creates the staging directory in a new or empty data directory.
+    pub fn begin(data_dir: &Path) -> Result<Self, String> {
+        check_unused(data_dir)?;
+        let folder = WorkDir::create(|| {
+            let folder = data_dir.join(FOLDER);
+            private().recursive(true).create(data_dir)?;
+            private().create(&folder).map(|()| folder)
+        });
+        Ok(Self {
+            data_dir: data_dir.into(),
+            folder: folder
+                .map_err(|error| format!("cannot create {}: {error}", data_dir.display()))?,
+        })
+    }
+
+    pub fn path(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// Returns the path for the log. The library must create this directory itself, so the state
+    /// machine uses a separate one.
+    pub fn log_dir(&self) -> PathBuf {
+        self.path().join("log")
+    }
+
+    /// Creates the directory for the files of the state machine, if it is missing.
+    pub fn machine_dir(&self) -> io::Result<PathBuf> {
+        let dir = self.machine_parent().join(STATE_DIR);
+        private().recursive(true).create(&dir)?;
+        Ok(dir)
+    }
+
+    fn machine_parent(&self) -> PathBuf {
+        self.path().join("machine")
+    }
+
+    /// Durably moves the log and state machine files into the data directory.
+    pub fn finish(self) -> Result<(), String> {
+        let shown = self.data_dir.display();
+        let failed = |error| format!("cannot move the restored files into {shown}: {error}; empty it and restore again");
+        let parts = [self.machine_parent(), self.log_dir()];
+        move_up(&parts, &self.folder.keep(), &self.data_dir).map_err(failed)
+    }
+}
+
+fn move_up(parts: &[PathBuf], folder: &Path, data_dir: &Path) -> io::Result<()> {
+    let dir = data_dir.canonicalize()?;
+    sync_dir(&dir)?;
+    for part in parts {
+        for file in fs::read_dir(part)?.collect::<io::Result<Vec<_>>>()? {
+            fs::rename(file.path(), dir.join(file.file_name()))?;
+        }
+    }
+    sync_dir(&dir)?;
+    fs::remove_dir_all(folder)?;
+    sync_dir(&dir)?;
+    dir.parent().map_or(Ok(()), sync_dir)
+}
+
+fn private() -> DirBuilder {
+    let mut builder = DirBuilder::new();
+    builder.mode(0o700);
+    builder
+}
+
+/// Ignores `lost+found`, which exists on a new volume.
+fn is_empty(dir: &Path) -> io::Result<bool> {
+    let mut files = fs::read_dir(dir)?;
+    Ok(files.all(|file| file.is_ok_and(|file| file.file_name() == "lost+found")))
+}
+
+fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}

@@ -1,0 +1,162 @@
+//! The FIFO queue of this replica's clients that are waiting for a job.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{Notify, oneshot};
+
+use crate::job::Client;
+use crate::machine::Command;
+use crate::service::Service;
+
+/// A queue of waiting clients.
+#[derive(Debug, Default)]
+pub struct WaitQueue {
+    waiters: Mutex<BTreeMap<u64, Waiter>>,
+    next: AtomicU64,
+    changed: Notify,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    client: Client,
+    tubes: Arc<[String]>,
+    answer: oneshot::Sender<Option<u64>>,
+    /// Whether a reservation for this client is in flight.
+    is_served: bool,
+    has_given_up: bool,
+}
+
+/// A client's position in the queue.
+#[derive(Debug)]
+pub struct Ticket<'a> {
+    line: &'a WaitQueue,
+    number: u64,
+    answer: oneshot::Receiver<Option<u64>>,
+}
+
+impl WaitQueue {
+    fn waiters(&self) -> MutexGuard<'_, BTreeMap<u64, Waiter>> {
+        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Appends a client to the queue.
+    pub fn join(&self, client: Client, tubes: Arc<[String]>) -> Ticket<'_> {
+        let number = self.next.fetch_add(1, Ordering::Relaxed);
+        let (sender, answer) = oneshot::channel();
+        let waiter = Waiter {
+            client,
+            tubes,
+            answer: sender,
+            is_served: false,
+            has_given_up: false,
+        };
+        self.waiters().insert(number, waiter);
+        self.changed.notify_one();
+        Ticket {
+            line: self,
+            number,
+            answer,
+        }
+    }
+
+    /// Returns the number of clients that are waiting on `tube`, or on any tube if it is `None`.
+    pub fn count(&self, tube: Option<&str>) -> usize {
+        let waits = |waiter: &&Waiter| tube.is_none_or(|tube| waiter.tubes.iter().any(|name| name == tube));
+        self.waiters().values().filter(waits).count()
+    }
+
+    /// Reserves jobs for waiting clients until the replica stops.
+    pub async fn serve(service: Arc<Service>) {
+        let mut news = service.news.clone();
+        loop {
+            let line = &service.line;
+            for (number, client, tubes) in line.next_served(&service).await {
+                let service = Arc::clone(&service);
+                tokio::spawn(async move {
+                    let tubes = tubes.to_vec();
+                    let reserved = service.propose(Command::Reserve { client, tubes }).await;
+                    // If the outcome is unknown, a reserved job is released when its time to run
+                    // expires.
+                    service.line.end(number, reserved.ok().flatten());
+                });
+            }
+            tokio::select! {
+                changed = news.changed() => if changed.is_err() { return },
+                () = line.changed.notified() => {}
+            }
+        }
+    }
+
+    /// Returns the waiters for which a job is available, and marks them as served.
+    async fn next_served(&self, service: &Service) -> Vec<(u64, Client, Arc<[String]>)> {
+        let waiting: Vec<_> = {
+            let waiters = self.waiters();
+            let waiting = waiters.iter().filter(|(_, waiter)| !waiter.is_served);
+            waiting
+                .map(|(number, waiter)| (*number, waiter.client, Arc::clone(&waiter.tubes)))
+                .collect()
+        };
+        if waiting.is_empty() {
+            return waiting;
+        }
+        let tubes: Vec<_> = waiting
+            .iter()
+            .map(|(_, _, tubes)| Arc::clone(tubes))
+            .collect();
+        let matches = service
+            .replica
+            .read_stale(move |machine| machine.jobs.matches(&tubes));
+        let matches = matches
+            .await
+            .map_or_else(|_| Vec::new(), |matches| matches.value);
+        let mut waiters = self.waiters();
+        let served = matches.into_iter().map(|at| waiting[at].clone());
+        // Some waiters may have left during the read.
+        let served = served.filter(|(number, ..)| {
+            let waiter = waiters.get_mut(number);
+            waiter.map(|waiter| waiter.is_served = true).is_some()
+        });
+        served.collect()
+    }
+
+    /// Completes a reservation attempt. If it yielded no job, the client keeps waiting.
+    fn end(&self, number: u64, job: Option<u64>) {
+        let mut waiters = self.waiters();
+        let Some(waiter) = waiters.get_mut(&number) else {
+            return;
+        };
+        waiter.is_served = false;
+        if job.is_some() || waiter.has_given_up {
+            let waiter = waiters.remove(&number).expect("waiter should exist");
+            // The connection waits for this result, and releases the job if it no longer needs it.
+            let _ = waiter.answer.send(job);
+        } else {
+            self.changed.notify_one();
+        }
+    }
+}
+
+impl Ticket<'_> {
+    /// Waits for a job.
+    pub async fn job(&mut self) -> u64 {
+        match (&mut self.answer).await {
+            Ok(Some(job)) => job,
+            // `None` is only sent to a waiter that has given up.
+            _ => std::future::pending().await,
+        }
+    }
+
+    /// Leaves the queue. Returns a job if one was reserved in the meantime.
+    pub async fn give_up(self) -> Option<u64> {
+        {
+            let mut waiters = self.line.waiters();
+            match waiters.get_mut(&self.number) {
+                Some(waiter) if waiter.is_served => waiter.has_given_up = true,
+                _ => drop(waiters.remove(&self.number)),
+            }
+        }
+        self.answer.await.ok().flatten()
+    }
+}

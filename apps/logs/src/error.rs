@@ -1,0 +1,49 @@
+//! HTTP error responses.
+
+use std::fmt::Display;
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+
+use crate::logs::SelectError;
+
+/// An error response with a status and a message.
+#[derive(Debug)]
+pub struct HttpError(StatusCode, String);
+
+impl HttpError {
+    /// Creates an error response with the given status.
+    pub fn new(status: StatusCode, reason: impl Display) -> Self {
+        Self(status, reason.to_string())
+    }
+
+    /// Creates a 400 response for an invalid request.
+    pub fn bad(reason: impl Display) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, reason)
+    }
+
+    /// Creates a 413 response for a request that is too large.
+    pub fn too_large(reason: impl Display) -> Self {
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
+    }
+
+    /// Creates a 503 response, after which the client can retry.
+    pub fn unavailable(reason: impl Display) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
+    }
+}
+
+impl From<SelectError> for HttpError {
+    fn from(error: SelectError) -> Self {
+        match error {
+            SelectError::TooLarge => Self::bad(error),
+            SelectError::File(_) | SelectError::Canceled => Self::unavailable(error),
+        }
+    }
+}
+
+impl IntoResponse for HttpError {
+    fn into_response(self) -> Response {
+        (self.0, self.1 + "\n").into_response()
+    }
+}

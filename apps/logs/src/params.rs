@@ -1,0 +1,220 @@
+//! Parses the parameters of query requests.
+
+use std::ops::Range;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use axum::extract::{FromRequest, Request};
+use axum::http::header;
+use chrono::DateTime;
+
+use crate::error::HttpError;
+use crate::body;
+use crate::compute::EvalTimes;
+use crate::line::{Labels, TIME_MAX, Time};
+use crate::logql::{Query, Expr, duration};
+use crate::service::Service;
+
+const SECOND: Time = 1_000_000_000;
+/// The maximum number of lines in a response.
+const LIMIT_MAX: usize = 1_000_000;
+/// The maximum size of a form in bytes. URLs have the same limit.
+const FORM_BYTES_MAX: usize = 64 << 10;
+/// The maximum number of regular expressions in a request. Each may take up to 10 MiB once
+/// compiled.
+const REGEXES_MAX: usize = 32;
+const FORM: &str = "application/x-www-form-urlencoded";
+
+/// The parameters of a request, from its query string and its form body.
+#[derive(Clone, Debug, Default)]
+pub struct Params(Vec<(String, String)>);
+
+impl FromRequest<Arc<Service>> for Params {
+    type Rejection = HttpError;
+
+    async fn from_request(request: Request, service: &Arc<Service>) -> Result<Self, HttpError> {
+        let content_type = request.headers().get(header::CONTENT_TYPE);
+        let is_form = content_type.is_some_and(|value| value.as_bytes().starts_with(FORM.as_bytes()));
+        let address = Self::parse(request.uri().query().unwrap_or_default().as_bytes());
+        let mut permit = service.memory.permit();
+        let (mut head, body) = request.into_parts();
+        let body = body::read(&mut head.headers, body, FORM_BYTES_MAX, &mut permit).await?;
+        if !is_form && !body.is_empty() {
+            // Ignoring the body would drop the parameters, and the request would select all lines.
+            return Err(HttpError::bad(format!("the body must be a form ({FORM})")));
+        }
+        let mut params = Self::parse(&body);
+        params.0.extend(address.0);
+        if params.regexes() > REGEXES_MAX {
+            let reason = format!("too many regular expressions (limit: {REGEXES_MAX})");
+            return Err(HttpError::bad(reason));
+        }
+        Ok(params)
+    }
+}
+
+impl Params {
+    /// Parses a form or a query string.
+    pub fn parse(form: &[u8]) -> Self {
+        Self(form_urlencoded::parse(form).into_owned().collect())
+    }
+
+    /// Counts the regex operators in all parameters, including those inside quoted strings.
+    fn regexes(&self) -> usize {
+        let count = |text: &str| ["=~", "!~", "|~"].map(|operator| text.matches(operator).count());
+        self.0.iter().flat_map(|(_, value)| count(value)).sum()
+    }
+
+    /// Returns the first non-empty value of a parameter.
+    fn get(&self, name: &str) -> Option<&str> {
+        let mut all = self.0.iter();
+        let found = all.find(|(key, value)| key == name && !value.is_empty());
+        found.map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the unparsed query.
+    pub fn text(&self) -> Result<&str, HttpError> {
+        let query = self.get("query");
+        query.ok_or_else(|| HttpError::bad("the parameter \"query\" is missing"))
+    }
+
+    /// Parses the query as a log query.
+    pub fn query(&self) -> Result<Query, HttpError> {
+        Query::parse(self.text()?).map_err(HttpError::bad)
+    }
+
+    /// Parses the query as a log query or a metric query.
+    pub fn question(&self) -> Result<Expr, HttpError> {
+        Expr::parse(self.text()?).map_err(HttpError::bad)
+    }
+
+    /// Returns a predicate for the streams that match any of the queries, or for all streams if
+    /// there is no query.
+    pub fn streams(&self) -> Result<impl Fn(&Labels) -> bool + use<>, HttpError> {
+        let is_query = |name: &str| ["query", "match[]", "match"].contains(&name);
+        let queries = self.0.iter();
+        let queries = queries.filter(|(name, value)| is_query(name) && !value.is_empty());
+        let queries: Result<Vec<_>, _> = queries.map(|(_, text)| Query::parse(text)).collect();
+        let queries = queries.map_err(HttpError::bad)?;
+        Ok(move |labels: &Labels| {
+            queries.is_empty() || queries.iter().any(|query| query.selects(labels))
+        })
+    }
+
+    /// Returns the requested time range, which defaults to the last hour.
+    pub fn times(&self, now: Time) -> Result<Range<Time>, HttpError> {
+        let end = self.get("end").map_or(Ok(now + SECOND), time)?;
+        let hour_before = end.saturating_sub(3_600 * SECOND);
+        let start = self.get("start").map_or(Ok(hour_before), time)?;
+        Ok(start..end)
+    }
+
+    /// Returns the time of an instant query, which defaults to `now`.
+    pub fn time(&self, now: Time) -> Result<Time, HttpError> {
+        self.get("time").map_or(Ok(now), time)
+    }
+
+    /// Returns the evaluation times of a range query. The default step yields about 250 points.
+    pub fn moments(&self, now: Time) -> Result<EvalTimes, HttpError> {
+        let Range { start, end } = self.times(now)?;
+        let default = (end.saturating_sub(start) / 250).max(SECOND);
+        let step = self.get("step").map(|step| {
+            let step = seconds(step).or_else(|| duration(step));
+            step.ok_or_else(|| HttpError::bad("invalid step; expected a duration such as 60 or 1m"))
+        });
+        let step = step.unwrap_or(Ok(default))?;
+        EvalTimes::each(step, start, end).map_err(HttpError::bad)
+    }
+
+    /// Returns the maximum number of lines to return.
+    pub fn limit(&self) -> Result<usize, HttpError> {
+        let limit = self.get("limit").map_or(Ok(100), usize::from_str);
+        let limit = limit.map_err(|error| HttpError::bad(format!("invalid limit: {error}")))?;
+        Ok(limit.min(LIMIT_MAX))
+    }
+
+    /// Returns whether the newest lines come first.
+    pub fn is_backward(&self) -> Result<bool, HttpError> {
+        match self.get("direction").map(str::to_lowercase).as_deref() {
+            None | Some("backward") => Ok(true),
+            Some("forward") => Ok(false),
+            Some(other) => Err(HttpError::bad(format!(
+                "invalid direction {other:?}; expected forward or backward"
+            ))),
+        }
+    }
+}
+
+/// Parses a Unix time in seconds or nanoseconds, or an RFC 3339 date.
+fn time(text: &str) -> Result<Time, HttpError> {
+    // A Unix time in seconds has at most ten digits for the next 260 years.
+    let nanoseconds = text.parse().ok().filter(|_| text.len() > 10);
+    let date = || {
+        let date = DateTime::parse_from_rfc3339(text).ok()?;
+        date.timestamp_nanos_opt()?.try_into().ok()
+    };
+    let time = nanoseconds.or_else(|| seconds(text)).or_else(date);
+    let time = time.ok_or_else(|| {
+        HttpError::bad(format!(
+            "invalid time {text:?}; expected a Unix time in seconds or nanoseconds, or a date \
+             such as 2026-12-21T04:00:00Z"
+        ))
+    })?;
+    Ok(time.min(TIME_MAX))
+}
+
+/// Parses a number of seconds, rounded to microseconds: a double cannot represent a timestamp more
+/// precisely.
+fn seconds(text: &str) -> Option<Time> {
+    let seconds: f64 = text.parse().ok()?;
+    Some(((seconds * 1e6).round() as Time).saturating_mul(1_000))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn times(form: &str) -> Result<Range<Time>, HttpError> {
+        Params::parse(form.as_bytes()).times(0)
+    }
+
+    #[test]
+    fn times_parse_in_three_formats() {
+        let expected = 1_797_825_600_000_000_000;
+        for start in [
+            "1797825600",
+            "1797825600.0",
+            "1797825600000000000",
+            "2026-12-21T04%3A00%3A00Z",
+            "2026-12-21T05%3A00%3A00%2B01%3A00",
+        ] {
+            let times = times(&format!("start={start}&end=1797825601")).expect(start);
+            assert_eq!(times, expected..expected + SECOND, "{start}");
+        }
+        assert_eq!(
+            times("end=1797825600").expect("time should be valid").start,
+            expected - 3_600 * SECOND
+        );
+        assert!(times("start=soon").is_err());
+    }
+
+    #[test]
+    fn fractional_seconds_are_exact() {
+        let range = times("start=1797825600.123&end=1797825600.654321").unwrap();
+        assert_eq!(range, 1_797_825_600_123_000_000..1_797_825_600_654_321_000);
+    }
+
+    #[test]
+    fn stream_matches_any_of_the_queries() {
+        let labels = |app: &str| Labels::from_iter([("app".to_owned(), app.to_owned())]);
+        let selected = |form: &str| {
+            let streams = Params::parse(form.as_bytes())
+                .streams()
+                .expect("queries should be valid");
+            ["mail", "web", "db"].map(|app| streams(&labels(app)))
+        };
+        assert_eq!(selected("query="), [true; 3]);
+        let two = r#"match[]={app="mail"}&match%5B%5D=%7Bapp%3D%22db%22%7D"#;
+        assert_eq!(selected(two), [true, false, true]);
+    }
+}

@@ -1,0 +1,156 @@
+//! Validates lines. Invalid lines are rejected, but the rest of the request is stored, because
+//! collectors do not retry it.
+
+use std::fmt;
+
+use chrono::{DateTime, SecondsFormat};
+use thiserror::Error;
+
+use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Record, Time};
+
+/// The maximum size of a line in bytes.
+pub const LINE_BYTES_MAX: usize = 256 << 10;
+/// How far a timestamp may be ahead of cluster time.
+pub const FUTURE_MAX: Time = 10 * 60 * 1_000_000_000;
+/// The maximum number of rejected lines that a response lists. The rest are only counted.
+const NAMED_MAX: usize = 10;
+/// The maximum number of characters of a stream's labels that a response quotes.
+const SHOWN_MAX: usize = 1_000;
+
+/// The reason why a line is rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+enum Reason {
+    #[error("a stream needs at least one label, as in {{app=\"mail\"}}")]
+    NoLabels,
+    #[error("labels too large: {0} bytes in memory (limit: {LABELS_BYTES_MAX})")]
+    LargeLabels(usize),
+    #[error("line too long: {0} bytes (limit: {LINE_BYTES_MAX})")]
+    TooLong(usize),
+    #[error("timestamp too new: more than 10 minutes in the future")]
+    Future,
+    #[error("timestamp too old: outside the retention period")]
+    TooOld,
+}
+
+/// A summary of the rejected lines of a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rejections {
+    first: Vec<String>,
+    refused: usize,
+    all: usize,
+}
+
+/// Uses Loki's format, which users know from their collectors' logs.
+impl fmt::Display for Rejections {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for line in &self.first {
+            writeln!(out, "{line},")?;
+        }
+        let Self { refused, all, .. } = self;
+        write!(out, "total ignored: {refused} out of {all}")
+    }
+}
+
+impl Rejections {
+    /// Removes the invalid lines from a batch. Returns `None` if all lines are valid.
+    pub fn of(batch: &mut Batch, now: Time, age_max: Time) -> Option<Self> {
+        let mut refusal = Self::default();
+        for (labels, lines) in &mut batch.streams {
+            refusal.all += lines.len();
+            let of_stream = stream_reason(labels);
+            lines.retain(|line| {
+                let reason = of_stream.or_else(|| line_reason(line, now, age_max));
+                reason.is_none_or(|reason| refusal.add(labels, line.time, reason))
+            });
+        }
+        batch.streams.retain(|(_, lines)| !lines.is_empty());
+        (refusal.refused > 0).then_some(refusal)
+    }
+
+    /// Returns the number of rejected lines.
+    pub fn count(&self) -> usize {
+        self.refused
+    }
+
+    /// Records a rejected line. Always returns `false`, for use with `retain`.
+    fn add(&mut self, labels: &Labels, time: Time, reason: Reason) -> bool {
+        self.refused += 1;
+        if self.first.len() < NAMED_MAX {
+            let time = DateTime::from_timestamp_nanos(time.try_into().unwrap_or(i64::MAX));
+            let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
+            let labels = labels.to_string();
+            self.first.push(format!(
+                "entry with timestamp {time} ignored, reason: '{reason}' for stream: {labels:.SHOWN_MAX$}"
+            ));
+        }
+        false
+    }
+}
+
+fn stream_reason(labels: &Labels) -> Option<Reason> {
+    match labels.bytes() {
+        0 => Some(Reason::NoLabels),
+        bytes if bytes > LABELS_BYTES_MAX => Some(Reason::LargeLabels(bytes)),
+        _ => None,
+    }
+}
+
+fn line_reason(line: &Record, now: Time, age_max: Time) -> Option<Reason> {
+    let bytes = line.text.len() + line.metadata.bytes();
+    if bytes > LINE_BYTES_MAX {
+        Some(Reason::TooLong(bytes))
+    } else if line.time > now.saturating_add(FUTURE_MAX) {
+        Some(Reason::Future)
+    } else if line.time.saturating_add(age_max) < now {
+        Some(Reason::TooOld)
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_lines_are_removed_and_reported() {
+        let (now, age_max) = (FUTURE_MAX, 100);
+        let line = |time, text: &str| Record {
+            time,
+            text: text.to_owned(),
+            metadata: Labels::default(),
+        };
+        let labels = |app: &str| Labels::from_iter([("app".to_owned(), app.to_owned())]);
+        let long = "x".repeat(LINE_BYTES_MAX + 1);
+        let good = vec![line(now, "one"), line(now - age_max, &long[1..])];
+        let bad = vec![
+            line(now, &long),
+            line(now - age_max - 1, ""),
+            line(now + FUTURE_MAX + 1, ""),
+        ];
+        let mut batch = Batch {
+            streams: vec![
+                (labels("bad"), bad.clone()),
+                (labels("both"), [&good[..], &bad].concat()),
+                (Labels::default(), good.clone()),
+                (labels(&long), vec![line(now, "one")]),
+            ],
+            ..Batch::default()
+        };
+        let refusal = Rejections::of(&mut batch, now, age_max).expect("some lines should be rejected");
+        assert_eq!(batch.streams, [(labels("both"), good)]);
+        let text = refusal.to_string();
+        for part in [
+            "(limit: 262144)' for stream: {app=\"bad\"},\n",
+            "entry with timestamp 1970-01-01T00:09:59.999999899Z ignored, reason: 'timestamp too \
+             old",
+            "timestamp too new",
+            "at least one label, as in {app=\"mail\"}' for stream: {},\n",
+            "labels too large: 262228 bytes in memory (limit: 16384)",
+            "total ignored: 9 out of 11",
+        ] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+        assert_eq!(Rejections::of(&mut batch, now, age_max), None);
+    }
+}

@@ -1,0 +1,197 @@
+//! The timelines of different clusters never mix.
+
+use std::path::Path;
+use std::process::Command;
+
+use little_raft_tools::restore::Restoration;
+
+use super::*;
+use crate::TimelineId;
+
+fn timelines(archive: &Archive) -> Vec<TimelineId> {
+    archive
+        .contents()
+        .expect("listing should succeed")
+        .0
+        .iter()
+        .map(|overview| overview.id)
+        .collect()
+}
+
+fn newest_of(archive: &Archive, timeline: TimelineId) -> List {
+    replay(&archive.clone().in_timeline(timeline), RecoveryTarget::Newest).expect("replay should succeed")
+}
+
+#[test]
+fn two_restores_of_same_time_get_separate_timelines() {
+    let ((_, archive), dir) = (archive(), tempfile::tempdir().expect("temp dir should be writable"));
+    let old = Member::alone(&archive);
+    let good = old.archive("good");
+    old.archive("a mistake");
+    let mut groups = vec![old];
+    for name in ["one", "other"] {
+        let (dir, past) = (
+            dir.path().join(name),
+            archive.replay(|| Ok(List::default()), RecoveryTarget::At(good)),
+        );
+        let restored = past.expect("replay should succeed").restore(
+            &dir,
+            Restoration::new(1, [(1, "")], ""),
+            &List::default(),
+        );
+        let member = Member::start(alone().data_dir(dir), &archive, QUICK).flushed();
+        assert_eq!(
+            restored.expect("restore should succeed").0,
+            member.replica.status().cluster_id
+        );
+        member.archive(name);
+        let commands: Vec<Bytes> = member.list().0.into_iter().map(|entry| entry.1).collect();
+        assert_eq!(commands, ["good", name]);
+        groups.push(member);
+    }
+    let now = groups[2].write("now");
+    groups.iter().for_each(Member::flush);
+
+    assert_eq!(timelines(&archive).len(), 3);
+    for (group, timeline) in groups.iter().zip(timelines(&archive)) {
+        assert_eq!(newest_of(&archive, timeline), group.list());
+    }
+    for moment in [RecoveryTarget::At(now), RecoveryTarget::Newest] {
+        assert!(matches!(
+            replay(&archive, moment),
+            Err(ArchiveError::Ambiguous(..))
+        ));
+    }
+}
+
+#[test]
+fn other_members_restore_from_first_members_timeline() {
+    let ((_, archive), dir) = (archive(), tempfile::tempdir().expect("temp dir should be writable"));
+    let old = Member::alone(&archive);
+    let good = old.archive("good");
+    old.archive("a mistake");
+    let members = [(1, "1"), (2, "2")];
+    let restore = |id: u64, token: &str, moment| {
+        let member = Restoration::new(id, members, "").cluster_token(token);
+        let past = archive.replay(|| Ok(List::default()), moment)?;
+        past.restore(dir.path().join(id.to_string()), member, &List::default())
+    };
+    restore(1, "", RecoveryTarget::Newest).expect("restore should succeed");
+    std::fs::remove_dir_all(dir.path().join("1")).expect("directory should exist");
+    let timeline = restore(1, "", RecoveryTarget::At(good)).expect("restore should succeed");
+    assert!(
+        matches!(restore(2, "", RecoveryTarget::At(good)), Err(ArchiveError::AlreadyRestored(id, _)) if id == timeline)
+    );
+    assert!(matches!(
+        restore(2, "other", RecoveryTarget::BeginOf(timeline)),
+        Err(ArchiveError::OtherMembers(_))
+    ));
+    assert_eq!(
+        restore(2, "", RecoveryTarget::BeginOf(timeline)).expect("restore should succeed"),
+        timeline
+    );
+
+    let hub = MemoryCluster::new();
+    let two = [1, 2].map(|id| {
+        let builder = Replica::builder(id)
+            .members(members)
+            .cluster(hub.link(id))
+            .options(|options| options.timeout = TIMEOUT);
+        Member::start(
+            builder.data_dir(dir.path().join(id.to_string())),
+            &archive,
+            QUICK,
+        )
+    });
+    assert_eq!(
+        two.each_ref().map(Member::list),
+        [(); 2].map(|()| old.list().at(good))
+    );
+}
+
+#[test]
+fn concurrently_created_timelines_get_increasing_revisions() {
+    let (_, archive) = archive();
+    let old = Member::alone(&archive);
+    for command in ["one", "two", "three"] {
+        old.archive(command);
+    }
+    let mut revisions = std::thread::scope(|scope| {
+        let opening = [(); 8].map(|()| scope.spawn(|| archive.create_timeline(1, 100)));
+        opening.map(|thread| thread.join().expect("thread should not panic").expect("timeline should be created").revision)
+    });
+    revisions.sort();
+    assert_eq!(revisions, [103, 203, 303, 403, 503, 603, 703, 803]);
+}
+
+#[test]
+fn wiped_cluster_with_same_id_gets_new_timeline() {
+    let (_, archive) = archive();
+    let old = Member::alone(&archive);
+    old.archive("old");
+    let (list, cluster, last) = (
+        old.list(),
+        old.replica.status().cluster_id,
+        old.replica.status().last,
+    );
+    old.stop();
+    // Its log is compacted, so it cannot show that this is a different cluster.
+    let new = alone()
+        .storage(MemoryStorage::new())
+        .start(List::default)
+        .expect("replica should start");
+    until("the new cluster to overtake the old one", || {
+        new.propose("new".into()).wait().is_ok() && new.status().applied > last
+    });
+    compact_log(&new);
+    let new = Member::of(new, &archive, QUICK).flushed();
+
+    assert_eq!(new.replica.status().cluster_id, cluster);
+    let found: Vec<List> = timelines(&archive)
+        .into_iter()
+        .map(|id| newest_of(&archive, id))
+        .collect();
+    assert_eq!(found, [list, new.list()]);
+}
+
+#[test]
+fn concurrent_copies_of_cluster_get_separate_timelines() {
+    let ((store, archive), dir) = (archive(), tempfile::tempdir().expect("temp dir should be writable"));
+    let dirs = ["one", "other"].map(|name| dir.path().join(name));
+    let start = |dir: &Path| Member::start(alone().data_dir(dir), &archive, QUICK);
+    let original = start(&dirs[0]).flushed();
+    original.archive("common");
+    original.stop();
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args(&dirs)
+            .status()
+            .expect("cp should run")
+            .success()
+    );
+
+    // Both find the end of the timeline in their logs, and then try to write the same segment.
+    store.fail(store::Fault::Slow);
+    let copies = dirs.each_ref().map(|copy_dir| start(copy_dir));
+    until("both to take over", || {
+        copies
+            .iter()
+            .all(|copy| copy.archiver.status().last_snapshot.is_some())
+    });
+    store.fail(store::Fault::None);
+    for round in 0..5 {
+        copies[0].archive(&format!("one {round}"));
+        copies[1].archive(&format!("other {round}"));
+    }
+
+    let found: Vec<List> = timelines(&archive)
+        .into_iter()
+        .map(|id| newest_of(&archive, id))
+        .collect();
+    assert_eq!(found.len(), 2);
+    assert!(
+        copies.iter().all(|copy| found.contains(&copy.list())),
+        "{found:?}"
+    );
+}

@@ -1,0 +1,189 @@
+//! Timelines. Each cluster writes its own timeline, so that the writes of a restored cluster never
+//! mix with later writes of its source cluster.
+
+use std::time::SystemTime;
+
+use little_raft::cluster::ReplicaId;
+use little_raft_core::codec_struct;
+
+use crate::Archive;
+use crate::bucket::Bucket;
+use crate::error::{ArchiveError, Result};
+use crate::names::{TIMELINES_DIR, TimelineId, SnapshotName};
+use crate::seal::random;
+use crate::time::{system_time, nanos};
+
+/// The record that creates a timeline. It is immutable, and every segment contains a copy.
+#[derive(Clone, Debug)]
+pub(crate) struct Timeline {
+    /// The sequence number, which reflects the order in which timelines were created.
+    pub number: u64,
+    pub id: TimelineId,
+    /// The id of the cluster that writes the timeline.
+    pub cluster: u64,
+    pub opened: u64,
+    /// The initial revision, or 0 if it is unknown.
+    pub revision: u64,
+    /// The origin, if the timeline was created by a restore.
+    pub origin: Option<Origin>,
+}
+
+/// The parameters of a restore, which must be the same for all members of the restored cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Origin {
+    pub timeline: TimelineId,
+    pub snapshot: SnapshotName,
+    /// The last entry that was replayed.
+    pub index: u64,
+    /// The point in time that this entry corresponds to.
+    pub time: u64,
+    /// A hash of the token and the members.
+    pub members: u64,
+    /// The member that was restored first.
+    pub first: ReplicaId,
+}
+
+codec_struct! {
+    Timeline { number, id, cluster, opened, revision, origin }
+    Origin { timeline, snapshot, index, time, members, first }
+}
+
+/// A new timeline for a restored or recovered cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Branch {
+    /// The id of the timeline, which must also be used as the id of the new cluster.
+    pub id: TimelineId,
+    /// The revision at which the new cluster must start. It is higher than those of all other
+    /// timelines.
+    pub revision: u64,
+}
+
+impl Timeline {
+    /// Returns the record of the timeline that follows `timelines`. Its random id is also its
+    /// cluster id.
+    pub fn after(timelines: &[Self]) -> Result<Self> {
+        let id = u64::from_le_bytes(random()?);
+        Ok(Self {
+            number: timelines.last().map_or(1, |last| last.number + 1),
+            id: TimelineId(id),
+            cluster: id,
+            opened: nanos(SystemTime::now()),
+            revision: 0,
+            origin: None,
+        })
+    }
+
+    pub fn path(&self) -> String {
+        path(self.number)
+    }
+
+    pub fn branch(&self) -> Branch {
+        let Self { id, revision, .. } = *self;
+        Branch { id, revision }
+    }
+}
+
+fn path(number: u64) -> String {
+    format!("{TIMELINES_DIR}/{number:06}")
+}
+
+impl Bucket {
+    /// Returns all timelines, oldest first. If a timeline's record is lost, for example to a bucket
+    /// lifecycle rule, the copy in its last segment is used.
+    pub fn timelines(&self) -> Result<Vec<Timeline>> {
+        let numbers = self.names(TIMELINES_DIR, |name| name.parse().ok())?;
+        let read = |number| match self.read(&path(number)) {
+            Err(ArchiveError::Damaged { object, what }) if what != crate::error::MISSING => {
+                let advice = "its timeline cannot be identified; remove the object to continue without \
+                     that timeline";
+                Err(ArchiveError::damaged(&object, format!("{what}; {advice}")))
+            }
+            read => read,
+        };
+        let (mut timelines, mut damaged) = (Vec::new(), Vec::new());
+        for number in numbers {
+            match read(number) {
+                Err(error @ ArchiveError::Damaged { .. }) => damaged.push((number, error)),
+                timeline => timelines.push(timeline?),
+            }
+        }
+        timelines.extend(self.unrecorded(&timelines)?);
+        timelines.sort_by_key(|timeline| (timeline.number, timeline.opened));
+        let is_lost = |(number, _): &(u64, _)| timelines.iter().all(|timeline| timeline.number != *number);
+        match damaged.into_iter().find(is_lost) {
+            Some((_, error)) => Err(error),
+            None => Ok(timelines),
+        }
+    }
+
+    /// Returns the timelines that have segments but are not in `recorded`.
+    fn unrecorded(&self, recorded: &[Timeline]) -> Result<Vec<Timeline>> {
+        let folders = self.folders("")?;
+        let ids = folders.iter().filter_map(|folder| folder.parse::<TimelineId>().ok());
+        let ids = ids.filter(|id| recorded.iter().all(|timeline| timeline.id != *id));
+        let ends = ids.filter_map(|id| self.end(id).transpose());
+        ends.map(|end| Ok(end?.timeline)).collect()
+    }
+
+    /// Creates a timeline whose revisions start `headroom` above both `revision` and the revisions
+    /// of all other timelines.
+    pub fn create_timeline(
+        &self,
+        origin: Option<Origin>,
+        revision: u64,
+        headroom: u64,
+    ) -> Result<Branch> {
+        // If two callers race, only one creates the next number. The other retries, and then sees
+        // that timeline's revision.
+        loop {
+            let (timelines, mut highest) = (self.timelines()?, revision);
+            if let Some(origin) = &origin {
+                self.check_first(origin, &timelines)?;
+            }
+            for other in &timelines {
+                let end = self.end(other.id)?;
+                highest = end
+                    .map_or(0, |last| last.revision)
+                    .max(other.revision)
+                    .max(highest);
+            }
+            let timeline = Timeline {
+                revision: highest.saturating_add(headroom),
+                origin: origin.clone(),
+                ..Timeline::after(&timelines)?
+            };
+            if self.create(&timeline.path(), &timeline)? {
+                return Ok(timeline.branch());
+            }
+        }
+    }
+
+    /// Fails if another member has already created a timeline for the same cluster, and that
+    /// cluster has not run yet. Two timelines would result in two clusters that reject each other.
+    fn check_first(&self, origin: &Origin, timelines: &[Timeline]) -> Result<()> {
+        let mut restored = timelines
+            .iter()
+            .filter_map(|timeline| Some((timeline.id, timeline.origin.as_ref()?)));
+        match restored.rfind(|(_, other)| other.members == origin.members) {
+            Some((id, other)) if other.first != origin.first && self.end(id)?.is_none() => {
+                Err(ArchiveError::AlreadyRestored(id, system_time(other.time)))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Archive {
+    /// Creates a timeline for a cluster that is about to be
+    /// [recovered](little_raft_tools::recover::recover_group). Its revisions start `headroom` above
+    /// both `revision` and the revisions of all other timelines.
+    ///
+    /// A cluster without revisions does not need to call this, because its
+    /// [`Archiver`](crate::Archiver) creates a timeline automatically.
+    ///
+    /// # Errors
+    /// Returns an error if a request to the store fails or the key is wrong.
+    pub fn create_timeline(&self, revision: u64, headroom: u64) -> Result<Branch> {
+        self.bucket.create_timeline(None, revision, headroom)
+    }
+}

@@ -1,0 +1,151 @@
+//! The fields of the public types, in encoding order. Messages and private types list their fields
+//! next to their definitions.
+
+use bytes::{Bytes, BytesMut};
+
+use crate::*;
+
+// These types appear in messages and on disk.
+
+codec_enum! {
+    EntryKind as "entry kind" { Noop = 0, Command = 1, Membership = 2, Version = 3, Session = 4, Digest = 5, Wake = 6, Skip = 7 }
+    Role as "member role" { Voter = 0, Learner = 1 }
+    Rejection as "refusal" {
+        NoLeader = 0, Transferring = 1, Busy = 2, DiskFull = 3, OtherVersion(version) = 4, Change(error) = 5, Gap(last) = 6,
+        Witness = 7, PrefixInUse = 8,
+    }
+    Change as "change" {
+        Add(member) = 0, Remove(id) = 1, SetRole(id, role) = 2, SetAddress(id, address) = 3,
+        SetPriority(id, priority) = 4, Bind(id, directory_id) = 5, SetTiming(timing) = 6, Renew(id, last) = 7,
+    }
+    ChangeError as "change error" {
+        InProgress = 0, Unknown(id) = 1, Known(id) = 2, AddressInUse(address, by) = 3, NoVoters = 4,
+        Lagging(id, entries) = 5, Timing(timing) = 6, Unreadable = 7,
+        NoQuorum(absent) = 8, Witness(id) = 9, NoEligibleLeader = 10, StillActive(id) = 11, NewerLog(id) = 12,
+    }
+}
+
+codec_struct! {
+    ReplicaId { 0 }
+    Position { term, index }
+    Member { id, directory_id, address, role, next_role, promote_when_caught_up, replaces, priority, witness }
+    Membership { version, members, timing }
+    Timing { heartbeat, election }
+    Identity { cluster, replica, directory_id, boot, initial_members }
+    HardState { term, vote, committed, replaced_in, diverged_at, lost_up_to }
+    SnapshotMeta { position, membership, terms }
+}
+
+impl Codec for Entry {
+    wire_by_default!();
+    fn encode_as(&self, format: Format, out: &mut BytesMut) {
+        self.position.encode_as(format, out);
+        self.kind.encode(out);
+        0u8.encode(out); // Flags; none are defined yet.
+        self.time.encode_as(format, out);
+        if format == Format::Wire {
+            self.checksum.encode(out);
+            8u32.encode(out); // Length of the extensions, currently only the proposal number.
+            self.proposal.encode(out);
+        }
+        self.payload
+            .encode_as(self.kind.payload_format(format), out);
+    }
+    fn decode_as(format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
+        let (position, kind) = <(Position, EntryKind)>::decode_as(format, input)?;
+        if let flags @ 1.. = u8::decode(input)? {
+            return Err(DecodeError::Unknown("entry flags", flags.into()));
+        }
+        let time = u64::decode_as(format, input)?;
+        let (checksum, mut extensions) = match format {
+            Format::Wire => <(u32, Bytes)>::decode(input)?,
+            Format::Record => (0, Bytes::new()),
+        };
+        Ok(Self {
+            position,
+            proposal: u64::decode(&mut extensions).unwrap_or(0),
+            kind,
+            time,
+            checksum,
+            payload: Bytes::decode_as(kind.payload_format(format), input)?,
+        })
+    }
+}
+
+impl Codec for Proposal {
+    wire_by_default!();
+    fn encode_as(&self, format: Format, out: &mut BytesMut) {
+        self.kind.encode(out);
+        // A checksum would leak information about the command.
+        let checksum = if format == Format::Wire {
+            self.checksum
+        } else {
+            0
+        };
+        checksum.encode_as(format, out);
+        self.payload
+            .encode_as(self.kind.payload_format(format), out);
+        (self.after, self.members_version).encode_as(format, out);
+    }
+    fn decode_as(format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
+        let kind = EntryKind::decode(input)?;
+        Ok(Self {
+            kind,
+            checksum: Codec::decode_as(format, input)?,
+            payload: Codec::decode_as(kind.payload_format(format), input)?,
+            after: Codec::decode_as(format, input)?,
+            members_version: Codec::decode_as(format, input)?,
+        })
+    }
+}
+
+impl EntryKind {
+    /// The flight recorder stores memberships in full, because the algorithm inspects them.
+    fn payload_format(self, format: Format) -> Format {
+        match self {
+            Self::Membership => Format::Wire,
+            _ => format,
+        }
+    }
+}
+
+// These types appear only in the flight recorder.
+
+codec_struct! {
+    Leases { longest, drift }
+    Config {
+        cluster, id, directory_id, boot, has_joined, timing, witness, leases, bootstrap_wait, asks_for_renewal, seed, message_bytes_max,
+        in_flight_bytes_max, in_flight_messages_max, uncommitted_bytes_max, cache_bytes_max, apply_bytes_max
+    }
+    Now { monotonic, wall }
+    Question { from, number, term, index, time, question }
+    Outputs {
+        messages, write, acknowledgement, install, apply, refused, reads, questions, answers, fetch, pieces, snapshot_replies, events
+    }
+    Write { number, hard_state, base, entries }
+    Fetch { to, first, last, bytes_max }
+}
+
+codec_enum! {
+    State as "state" { Follower = 0, PreCandidate = 1, Candidate = 2, Leader = 3 }
+    Input as "input" {
+        Wake = 0, Message(message) = 1, Unreachable(peer) = 2, Propose { number, proposal } = 3, Read(ticket) = 4,
+        Ask(number, question) = 5, Answer(question, answer) = 6, Flushed(write) = 7, Applied(index) = 8,
+        Fetched(to, entries) = 9, SetTiming(timing) = 10, Compact(index) = 11, SnapshotStored(base) = 12,
+        HasDiskSpace(has_disk_space) = 13, TransferLeadership(to) = 14, ApplyStalled(is_stalled) = 15
+    }
+    Apply as "batch" { Nothing = 0, Entries(slices) = 1, Stored { first, last } = 2 }
+    RaftEvent as "event" {
+        Leadership { term, leader, state } = 0, Campaigns(campaign) = 1, VoteRejected(candidate, reason) = 2,
+        SteppedDown(reason) = 3, Removed = 4, Replaced(version) = 5, Diverged(at) = 6, StaleStart = 7, Matches(member) = 8,
+        LostEntries(member, at) = 9, WitnessMismatch = 10, Ignored(from, reason) = 11
+    }
+    Campaign as "campaign" { Silence(leader, time) = 0, Transfer(leader) = 1 }
+    VoteRejection as "vote rejection reason" { HasLeader(leader) = 0, StaleLog(last) = 1, StaleTerm = 2, Voted(other) = 3, MayNotVote = 4 }
+    StepDown as "step-down reason" {
+        Transferred(to) = 0, HigherTerm(by) = 1, NoContact = 2, SlowDisk = 3, NoProgress = 4, NotAVoter = 5
+    }
+    IgnoreReason as "ignore reason" {
+        OtherRecipient = 0, SenderDirectoryId = 1, RecipientDirectoryId = 2, StaleIncarnation = 3, DistantTerm = 4
+    }
+}

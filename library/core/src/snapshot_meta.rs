@@ -1,0 +1,54 @@
+//! Snapshot metadata.
+
+use alloc::vec::Vec;
+
+use crate::types::PLAUSIBLE_MAX;
+use crate::{Membership, Position};
+
+/// Snapshot metadata. The snapshot covers all entries up to `position`, and the log starts after
+/// it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct SnapshotMeta {
+    /// The last entry included in the snapshot.
+    pub position: Position,
+    /// The membership in effect at that entry.
+    pub membership: Membership,
+    /// The first position of each of the most recent terms up to `position`, at most
+    /// [`TERMS_MAX`](Self::TERMS_MAX). Replicas use them to detect that their committed entries
+    /// have diverged.
+    pub terms: Vec<Position>,
+}
+
+impl SnapshotMeta {
+    /// The maximum length of `terms`.
+    pub const TERMS_MAX: usize = 16;
+
+    /// Extends the metadata to include the next entry. If that entry is a membership change, the
+    /// caller must update `membership`.
+    pub fn advance(&mut self, next: Position) {
+        self.position = next;
+        if self.terms.last().is_none_or(|first| first.term < next.term) {
+            self.terms.push(next);
+            let surplus = self.terms.len().saturating_sub(Self::TERMS_MAX);
+            self.terms.drain(..surplus);
+        }
+    }
+
+    /// Returns whether a real cluster could have produced this metadata. Use it to validate
+    /// external input.
+    pub fn is_plausible(&self) -> bool {
+        self.position.index < PLAUSIBLE_MAX && self.membership.is_plausible()
+    }
+
+    /// Returns the approximate encoded size in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        64 * self.membership.members.len() + 16 * self.terms.len()
+    }
+
+    /// Returns the position at `index`, or `None` if the snapshot does not include it or its term
+    /// is no longer recorded.
+    pub fn position_at(&self, index: u64) -> Option<Position> {
+        let first_of_term = self.terms.iter().rfind(|first| first.index <= index)?;
+        (index <= self.position.index).then_some(Position::new(index, first_of_term.term))
+    }
+}

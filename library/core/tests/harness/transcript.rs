@@ -1,0 +1,212 @@
+//! Formats messages, writes and events as transcript lines.
+
+use little_raft_core::message::{AppendOutcome, Body, VoteKind};
+use little_raft_core::{
+    Campaign, Entry, EntryKind, Membership, Message, Position, RaftEvent, Rejection, Role, State,
+    VoteRejection, Write,
+};
+
+use super::world::Rounds;
+
+/// Formats positions as `3@1-5@1,6@2`, merging consecutive positions of the same term.
+pub fn positions(positions: impl Iterator<Item = Position>) -> String {
+    let mut runs: Vec<(Position, Position)> = Vec::new();
+    for position in positions {
+        match runs.last_mut() {
+            Some((_, last)) if last.term == position.term && last.index + 1 == position.index => {
+                *last = position;
+            }
+            _ => runs.push((position, position)),
+        }
+    }
+    let parts = runs.iter().map(|(first, last)| match first == last {
+        true => first.to_string(),
+        false => format!("{first}-{last}"),
+    });
+    parts.collect::<Vec<_>>().join(",")
+}
+
+fn entries(entries: &[Entry]) -> String {
+    positions(entries.iter().map(|entry| entry.position))
+}
+
+pub fn write(write: &Write, before: (u64, Option<u64>)) -> String {
+    let mut parts = Vec::new();
+    let hard_state = write.hard_state;
+    let vote = hard_state.vote.map(|vote| vote.0);
+    if (hard_state.term, vote) != before {
+        let vote = vote.map_or("no vote".into(), |vote| format!("vote for {vote}"));
+        parts.push(format!("term {}, {vote}", hard_state.term));
+    }
+    if let Some(version) = hard_state.replaced_in {
+        parts.push(format!("replaced in membership v{version}"));
+    }
+    if let Some(at) = hard_state.diverged_at {
+        parts.push(format!("diverged at {at}"));
+    }
+    if let Some(at) = hard_state.lost_up_to {
+        parts.push(format!("lost up to {at}"));
+    }
+    if let Some(base) = &write.base {
+        parts.push(format!("snapshot {}", base.position));
+    }
+    if !write.entries.is_empty() {
+        parts.push(format!("entries {}", entries(&write.entries)));
+    }
+    parts.join(", ")
+}
+
+pub fn message(message: &Message, rounds: &mut Rounds) -> String {
+    let term = message.term;
+    match &message.body {
+        Body::RequestVote(request) => {
+            let kind = match request.kind {
+                VoteKind::PreVote => "PreVote",
+                VoteKind::Vote => "RequestVote",
+                VoteKind::Transfer => "RequestVote after TimeoutNow",
+            };
+            format!("{kind}, term {term}, log up to {}", request.last)
+        }
+        Body::RequestVoteReply(reply) => {
+            let kind = match reply.kind {
+                VoteKind::PreVote => "PreVote",
+                VoteKind::Vote | VoteKind::Transfer => "RequestVote",
+            };
+            let granted = if reply.granted { "granted" } else { "rejected" };
+            format!("{kind} {granted}, term {term}")
+        }
+        Body::AppendEntries(append) => {
+            let entries = match append.entries.is_empty() {
+                true => "(empty)".into(),
+                false => entries(&append.entries),
+            };
+            let compact_to = match append.compact_to {
+                0 => String::new(),
+                index => format!(", compact to {index}"),
+            };
+            format!(
+                "AppendEntries {entries} after {}, committed {}{compact_to}{}",
+                append.prev,
+                append.committed,
+                rounds.say(append.stamp.round)
+            )
+        }
+        Body::Heartbeat(heartbeat) => {
+            let round = rounds.say(heartbeat.stamp.round);
+            format!("Heartbeat, committed {}{round}", heartbeat.committed)
+        }
+        Body::AppendEntriesReply(reply) => {
+            let round = rounds.say(reply.stamp.round);
+            match reply.outcome {
+                AppendOutcome::Matched(index) => format!("AppendEntries ok up to {index}{round}"),
+                AppendOutcome::Rejected { prev, hint } => {
+                    format!("AppendEntries rejected, no entry {prev}, hint {hint}, term {term}")
+                }
+                AppendOutcome::Heartbeat => format!("Heartbeat ok{round}"),
+            }
+        }
+        Body::InstallSnapshot(piece) => format!("InstallSnapshot {}", piece.base.position),
+        Body::InstallSnapshotReply(_) => "InstallSnapshot ok".into(),
+        Body::BeginLogAfter(base) => format!("BeginLogAfter {}", base.position),
+        Body::Forward(forward) if forward.proposal.kind == EntryKind::Membership => {
+            "Forward membership change".into()
+        }
+        Body::Forward(forward) => format!("Forward {}", payload(&forward.proposal.payload)),
+        Body::ForwardRefused(_, reason) => format!("Forward rejected: {}", refusal(reason)),
+        Body::Removed(version) => format!("Removed in membership v{version}"),
+        Body::Renew { .. } => "Renew".into(),
+        Body::LaterStart(_) => "LaterStart".into(),
+        Body::ReadIndex(_) => "ReadIndex".into(),
+        Body::ReadIndexReply { index, .. } => format!("ReadIndex is {index}"),
+        Body::Ask(_, question) => format!("Ask {}", payload(question)),
+        Body::Answer(_, answer) => format!("Answer {}", payload(answer)),
+        Body::TimeoutNow => "TimeoutNow".into(),
+        Body::Replaced(version) => format!("Replaced in membership v{version}"),
+    }
+}
+
+pub fn payload(payload: &[u8]) -> String {
+    format!("{:?}", String::from_utf8_lossy(payload))
+}
+
+pub fn applied(entry: &Entry) -> Option<String> {
+    let index = entry.position.index;
+    match entry.kind {
+        EntryKind::Command | EntryKind::Session => {
+            Some(format!("apply {index} {}", payload(&entry.payload)))
+        }
+        EntryKind::Noop
+        | EntryKind::Digest
+        | EntryKind::Wake
+        | EntryKind::Skip
+        | EntryKind::Version => None,
+        EntryKind::Membership => entry
+            .membership()
+            .map(|membership| format!("apply {index} {}", members(&membership))),
+    }
+}
+
+/// Formats a membership as `membership v3: 1, 2, -3, +4, 5 (learner)`. In a joint configuration,
+/// `+` marks incoming voters and `-` outgoing ones.
+pub fn members(membership: &Membership) -> String {
+    let parts = membership.members.iter().map(|member| {
+        let (role, next) = (member.role, member.next_role);
+        let votes = |role| role == Some(Role::Voter);
+        let sign = match (votes(role), votes(next)) {
+            (true, false) => "-",
+            (false, true) => "+",
+            (true, true) | (false, false) => "",
+        };
+        let witness = if member.witness { " (witness)" } else { "" };
+        let learner = if votes(role) || votes(next) {
+            ""
+        } else {
+            " (learner)"
+        };
+        let id = member.id;
+        format!("{sign}{id}{witness}{learner}")
+    });
+    let parts: Vec<String> = parts.collect();
+    format!("membership v{}: {}", membership.version, parts.join(", "))
+}
+
+pub fn event(event: &RaftEvent) -> String {
+    match event {
+        RaftEvent::Leadership {
+            term,
+            leader,
+            state,
+        } => match (state, leader) {
+            (State::Leader, _) => format!("becomes leader, term {term}"),
+            (State::PreCandidate, _) => format!("becomes pre-candidate, term {term}"),
+            (State::Candidate, _) => format!("becomes candidate, term {term}"),
+            (State::Follower, Some(leader)) => format!("follows {leader}, term {term}"),
+            (State::Follower, None) => format!("has no leader, term {term}"),
+        },
+        RaftEvent::Campaigns(reason) => match reason {
+            Campaign::Silence(None, _) => "times out without a leader".into(),
+            Campaign::Silence(Some(leader), _) => format!("times out waiting for leader {leader}"),
+            other => format!("starts an election: {other:?}"),
+        },
+        RaftEvent::VoteRejected(candidate, reason) => match reason {
+            VoteRejection::HasLeader(Some(leader)) => format!("rejects {candidate}: leader {leader} is alive"),
+            other => format!("rejects {candidate}: {other:?}"),
+        },
+        RaftEvent::SteppedDown(reason) => format!("steps down: {reason:?}"),
+        RaftEvent::Removed => "is removed".into(),
+        RaftEvent::Replaced(version) => format!("is replaced in membership v{version}"),
+        RaftEvent::Diverged(at) => format!("diverges from the leader at {at}"),
+        RaftEvent::StaleStart => "raises its incarnation number".into(),
+        RaftEvent::LostEntries(id, at) => format!("detects that {id} has lost entries up to {at}"),
+        RaftEvent::Ignored(from, reason) => format!("ignores {from}: {reason:?}"),
+        other => format!("{other:?}"),
+    }
+}
+
+/// Formats a rejection without proposal numbers, which mean nothing to the reader.
+pub fn refusal(refusal: &Rejection) -> String {
+    match refusal {
+        Rejection::Gap(_) => "Gap".into(),
+        other => format!("{other:?}"),
+    }
+}

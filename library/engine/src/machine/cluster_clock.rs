@@ -1,0 +1,122 @@
+//! The cluster time, which the leader writes into entries. State machines use it for timeouts, so
+//! it must not follow jumps of the wall clock.
+
+use little_raft_core::Now;
+
+/// Cluster time is slewed toward the wall clock by at most the elapsed time divided by this.
+const CORRECTION: u64 = 10;
+/// The difference between elapsed wall-clock and monotonic time that counts as a jump, in
+/// nanoseconds.
+const JUMP: u64 = 1_000_000_000;
+
+/// The cluster time, which advances at the rate of the monotonic clock.
+///
+/// A replica starts from its wall clock. Followers adopt the time in the leader's messages, so that
+/// the next leader continues from it. The wall clock therefore only takes effect directly when the
+/// whole cluster restarts.
+pub(crate) struct ClusterClock {
+    /// The cluster time in nanoseconds since the Unix epoch. `at` holds both local clocks at that
+    /// instant.
+    time: u64,
+    at: Now,
+}
+
+impl ClusterClock {
+    /// Starts at the wall-clock time, or at the time of the newest entry if that is later.
+    pub(crate) fn new(now: Now, newest: u64) -> Self {
+        Self {
+            time: now.wall.max(newest),
+            at: now,
+        }
+    }
+
+    /// Advances the clock, and returns `now` with cluster time in place of the wall clock.
+    pub(crate) fn tick(&mut self, now: Now) -> Now {
+        let passed = now.monotonic.saturating_sub(self.at.monotonic);
+        if passed > 0 {
+            self.notice_jump(now, passed);
+            let (time, most) = (self.time.saturating_add(passed), passed / CORRECTION);
+            self.time = now.wall.clamp(time - most, time.saturating_add(most));
+            self.at = now;
+        }
+        Now {
+            wall: self.time,
+            ..now
+        }
+    }
+
+    /// Returns the offset of cluster time from the monotonic clock, in nanoseconds.
+    pub(crate) fn ahead(&self) -> u64 {
+        self.time.wrapping_sub(self.at.monotonic)
+    }
+
+    /// Adopts the leader's time.
+    pub(crate) fn follow(&mut self, leader: u64) {
+        self.time = leader;
+    }
+
+    fn notice_jump(&self, now: Now, passed: u64) {
+        let expected = self.at.wall.saturating_add(passed);
+        let jump = now.wall.abs_diff(expected);
+        // Allow for drift between the two clocks over a long pause.
+        if jump > JUMP + passed / 1_000 {
+            let way = if now.wall > expected { "ahead" } else { "back" };
+            let seconds = jump / 1_000_000_000;
+            tracing::warn!(
+                "the wall clock has jumped {way} by {seconds} s; command timestamps will converge \
+                 at a tenth of the elapsed time"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: u64 = 1_000_000_000;
+    const HOUR: u64 = 3_600 * SECOND;
+
+    /// Returns the cluster time after each second, when the wall clock jumps by `offset` at the
+    /// start.
+    fn times(offset: i64, seconds: u64) -> Vec<u64> {
+        let begun = Now {
+            monotonic: 5,
+            wall: 100 * HOUR,
+        };
+        let mut clock = ClusterClock::new(begun, 0);
+        let after = |second: u64| Now {
+            monotonic: begun.monotonic + second * SECOND,
+            wall: (begun.wall + second * SECOND).saturating_add_signed(offset),
+        };
+        let times = (1..=seconds).map(|second| clock.tick(after(second)).wall - begun.wall);
+        times.collect()
+    }
+
+    #[test]
+    fn wall_clock_jump_is_slewed_at_ten_percent() {
+        let tenths = |seconds: u64| seconds * SECOND / 10;
+        assert_eq!(times(0, 3), [10, 20, 30].map(tenths));
+        assert_eq!(times(HOUR as i64, 3), [11, 22, 33].map(tenths));
+        assert_eq!(times(-(HOUR as i64), 3), [9, 18, 27].map(tenths));
+        let last = times(HOUR as i64, 11 * 3_600).pop();
+        assert_eq!(last, Some(12 * HOUR), "the clock should converge");
+    }
+
+    #[test]
+    fn startup_uses_wall_clock_but_never_goes_backwards() {
+        let now = Now {
+            monotonic: 5,
+            wall: 100 * HOUR,
+        };
+        assert_eq!(ClusterClock::new(now, HOUR).tick(now).wall, 100 * HOUR);
+        let mut clock = ClusterClock::new(now, 101 * HOUR);
+        assert_eq!(clock.tick(now).wall, 101 * HOUR);
+        let later = Now {
+            monotonic: now.monotonic + 10 * SECOND,
+            wall: now.wall + 10 * SECOND,
+        };
+        let time = clock.tick(later).wall;
+        assert_eq!(time, 101 * HOUR + 9 * SECOND, "the clock should keep advancing");
+    }
+}

@@ -1,0 +1,289 @@
+//! The state machine of one membership change.
+//!
+//! A change only succeeds once its own entry is committed. A matching membership is not enough,
+//! because another request may have produced it. The request may then wait until the leader has
+//! promoted the new voters.
+
+use std::time::Duration;
+
+use little_raft_core::{
+    Change, ChangeError, Entry, EntryKind, Member, Membership, Now, Position, Proposal, Raft,
+    Rejection,
+};
+
+use super::{ChangeRequest, Completions};
+use crate::error::MembersError;
+use crate::pending::Wait;
+use crate::{RETRY, after};
+
+/// The margin between the last attempt and the deadline, which leaves time for the response.
+const ANSWER: Duration = Duration::from_secs(1);
+
+/// A pending membership change.
+pub struct Open {
+    request: ChangeRequest,
+    step: Step,
+    stage: StepState,
+    last_attempt: u64,
+    /// The reason why the current step has not succeeded yet.
+    reason: MembersError,
+}
+
+/// The part of the change that is being proposed.
+#[derive(Clone, Copy, PartialEq)]
+enum Step {
+    Change,
+    /// The promotion of new voters. The leader does this automatically, so it is only proposed
+    /// once, to learn the reason for a delay.
+    Votes,
+}
+
+enum StepState {
+    /// To be proposed at or after this time.
+    Waiting(u64),
+    /// Sent with this number to the leader of `term`, when the local commit index was `committed`.
+    Sent {
+        number: u64,
+        term: u64,
+        committed: u64,
+    },
+    /// Appended to the local log.
+    Placed(Position),
+    Committed,
+}
+
+impl Open {
+    /// Creates a pending change from a request.
+    pub fn new(now: Now, request: ChangeRequest) -> Self {
+        Self {
+            last_attempt: after(now, request.within - ANSWER.min(request.within / 8)),
+            request,
+            step: Step::Change,
+            stage: StepState::Waiting(0),
+            reason: MembersError::NoLeader,
+        }
+    }
+
+    /// Returns when the step should be proposed, or `u64::MAX` for never.
+    pub fn send_at(&self) -> u64 {
+        match self.stage {
+            StepState::Waiting(at) => at,
+            _ => u64::MAX,
+        }
+    }
+
+    /// Returns whether the step was proposed with this number, and is not in the log yet.
+    pub fn is_sent_as(&self, number: u64) -> bool {
+        matches!(self.stage, StepState::Sent { number: sent, .. } if sent == number)
+    }
+
+    /// Returns whether the request has timed out.
+    pub fn is_over(&self) -> bool {
+        self.request.answer.is_over()
+    }
+
+    /// Returns the proposal for the current step, and records that it is sent with this number.
+    pub fn attempt(&mut self, number: u64, raft: &Raft) -> Proposal {
+        let (term, committed, members) = (raft.term(), raft.committed(), raft.membership());
+        self.stage = StepState::Sent {
+            number,
+            term,
+            committed,
+        };
+        let request = &self.request;
+        let (changes, members_version) = match self.step {
+            Step::Change => (request.changes.clone(), request.expecting),
+            Step::Votes => {
+                let laggards = request.laggards(members).into_iter();
+                let votes = laggards.flat_map(|id| members.promotion(id));
+                (votes.collect(), Some(members.version))
+            }
+        };
+        Proposal {
+            members_version,
+            ..Proposal::changes(&changes)
+        }
+    }
+
+    /// Records the position of the step, if this is its entry.
+    pub fn appended(&mut self, entry: &Entry) {
+        let StepState::Sent { number, term, .. } = self.stage else {
+            return;
+        };
+        if (entry.proposal, entry.position.term, entry.kind)
+            == (number, term, EntryKind::Membership)
+        {
+            self.stage = StepState::Placed(entry.position);
+        }
+    }
+
+    /// Handles a rejection of the step. Returns an error if the request has failed permanently.
+    pub fn refused(
+        &mut self,
+        now: Now,
+        refusal: Rejection,
+        members: &Membership,
+    ) -> Result<(), MembersError> {
+        self.try_again(now);
+        let (reason, may_pass) = self.why(refusal);
+        self.reason = reason;
+        match may_pass {
+            true => Ok(()),
+            false => Err(self.ending(members)),
+        }
+    }
+
+    /// Returns the outcome, if it is known.
+    pub fn outcome(&mut self, now: Now, raft: &Raft) -> Option<Result<Membership, MembersError>> {
+        match self.stage.fate(raft) {
+            StepOutcome::Open => {}
+            StepOutcome::Committed => self.stage = StepState::Committed,
+            StepOutcome::Lost => self.try_again(now),
+            // The membership itself shows whether a new member has been promoted.
+            StepOutcome::Unknown if self.is_made() => {}
+            StepOutcome::Unknown => return Some(Err(MembersError::Unknown)),
+        }
+        if matches!(self.stage, StepState::Committed) || self.is_made() {
+            let settled = raft.settled_membership();
+            let ended = settled.and_then(|members| self.go_on(members));
+            if ended.is_some() {
+                return ended;
+            }
+        }
+        self.request
+            .answer
+            .set_timeout_error(self.ending(raft.membership()));
+        None
+    }
+
+    /// Answers the caller with this outcome.
+    pub fn end(self, outcome: Result<Membership, MembersError>, ended: &mut Completions) {
+        ended.add(move || self.request.answer.send(outcome));
+    }
+
+    /// Completes the request because the replica is stopping. If it has `left` the cluster, a
+    /// request to remove only this replica has succeeded.
+    pub fn stop(self, left: Option<&Raft>, error: &MembersError, ended: &mut Completions) {
+        let is_asked = |us| self.request.changes == [Change::Remove(us)];
+        let left = left.filter(|raft| is_asked(raft.config().id));
+        let outcome = match (left, self.step, &self.stage) {
+            (Some(raft), ..) => Ok(without_us(raft)),
+            (None, Step::Change, StepState::Waiting(_)) => Err(error.clone()),
+            _ => Err(MembersError::Unknown),
+        };
+        self.end(outcome, ended);
+    }
+
+    /// Continues after a step is committed and no other change is in progress.
+    fn go_on(&mut self, members: &Membership) -> Option<Result<Membership, MembersError>> {
+        let mut laggards = self.request.laggards(members);
+        if laggards.is_empty() {
+            return Some(Ok(members.clone()));
+        }
+        let will_vote = |member: &Member| member.promote_when_caught_up;
+        laggards.retain(|id| !members.member(*id).is_some_and(will_vote));
+        if !laggards.is_empty() {
+            return Some(Err(MembersError::Undone { members: laggards }));
+        }
+        if !self.is_made() {
+            (self.step, self.stage) = (Step::Votes, StepState::Waiting(self.last_attempt));
+            self.reason = MembersError::NoLeader;
+        }
+        None
+    }
+
+    fn try_again(&mut self, now: Now) {
+        let at = after(now, RETRY);
+        let is_in_time = at <= self.last_attempt;
+        self.stage = StepState::Waiting(if is_in_time { at } else { u64::MAX });
+    }
+
+    /// Returns the error for a rejection, and whether a retry may succeed.
+    fn why(&self, refusal: Rejection) -> (MembersError, bool) {
+        match refusal {
+            Rejection::NoLeader | Rejection::Transferring | Rejection::PrefixInUse => {
+                (MembersError::NoLeader, true)
+            }
+            Rejection::Busy => (MembersError::Busy, true),
+            Rejection::DiskFull => (MembersError::DiskFull, self.is_made()),
+            Rejection::Change(ChangeError::InProgress) => (MembersError::InProgress, true),
+            Rejection::OtherVersion(found) => {
+                let expected = self.request.expecting.unwrap_or_default();
+                let error = MembersError::OtherVersion { expected, found };
+                (error, self.is_made())
+            }
+            Rejection::Change(error) => {
+                let may_pass = self.is_made() && may_pass(&error);
+                (MembersError::Refused(error), may_pass)
+            }
+            // An unrecognized rejection does not guarantee that nothing was changed.
+            _ => (MembersError::Unknown, self.is_made()),
+        }
+    }
+
+    /// Returns whether the change is committed, and only the promotion of new voters is
+    /// outstanding.
+    fn is_made(&self) -> bool {
+        self.step == Step::Votes
+    }
+
+    /// Returns the error to report if the request ends now.
+    fn ending(&self, members: &Membership) -> MembersError {
+        match (&self.stage, self.step, self.reason.clone()) {
+            (StepState::Waiting(_), Step::Change, reason) => reason,
+            (StepState::Waiting(_), Step::Votes, MembersError::Refused(why)) => {
+                let members = self.request.laggards(members);
+                MembersError::NotCaughtUp { members, why }
+            }
+            _ => MembersError::Unknown,
+        }
+    }
+}
+
+/// Returns whether the error is transient.
+fn may_pass(error: &ChangeError) -> bool {
+    use ChangeError::{Lagging, NoQuorum, NoEligibleLeader};
+    matches!(error, Lagging(..) | NoQuorum(_) | NoEligibleLeader)
+}
+
+/// Returns the membership without this replica. A removed replica never receives it, so it is
+/// derived from the previous one.
+fn without_us(raft: &Raft) -> Membership {
+    let mut members = raft.membership().leave_joint();
+    let us = raft.config().id;
+    members.members.retain(|member| member.id != us);
+    members
+}
+
+/// The outcome of a step according to the log.
+enum StepOutcome {
+    Open,
+    Committed,
+    /// It can never commit, because another entry has replaced it or an entry of a later term
+    /// precedes it.
+    Lost,
+    /// A snapshot may cover its entry.
+    Unknown,
+}
+
+impl StepState {
+    /// Terms never decrease along the log, so once an entry of a later term is committed, a step
+    /// that does not precede it is lost.
+    fn fate(&self, raft: &Raft) -> StepOutcome {
+        match *self {
+            Self::Waiting(_) | Self::Committed => StepOutcome::Open,
+            Self::Sent { term, .. } if raft.term_at(raft.committed()) <= Some(term) => StepOutcome::Open,
+            Self::Sent { committed, .. } if committed < raft.base().index => StepOutcome::Unknown,
+            Self::Sent { .. } => StepOutcome::Lost,
+            Self::Placed(position) => {
+                let is_decided = position.index <= raft.committed();
+                match raft.term_at(position.index.min(raft.committed())) {
+                    None => StepOutcome::Unknown,
+                    Some(term) if is_decided && term == position.term => StepOutcome::Committed,
+                    Some(term) if is_decided || term > position.term => StepOutcome::Lost,
+                    Some(_) => StepOutcome::Open,
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,156 @@
+use little_raft_core::{SnapshotMeta, Config, Identity, Input, Member, Restored, State};
+
+use super::*;
+use crate::pending::{Pending, Wait};
+use crate::requests::deadlines::Deadlines;
+
+const SECOND: u64 = 1_000_000_000;
+
+/// A single-replica cluster and its pending changes.
+struct Alone {
+    raft: RecordedRaft,
+    now: Now,
+    changes: Changes,
+    numbers: Numbers,
+    deadlines: Deadlines,
+}
+
+impl Alone {
+    /// Creates a leader whose first entry is not synced yet.
+    fn new() -> Self {
+        let initial_members = vec![Member::voter(1, "one")];
+        let identity = Identity {
+            cluster: 9,
+            replica: ReplicaId(1),
+            directory_id: 5,
+            boot: 1,
+            initial_members: initial_members.clone(),
+        };
+        let base = SnapshotMeta {
+            membership: Membership::initial(initial_members),
+            ..SnapshotMeta::default()
+        };
+        let restored = Restored {
+            base,
+            ..Restored::default()
+        };
+        let config = Config::new(&identity);
+        let raft = Raft::new(config, restored, Now::default()).expect("config should be valid");
+        let mut alone = Self {
+            raft: RecordedRaft::new(raft),
+            now: Now::default(),
+            changes: Changes::default(),
+            numbers: Numbers::pair(7).0,
+            deadlines: Deadlines::default(),
+        };
+        alone.raft.step(alone.now, Input::Wake);
+        alone.flush();
+        assert_eq!(alone.raft.state(), State::Leader);
+        alone
+    }
+
+    /// Completes the next write.
+    fn flush(&mut self) {
+        if let Some(write) = self.raft.outputs(self.now).write {
+            let write = write.number;
+            self.raft.step(self.now, Input::Flushed(write));
+        }
+    }
+
+    fn change(&mut self, change: Change) -> Pending<Membership, MembersError> {
+        let (answer, pending) = Answer::new();
+        self.deadlines
+            .add(self.now.monotonic + 8 * SECOND, answer.expirable());
+        let request = ChangeRequest {
+            changes: vec![change],
+            expecting: None,
+            within: Duration::from_secs(8),
+            awaits_voters: true,
+            answer,
+        };
+        self.changes.add(self.now, request);
+        pending
+    }
+
+    /// Runs one round of the engine's handling of membership changes.
+    fn work(&mut self) {
+        let answers = self.ask();
+        self.hear(answers);
+    }
+
+    fn ask(&mut self) -> Vec<(u64, Rejection)> {
+        self.changes
+            .send(self.now, &mut self.raft, &mut self.numbers);
+        self.raft.outputs(self.now).refused
+    }
+
+    fn hear(&mut self, answers: Vec<(u64, Rejection)>) {
+        let (now, mut ended) = (self.now, Completions::default());
+        for (number, refusal) in answers {
+            self.changes
+                .refused(now, number, refusal, &self.raft, &mut ended);
+        }
+        self.changes.look(now, &self.raft, &mut ended);
+        self.deadlines.expire(now.monotonic, &mut ended);
+        ended.wake_all();
+    }
+}
+
+/// This also holds if each response takes a third of a second.
+#[test]
+fn blocked_change_times_out_as_under_way() {
+    let mut alone = Alone::new();
+    let pending = alone.change(Change::SetPriority(ReplicaId(1), 7));
+    while alone.now.monotonic < 8 * SECOND {
+        assert!(!pending.is_ready(), "the change should be retried until the deadline");
+        let answers = alone.ask();
+        alone.now.monotonic += SECOND / 3;
+        alone.hear(Vec::new());
+        alone.hear(answers);
+    }
+    let error = pending
+        .wait()
+        .expect_err("change should time out");
+    assert_eq!(error, MembersError::InProgress);
+    let text =
+        "another membership change is still in progress; nothing was changed, retry when it has \
+         finished";
+    assert_eq!(error.to_string(), text);
+    assert_eq!(alone.raft.membership().version, 1);
+}
+
+/// Otherwise, the replica would busy-loop until a leader is elected.
+#[test]
+fn no_retry_is_scheduled_without_a_leader() {
+    let mut alone = Alone::new();
+    let _waits = alone.change(Change::SetPriority(ReplicaId(1), 7));
+    alone.work();
+    assert!(alone.changes.send_at(&alone.raft) < SECOND);
+    let config = alone.raft.config().clone();
+    let leaderless = Raft::new(config, Restored::default(), alone.now).expect("config should be valid");
+    assert_eq!(alone.changes.send_at(&leaderless), u64::MAX);
+}
+
+#[test]
+fn stop_fails_changes_as_stopped_or_unknown() {
+    let mut alone = Alone::new();
+    let waits = alone.change(Change::SetPriority(ReplicaId(1), 7));
+    alone.work();
+    stop(&mut alone);
+    assert_eq!(waits.wait(), Err(MembersError::Stopped));
+
+    let mut alone = Alone::new();
+    alone.flush();
+    let is_in_the_log = alone.change(Change::SetPriority(ReplicaId(1), 7));
+    alone.work();
+    stop(&mut alone);
+    assert_eq!(is_in_the_log.wait(), Err(MembersError::Unknown));
+}
+
+fn stop(alone: &mut Alone) {
+    let mut ended = Completions::default();
+    alone
+        .changes
+        .stop(&alone.raft, false, &MembersError::Stopped, &mut ended);
+    ended.wake_all();
+}

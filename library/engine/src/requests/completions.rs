@@ -1,0 +1,20 @@
+//! Deferred completion of requests of any kind.
+
+/// Completed requests and their outcomes, in the order in which their callers are woken.
+///
+/// Waking runs user and executor code, so it is done at the end of a step, with no lock held. That
+/// code must not block, because it would block the replica.
+#[derive(Default)]
+pub struct Completions(Vec<Box<dyn FnOnce() + Send>>);
+
+impl Completions {
+    /// Adds a callback that delivers one outcome.
+    pub(crate) fn add(&mut self, wake: impl FnOnce() + Send + 'static) {
+        self.0.push(Box::new(wake));
+    }
+
+    /// Delivers all outcomes.
+    pub fn wake_all(self) {
+        self.0.into_iter().for_each(|wake| wake());
+    }
+}

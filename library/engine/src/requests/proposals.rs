@@ -1,0 +1,330 @@
+//! Tracks this replica's proposals from submission until commit, so that each has exactly one
+//! outcome.
+//!
+//! An *attempt* is one transmission of a command. It has a unique number, and is sent to the leader
+//! of one term. Only that leader may append it, and the entry carries the number (see
+//! `proposals.rs` in the core). The log therefore shows the outcome of an attempt, even after a
+//! leader failure:
+//!
+//! - If an entry with its number and term is committed, the applier answers the caller.
+//! - If an entry of a later term is committed first, the attempt can never be applied, because
+//!   terms never decrease along the log. The command is then proposed again with a new number.
+//!
+//! A message can also be lost without a leader failure. Each attempt refers to its predecessor, so
+//! the leader rejects the next attempt and reports the gap. If there is no next attempt within an
+//! election timeout, a no-op is sent instead.
+//!
+//! Commands keep their order, because all attempts after a lost one are also lost, and are resent
+//! in the same order.
+
+use std::collections::VecDeque;
+use std::ops::RangeBounds;
+
+use bytes::Bytes;
+use little_raft_core::{
+    Entry, EntryKind, Input, Now, Position, Proposal, Raft, Rejection, prefix_of,
+};
+
+use crate::error::{ProposeError, UnknownCause};
+use crate::machine::applier::Waiting;
+use crate::flight_recorder::RecordedRaft;
+use crate::stopwatch::Stopwatch;
+use crate::requests::completions::Completions;
+use crate::requests::numbers::Numbers;
+use crate::requests::submission::Submission;
+use crate::requests::version_gate::VersionGate;
+use crate::{RETRY, after};
+
+/// The uncommitted commands. `sent` followed by `unsent` is the order of submission.
+pub struct Proposals<R> {
+    /// Attempts that a leader may have received. All were sent in `term`, and their numbers are
+    /// increasing and share a prefix.
+    sent: VecDeque<Attempt<R>>,
+    term: u64,
+    /// Commands that no leader has.
+    unsent: VecDeque<Submission<R>>,
+    numbers: Numbers,
+    /// The total size of both queues in bytes.
+    bytes: usize,
+    bytes_max: usize,
+    /// The end of the backoff after a transient rejection. Nothing is sent before this time.
+    retry_at: u64,
+    /// The time at which to send a no-op if the last attempt has not reached the local log.
+    noop_at: u64,
+    /// Holds back the first unsent command, and with it all later ones.
+    pub(crate) gate: VersionGate,
+}
+
+struct Attempt<R> {
+    number: u64,
+    /// The index of its entry, once that has appeared in the local log.
+    index: Option<u64>,
+    submission: Submission<R>,
+}
+
+impl<R: Send + 'static> Proposals<R> {
+    /// Creates a queue that holds at most `bytes_max` bytes of commands.
+    pub fn new(numbers: Numbers, bytes_max: usize) -> Self {
+        Self {
+            sent: VecDeque::new(),
+            term: 0,
+            unsent: VecDeque::new(),
+            numbers,
+            bytes: 0,
+            bytes_max,
+            retry_at: 0,
+            noop_at: 0,
+            gate: VersionGate::default(),
+        }
+    }
+
+    /// Queues a command, or rejects it if the queue is full. An empty queue accepts a command of
+    /// any size.
+    pub fn add(&mut self, mut submission: Submission<R>, ended: &mut Completions) {
+        let is_full = self.bytes > 0 && self.bytes + submission.bytes() > self.bytes_max;
+        self.bytes += submission.bytes();
+        if is_full {
+            return self.fail(submission, ProposeError::Busy, ended);
+        }
+        submission
+            .waiter
+            .wait()
+            .set_timeout_error(ProposeError::NoLeader);
+        self.gate.arrive(&mut submission);
+        self.unsent.push_back(submission);
+    }
+
+    /// Sends the commands that are due to the leader.
+    pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, ended: &mut Completions) {
+        while self.send_at(raft) <= now.monotonic {
+            self.term = raft.term();
+            let next = self.has_sendable().then(|| self.unsent.pop_front());
+            let Some(submission) = next.flatten() else {
+                self.propose(now, raft, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
+                return;
+            };
+            if let Some(error) = self.gate.rejection(&submission) {
+                self.fail(submission, error, ended);
+                continue;
+            }
+            if let Some(wanted) = submission.term.filter(|wanted| *wanted != self.term) {
+                let current = self.term;
+                self.fail(
+                    submission,
+                    ProposeError::OtherTerm { wanted, current },
+                    ended,
+                );
+                continue;
+            }
+            let unknown = ProposeError::Unknown(UnknownCause::TimeLimit);
+            submission.waiter.wait().set_timeout_error(unknown);
+            if let Some(stopwatch) = &submission.stopwatch {
+                stopwatch.enter(None, now.monotonic);
+            }
+            let payload = submission.payload.clone();
+            let number = self.propose(
+                now,
+                raft,
+                Proposal::new(submission.kind, submission.checksum, payload),
+            );
+            self.sent.push_back(Attempt {
+                number,
+                index: None,
+                submission,
+            });
+        }
+    }
+
+    /// Returns when [`send`](Self::send) should next be called, or `u64::MAX` for never.
+    pub fn send_at(&self, raft: &Raft) -> u64 {
+        let last = self.sent.back();
+        // Wait for the outcome of attempts with a different term or prefix, so that later commands
+        // cannot overtake them.
+        let may_follow = |last: &Attempt<R>| {
+            self.term == raft.term() && self.numbers.has_same_prefix(last.number)
+        };
+        if raft.leader().is_none() || !last.is_none_or(may_follow) {
+            u64::MAX
+        } else if self.has_sendable() {
+            self.retry_at
+        } else if last.is_some_and(|last| last.index.is_none()) {
+            self.noop_at
+        } else {
+            u64::MAX
+        }
+    }
+
+    fn has_sendable(&self) -> bool {
+        self.unsent.front().is_some_and(|submission| !self.gate.holds(submission))
+    }
+
+    /// Returns whether the next command waits for a version barrier that was not requested yet.
+    pub fn needs_version_barrier(&self) -> bool {
+        self.unsent
+            .front()
+            .is_some_and(|submission| self.gate.needs_barrier(submission))
+    }
+
+    /// Passes a proposal to the Raft core as the successor of the last attempt, and returns its
+    /// number.
+    fn propose(&mut self, now: Now, raft: &mut RecordedRaft, mut proposal: Proposal) -> u64 {
+        self.noop_at = after(now, raft.config().timing.election);
+        let number = self.numbers.take();
+        proposal.after = self.sent.back().map_or(0, |last| last.number);
+        raft.step(now, Input::Propose { number, proposal });
+        number
+    }
+
+    /// Records the index of an entry that was appended to the local log, if it is one of the
+    /// attempts. Returns that attempt's stopwatch, if any.
+    pub fn appended(&mut self, entry: &Entry) -> Option<&Stopwatch> {
+        let at = self
+            .sent
+            .binary_search_by_key(&entry.proposal, |attempt| attempt.number);
+        let attempt = &mut self.sent[at.ok()?];
+        // Another replica may have chosen the same prefix.
+        let Submission { kind, checksum, .. } = attempt.submission;
+        if (entry.position.term, entry.kind, entry.checksum) != (self.term, kind, checksum) {
+            return None;
+        }
+        attempt.index = Some(entry.position.index);
+        attempt.submission.stopwatch.as_ref()
+    }
+
+    /// Records that the entries up to `last` are committed, and returns their waiters for the
+    /// applier.
+    pub fn committed(&mut self, last: Position, raft: &Raft) -> Waiting<R> {
+        let mut waiting = Waiting::new();
+        // Another leader's entry may have replaced the attempt at its index.
+        let term = self.term;
+        let is_committed = |index: &u64| *index <= last.index && raft.term_at(*index) == Some(term);
+        while let Some(index) = self
+            .sent
+            .front()
+            .and_then(|attempt| attempt.index.filter(is_committed))
+        {
+            let submission = self.sent.pop_front().expect("queue should not be empty").submission;
+            self.bytes -= submission.bytes();
+            waiting.push_back((index, submission.waiter));
+        }
+        if self.term < last.term {
+            self.requeue(0);
+        }
+        waiting
+    }
+
+    /// Handles the rejection of the proposal with this number. Neither it nor its successors will
+    /// be appended.
+    pub fn refused(&mut self, now: Now, number: u64, refusal: &Rejection, ended: &mut Completions) {
+        let last_safe = match *refusal {
+            Rejection::Gap(last_appended) => last_appended,
+            Rejection::PrefixInUse => {
+                self.numbers.change_prefix(number);
+                0
+            }
+            _ => number.saturating_sub(1),
+        };
+        let first_lost = self.sent.partition_point(|attempt| attempt.number <= last_safe);
+        // The rejection may be for an attempt that was already requeued, or for a proposal that is
+        // not a command.
+        let is_ours =
+            |attempt: &Attempt<R>| attempt.number <= number && prefix_of(attempt.number) == prefix_of(number);
+        if !self.sent.get(first_lost).is_some_and(is_ours) {
+            return;
+        }
+        match refusal {
+            Rejection::Busy => self.fail_sent(first_lost.., ProposeError::Busy, ended),
+            Rejection::DiskFull => self.fail_sent(first_lost.., ProposeError::DiskFull, ended),
+            Rejection::Gap(_) => self.requeue(first_lost),
+            _ => {
+                self.retry_at = after(now, RETRY);
+                self.requeue(first_lost);
+            }
+        }
+    }
+
+    /// Handles a snapshot that replaces the entries up to `last`. It does not show which attempts
+    /// were among them.
+    pub fn covered_by_snapshot(&mut self, last: Position, ended: &mut Completions) {
+        if last.term >= self.term {
+            let first_after = self.sent.iter().position(|attempt| attempt.index > Some(last.index));
+            let unknown = ProposeError::Unknown(UnknownCause::Snapshot);
+            self.fail_sent(..first_after.unwrap_or(self.sent.len()), unknown, ended);
+        }
+        // A snapshot's last entry is committed, so attempts of an earlier term that follow it are
+        // lost.
+        if last.term > self.term {
+            self.requeue(0);
+        }
+    }
+
+    /// Cancels the backoff, which only applied to the previous leader.
+    pub fn leader_changed(&mut self) {
+        self.retry_at = 0;
+    }
+
+    /// Requeues the commands of the attempts from `first_lost` on, which will never be applied.
+    fn requeue(&mut self, first_lost: usize) {
+        for Attempt { submission, .. } in self.sent.drain(first_lost..).rev() {
+            if submission.waiter.wait().is_over() {
+                self.bytes -= submission.bytes();
+            } else {
+                submission
+                    .waiter
+                    .wait()
+                    .set_timeout_error(ProposeError::NoLeader);
+                self.unsent.push_front(submission);
+            }
+        }
+    }
+
+    /// Removes the commands that have timed out. An attempt is kept until it is the oldest, because
+    /// its successor refers to it.
+    pub fn forget_expired(&mut self) {
+        let mut keep = |submission: &Submission<R>| {
+            let is_over = submission.waiter.wait().is_over();
+            self.bytes -= if is_over { submission.bytes() } else { 0 };
+            !is_over
+        };
+        self.unsent.retain(&mut keep);
+        while self.sent.front().is_some_and(|attempt| !keep(&attempt.submission)) {
+            self.sent.pop_front();
+        }
+    }
+
+    /// Sets the timeout error of the unsent commands.
+    pub fn explain_no_leader(&self, error: &ProposeError) {
+        for submission in &self.unsent {
+            submission.waiter.wait().set_timeout_error(error.clone());
+        }
+    }
+
+    /// Fails all proposals, because the replica is stopping.
+    pub fn stop(&mut self, error: &ProposeError, ended: &mut Completions) {
+        self.fail_sent(.., ProposeError::Unknown(UnknownCause::Stopped), ended);
+        for submission in std::mem::take(&mut self.unsent) {
+            self.fail(submission, error.clone(), ended);
+        }
+    }
+
+    /// Returns the number of pending commands.
+    pub fn open(&self) -> usize {
+        self.sent.len() + self.unsent.len()
+    }
+
+    fn fail_sent(
+        &mut self,
+        places: impl RangeBounds<usize>,
+        error: ProposeError,
+        ended: &mut Completions,
+    ) {
+        for attempt in Vec::from_iter(self.sent.drain(places)) {
+            self.fail(attempt.submission, error.clone(), ended);
+        }
+    }
+
+    fn fail(&mut self, submission: Submission<R>, error: ProposeError, ended: &mut Completions) {
+        self.bytes -= submission.bytes();
+        ended.add(move || submission.waiter.fail(error));
+    }
+}

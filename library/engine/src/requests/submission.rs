@@ -1,0 +1,64 @@
+//! A command submitted to the engine.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use little_raft_core::EntryKind;
+
+use crate::error::ProposeError;
+use crate::pending::Answer;
+use crate::stopwatch::Stopwatch;
+use crate::requests::outcome::Waiter;
+
+/// A command and its waiter. The engine proposes it again if an attempt is lost.
+#[derive(Debug)]
+pub struct Submission<R> {
+    /// The kind of the entry.
+    pub kind: EntryKind,
+    /// The command.
+    pub payload: Bytes,
+    /// The CRC-32C of the payload.
+    pub checksum: u32,
+    /// If set, only the leader of this term may append the command.
+    pub term: Option<u64>,
+    /// The lowest cluster version at which it may be appended.
+    pub min_version: u32,
+    /// The last version barrier that was requested before it arrived.
+    pub(super) previous_barrier: u64,
+    /// The timeout, if it differs from the default.
+    pub within: Option<Duration>,
+    /// The monotonic time of submission, if known.
+    pub given_at: Option<u64>,
+    /// Records the command's progress, if the caller requested that.
+    pub stopwatch: Option<Stopwatch>,
+    /// Receives the outcome.
+    pub waiter: Waiter<R>,
+}
+
+impl<R> Submission<R> {
+    /// Creates a submission for a state machine command.
+    pub fn command(payload: Bytes, answer: Answer<R, ProposeError>) -> Self {
+        Self::new(EntryKind::Command, payload, Waiter::Response(answer))
+    }
+
+    /// Creates a submission for an entry of any kind.
+    pub fn new(kind: EntryKind, payload: Bytes, waiter: Waiter<R>) -> Self {
+        Self {
+            kind,
+            checksum: crc32c::crc32c(&payload),
+            payload,
+            term: None,
+            min_version: 0,
+            previous_barrier: 0,
+            within: None,
+            given_at: None,
+            stopwatch: None,
+            waiter,
+        }
+    }
+
+    /// Returns its approximate memory use in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.payload.len() + 256
+    }
+}

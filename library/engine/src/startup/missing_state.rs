@@ -1,0 +1,106 @@
+//! Repairs a replica whose log and vote are intact but whose state is lost, by fetching a snapshot
+//! from any member before startup.
+//!
+//! The replica has lost no vote or acknowledged entry, so it keeps its vote and needs no
+//! re-admission. A snapshot contains only committed entries, so it does not have to come from the
+//! leader. The next startup treats it like a snapshot that a leader sent (see `reconcile.rs`).
+
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use little_raft_core::{SnapshotMeta, Identity, Position, Restored};
+use thiserror::Error;
+
+use crate::error::{StartError, StorageError};
+use crate::snapshots::stream;
+use crate::startup::validate;
+use crate::storage::{SnapshotFiles, Storage};
+
+/// The open storage of a replica that lacks the state from which its log continues.
+pub struct MissingState {
+    /// The store for the fetched snapshot.
+    pub snapshots: Arc<dyn SnapshotFiles>,
+    identity: Identity,
+    log: Restored,
+    _storage: Box<dyn Storage>,
+}
+
+/// The reason why another member's snapshot was not stored. Nothing was changed.
+#[derive(Debug, Error)]
+pub enum SnapshotRefused {
+    /// There would be a gap between the snapshot and the log.
+    #[error("its snapshot ends at {0}, before this member's log begins")]
+    TooOld(Position),
+    /// The snapshot may be from a second cluster with the same id, bootstrapped by wiped members.
+    #[error("its snapshot does not list this member with this data directory")]
+    OtherGroup,
+    /// The snapshot conflicts with the log, so one of the two replicas has lost committed entries.
+    #[error("its snapshot conflicts with the committed entry at {0}")]
+    OtherHistory(Position),
+    /// The snapshot was incomplete or corrupt.
+    #[error("its snapshot could not be copied: {0}")]
+    Broken(#[from] io::Error),
+    /// The snapshot cannot be stored.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+impl MissingState {
+    /// Opens the storage, and keeps it open until this value is dropped.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the log is not intact either.
+    pub fn open(mut storage: Box<dyn Storage>, bootstrap: &Identity) -> Result<Self, StartError> {
+        let mut opened = storage.open(bootstrap)?;
+        validate::complete(&mut opened);
+        validate::check(&opened, bootstrap.replica)?;
+        Ok(Self {
+            snapshots: storage.snapshots(),
+            identity: opened.identity,
+            log: opened.restored,
+            _storage: storage,
+        })
+    }
+
+    /// Returns the minimum index that a snapshot must cover.
+    pub fn index_min(&self) -> u64 {
+        // The storage keeps the two newest snapshots even if they are corrupt, and would
+        // immediately delete an older one.
+        let oldest = self.snapshots.positions().iter().map(|position| position.index).min();
+        self.log.base.position.index.max(oldest.unwrap_or(0))
+    }
+
+    /// Atomically stores another member's snapshot, leaving the log unchanged.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the snapshot does not match the log, is corrupt, or cannot be stored.
+    pub fn store(&self, base: &SnapshotMeta, stream: &mut dyn Read) -> Result<(), SnapshotRefused> {
+        self.check(base)?;
+        let mut sink = self.snapshots.create(base)?;
+        stream::copy_whole(stream, &mut sink)?;
+        sink.finish()?;
+        // The older snapshots are corrupt, or end before the log starts.
+        Ok(self.snapshots.remove_to(base.position.index - 1)?)
+    }
+
+    fn check(&self, base: &SnapshotMeta) -> Result<(), SnapshotRefused> {
+        if base.position.index < self.index_min().max(1) {
+            return Err(SnapshotRefused::TooOld(base.position));
+        }
+        let own = base.membership.member(self.identity.replica);
+        let is_bound = own.is_some_and(|member| member.directory_id == Some(self.identity.directory_id));
+        if !is_bound || !base.is_plausible() {
+            return Err(SnapshotRefused::OtherGroup);
+        }
+        // If the newest entry that both have committed matches, so do all earlier ones (Log
+        // Matching, Raft §5.3).
+        let committed = self.log.hard_state.committed;
+        let shared = base.position_at(committed.min(base.position.index));
+        match shared.filter(|at| self.log.term_at(at.index).is_some_and(|term| term != at.term)) {
+            Some(at) => Err(SnapshotRefused::OtherHistory(at)),
+            None => Ok(()),
+        }
+    }
+}

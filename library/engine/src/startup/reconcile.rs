@@ -1,0 +1,198 @@
+//! Reconciles the log, the snapshots and the state machine at startup.
+
+use crate::machine::sessions::library_state;
+use crate::raw::Kind;
+use std::io;
+
+use little_raft_core::{SnapshotMeta, Entry, Membership, Position, Restored, Write};
+
+use crate::error::{StartError, StorageError};
+use crate::machine::sessions::Sessions;
+use crate::raw::RawStateMachine;
+use crate::snapshots::stream;
+use crate::startup::version;
+use crate::storage::{Opened, SnapshotFiles};
+
+/// The position from which a replica continues.
+#[derive(Debug)]
+pub struct Reconciled {
+    /// The initial state of the Raft core.
+    pub restored: Restored,
+    /// The position that the state machine has applied, and the membership at that position.
+    pub at: SnapshotMeta,
+    /// The sessions at that position.
+    pub sessions: Sessions,
+    /// A write that resets the log. It must be appended before any other.
+    pub reset: Option<Write>,
+}
+
+/// Restores `machine` to the newest stored state, and aligns the log with it.
+///
+/// A crash can occur after a received snapshot is durable but before the log is reset. The
+/// snapshot, or a durable state machine restored from it, is then ahead of the log or conflicts
+/// with it, so the log is reset here.
+///
+/// # Errors
+///
+/// Fails if the snapshot that the log continues from is missing or corrupt, if the state machine
+/// cannot be restored, or if it has applied entries that the log has lost.
+pub fn recover<M: RawStateMachine>(
+    machine: &mut M,
+    opened: &Opened,
+    files: &dyn SnapshotFiles,
+) -> Result<Reconciled, StartError> {
+    let mut restored = opened.restored.clone();
+    if M::Kind::IS_WITNESS {
+        return Ok(Reconciled {
+            at: restored.base.clone(),
+            restored,
+            sessions: Sessions::default(),
+            reset: None,
+        });
+    }
+    let own = own_base(machine, &restored.base)?;
+    version::check(own.1.versions.cluster(), M::Kind::version(machine))?;
+    let (at, sessions) = match snapshot_needed(machine, &own.0, opened) {
+        true => restore_newest(machine, opened, files)?.unwrap_or(own),
+        false => own,
+    };
+    if at.position.index < restored.base.position.index {
+        let stored = opened.snapshots.last().map(|snapshot| snapshot.position);
+        let (begins, ends) = (
+            restored.base.position,
+            at.position.max(stored.unwrap_or_default()),
+        );
+        let damage = damage_of(files, begins);
+        return Err(StartError::Damaged(format!(
+            "the log begins after {begins}, but the newest state is from {ends}: a snapshot is \
+             missing or corrupt ({damage})"
+        )));
+    }
+    let mut reset = None;
+    if restored.term_at(at.position.index) != Some(at.position.term) {
+        check_no_entries_lost(&at, opened)?;
+        reset = Some(reset_log(&mut restored, &at));
+    }
+    restored.hard_state.committed = restored.hard_state.committed.max(at.position.index);
+    Ok(Reconciled {
+        restored,
+        at,
+        sessions,
+        reset,
+    })
+}
+
+/// Checks that there is a valid reason why the log lacks the last entry of the state at `at`.
+///
+/// A replica applies an entry only after syncing it to its own log, so the state must have come
+/// from a snapshot or from the replica's previous log. Otherwise the log has lost entries, and
+/// possibly later entries and a vote as well, so the replica must not vote.
+fn check_no_entries_lost(at: &SnapshotMeta, opened: &Opened) -> Result<(), StorageError> {
+    let (identity, log) = (&opened.identity, &opened.restored);
+    let newest_snapshot = opened.snapshots.last();
+    let from_snapshot = newest_snapshot.is_some_and(|snapshot| snapshot.position.index >= at.position.index);
+    let own = at.membership.member(identity.replica);
+    let names_this_log = own.is_some_and(|member| member.directory_id == Some(identity.directory_id));
+    let from_previous_log = log.last == 0 && !names_this_log;
+    if from_snapshot || from_previous_log {
+        return Ok(());
+    }
+    let text = format!(
+        "the log has lost entries: the state machine has applied {}, which is not in the log (last \
+         index: {}), so its state may be the newest copy",
+        at.position, log.last
+    );
+    Err(StorageError::Damaged(text.into()))
+}
+
+/// Describes the corruption of the snapshot that the log continues from, which the storage has
+/// skipped.
+fn damage_of(files: &dyn SnapshotFiles, position: Position) -> String {
+    let opened = files.open(position).map_err(|error| error.to_string());
+    let read = opened.and_then(|mut stream| {
+        io::copy(&mut stream, &mut io::sink()).map_err(|error| error.to_string())
+    });
+    read.err().unwrap_or_else(|| "it was not restored".into())
+}
+
+/// Returns the position and sessions that a durable state machine has persisted.
+fn own_base<M: RawStateMachine>(machine: &M, log: &SnapshotMeta) -> Result<(SnapshotMeta, Sessions), StartError> {
+    let begin = SnapshotMeta {
+        membership: log.membership.clone(),
+        ..SnapshotMeta::default()
+    };
+    match M::Kind::durable(machine) {
+        Some((position, library)) if position.index > 0 => {
+            let (base, sessions) = library.read().map_err(|error| {
+                let text = format!("the state machine has no valid library state: {error}");
+                StartError::DamagedState(text)
+            })?;
+            Ok((SnapshotMeta { position, ..base }, sessions))
+        }
+        _ => Ok((begin, Sessions::default())),
+    }
+}
+
+fn snapshot_needed<M: RawStateMachine>(machine: &M, own: &SnapshotMeta, opened: &Opened) -> bool {
+    let Some(newest) = opened.snapshots.last() else {
+        return false;
+    };
+    let ahead = newest.position.index > own.position.index;
+    let log = &opened.restored;
+    let own_is_in_log = own.position.index >= log.base.position.index;
+    let log_reaches = log.term_at(newest.position.index) == Some(newest.position.term);
+    // A snapshot that ends before the log starts is useless. Leave the state machine unchanged for
+    // the restart after a repair.
+    let is_followed = newest.position.index >= log.base.position.index;
+    ahead && is_followed && (M::Kind::durable(machine).is_none() || !own_is_in_log || !log_reaches)
+}
+
+/// Restores the newest snapshot. The storage has already skipped corrupt ones.
+fn restore_newest<M: RawStateMachine>(
+    machine: &mut M,
+    opened: &Opened,
+    files: &dyn SnapshotFiles,
+) -> Result<Option<(SnapshotMeta, Sessions)>, StartError> {
+    let Some(base) = opened.snapshots.last() else {
+        return Ok(None);
+    };
+    let stream = files.open(base.position)?;
+    let sessions = match stream::restore(machine, stream) {
+        // The snapshot refers to staged data that no longer exists.
+        Err(error)
+            if error.kind() == io::ErrorKind::NotFound && M::Kind::stager(machine).is_some() =>
+        {
+            return Ok(None);
+        }
+        restored => restored.map_err(StartError::Machine)?,
+    };
+    version::check(sessions.versions.cluster(), M::Kind::version(machine))?;
+    M::Kind::commit(machine, base.position, &library_state(base, &sessions))
+        .map_err(StartError::Machine)?;
+    Ok(Some((base.clone(), sessions)))
+}
+
+fn reset_log(restored: &mut Restored, at: &SnapshotMeta) -> Write {
+    if at.position.term > restored.hard_state.term {
+        restored.hard_state.term = at.position.term;
+        restored.hard_state.vote = None;
+    }
+    restored.hard_state.committed = at.position.index;
+    restored.base = at.clone();
+    restored.last = at.position.index;
+    restored.terms.clear();
+    restored.memberships.clear();
+    restored.tail.clear();
+    Write {
+        number: 0,
+        hard_state: restored.hard_state,
+        base: Some(Box::new(at.clone())),
+        entries: [].into(),
+    }
+}
+
+/// Returns the membership in effect at the end of the log.
+pub fn newest_membership(log: &Restored) -> Membership {
+    let newest = log.memberships.last().and_then(Entry::membership);
+    newest.unwrap_or_else(|| log.base.membership.clone())
+}

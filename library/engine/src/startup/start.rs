@@ -1,0 +1,142 @@
+//! Builds a replica's components from its storage and state machine, for both the runtime and the
+//! simulator.
+
+use crate::raw::Kind;
+use std::sync::Arc;
+
+use little_raft_core::{Config, Identity, Now};
+
+use crate::config::EngineConfig;
+use crate::engine::Engine;
+use crate::error::StartError;
+use crate::log_writer::LogWriter;
+use crate::machine::applier::{Applier, ApplierConfig};
+use crate::machine::replicated::Replicated;
+use crate::raw::RawStateMachine;
+use crate::snapshots::files::Files;
+use crate::startup::reconcile::{Reconciled, newest_membership, recover};
+use crate::startup::{validate, version};
+use crate::storage::{LogReader, Opened, SnapshotFiles, Storage};
+
+/// A starting replica whose storage is open and whose state machine has been restored.
+pub struct Opening {
+    storage: Box<dyn Storage>,
+    snapshots: Arc<dyn SnapshotFiles>,
+    opened: Opened,
+    recovery: Reconciled,
+}
+
+/// The components of a replica.
+pub struct ReplicaParts<M: RawStateMachine> {
+    /// Runs the Raft core.
+    pub engine: Engine<M>,
+    /// Appends to the log.
+    pub log: LogWriter,
+    /// Reads entries and stores snapshot chunks.
+    pub files: Files,
+    /// Applies committed entries.
+    pub applier: Applier<M>,
+    /// Reads the log.
+    pub reader: Arc<dyn LogReader>,
+    /// Stores snapshots.
+    pub snapshots: Arc<dyn SnapshotFiles>,
+}
+
+impl Opening {
+    /// Opens the storage and restores `machine` to the stored state. The incarnation number is
+    /// derived from `now`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the storage, a snapshot or the state machine fails, or if they are inconsistent
+    /// with each other or with `bootstrap`.
+    pub fn open<M: RawStateMachine>(
+        mut storage: Box<dyn Storage>,
+        bootstrap: &Identity,
+        machine: &mut M,
+        now: Now,
+    ) -> Result<Self, StartError> {
+        let mut opened = storage.open(bootstrap)?;
+        validate::complete(&mut opened);
+        validate::check(&opened, bootstrap.replica)?;
+        check_role::<M>(&opened)?;
+        opened.identity.number_start(now.wall);
+        if let Some(at) = opened.restored.hard_state.diverged_at {
+            return Err(StartError::GroupLostEntries { at });
+        }
+        let snapshots = storage.snapshots();
+        let mut recovery = recover(machine, &opened, &*snapshots)?;
+        if let Some(reset) = recovery.reset.take() {
+            storage.append(&[reset])?;
+        }
+        if !M::Kind::IS_WITNESS {
+            version::check_log(&recovery, &*storage.reader(), M::Kind::version(machine))?;
+        }
+        Ok(Self {
+            storage,
+            snapshots,
+            opened,
+            recovery,
+        })
+    }
+
+    /// Returns the replica's identity.
+    pub fn identity(&self) -> &Identity {
+        &self.opened.identity
+    }
+
+    /// Builds the components. `machine` must be the one that was passed to [`open`](Self::open).
+    ///
+    /// # Errors
+    ///
+    /// Fails if the Raft configuration is invalid.
+    pub fn begin<M: RawStateMachine>(
+        self,
+        machine: M,
+        config: Config,
+        engine: EngineConfig,
+        applier: ApplierConfig,
+        now: Now,
+    ) -> Result<ReplicaParts<M>, StartError> {
+        let Reconciled {
+            restored,
+            at,
+            sessions,
+            ..
+        } = self.recovery;
+        let newest = self.opened.snapshots.last().cloned();
+        let saved = self.opened.snapshots.iter().map(|base| base.position.index);
+        let mut engine = Engine::new(config, engine, restored, at.position.index, saved, now)
+            .map_err(StartError::Config)?;
+        if machine.digest().is_some() {
+            engine.compare_digests();
+        }
+        engine.support_version(M::Kind::version(&machine));
+        engine.versions_changed(sessions.versions.clone());
+        let (reader, snapshots) = (self.storage.reader(), self.snapshots);
+        let state = Replicated::new(machine, at, sessions, applier.sessions_max);
+        Ok(ReplicaParts {
+            engine,
+            files: Files::new(reader.clone(), snapshots.clone()),
+            applier: Applier::new(state, applier, reader.clone(), snapshots.clone(), newest),
+            reader,
+            snapshots,
+            log: LogWriter::new(self.storage),
+        })
+    }
+}
+
+/// Checks that the replica is started as the kind of member that it joined as: a witness or a full
+/// replica.
+fn check_role<M: RawStateMachine>(opened: &Opened) -> Result<(), StartError> {
+    let id = opened.identity.replica;
+    let members = newest_membership(&opened.restored);
+    // While a replica catches up, its membership may still list a former replica with the same id.
+    let own = members.member(id);
+    let own = own.filter(|member| member.may_be(opened.identity.directory_id));
+    match own.map(|member| member.witness) {
+        Some(true) if !M::Kind::IS_WITNESS => Err(StartError::IsWitness { id }),
+        Some(false) if M::Kind::IS_WITNESS => Err(StartError::NoWitness { id }),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,93 @@
+//! Derives observer events from the inputs and outputs of the Raft core.
+
+use little_raft_core::message::Body;
+use little_raft_core::{Input, Message, Now, Raft, RaftEvent, State};
+
+use crate::event::Event;
+use crate::telemetry::peer_faults::PeerFaults;
+use crate::telemetry::round_trips::RoundTrips;
+use crate::telemetry::stages::{Reached, Stages};
+
+/// The undelivered events, and the state needed to derive new ones.
+pub(crate) struct EventCollector {
+    events: Vec<Event>,
+    /// Whether to measure write latency and round-trip times.
+    is_observed: bool,
+    peer_faults: PeerFaults,
+    pub(crate) stages: Stages,
+    round_trips: RoundTrips,
+    /// The last membership version that was reported.
+    members_version: u64,
+}
+
+impl EventCollector {
+    pub(crate) fn new(is_observed: bool, members_version: u64) -> Self {
+        Self {
+            events: Vec::new(),
+            is_observed,
+            peer_faults: PeerFaults::default(),
+            stages: Stages::default(),
+            round_trips: RoundTrips::default(),
+            members_version,
+        }
+    }
+
+    pub(crate) fn add(&mut self, event: Event) {
+        self.events.push(event);
+    }
+
+    /// Inspects an input to the Raft core.
+    pub(crate) fn inspect_input(&mut self, input: &Input) {
+        self.events.extend(match input {
+            Input::HasDiskSpace(true) => Some(Event::DiskFree),
+            Input::HasDiskSpace(false) => Some(Event::DiskFull),
+            _ => None,
+        });
+    }
+
+    /// Inspects a message before the Raft core processes it.
+    pub(crate) fn inspect_message(&mut self, now: Now, raft: &Raft, message: &Message) {
+        let Body::AppendEntriesReply(reply) = &message.body else {
+            return;
+        };
+        let from = message.from;
+        let is_member = raft.membership().member(from).is_some();
+        if raft.state() == State::Leader && is_member {
+            let shortest = self.round_trips.add(now.monotonic, from, reply.stamp.sent);
+            let event = shortest.map(|time| Event::RoundTrip(from, time));
+            self.events.extend(event);
+        }
+    }
+
+    /// Records an event from the Raft core.
+    pub(crate) fn inspect_event(&mut self, event: RaftEvent) {
+        if self.peer_faults.should_report(&event) {
+            self.events.push(Event::Raft(event));
+        }
+    }
+
+    /// Takes all events, including those for changes in the Raft core since the last call.
+    /// `applied` is the state machine's last applied index.
+    pub(crate) fn take(&mut self, now: Now, raft: &Raft, applied: u64) -> Vec<Event> {
+        let membership = raft.membership();
+        if membership.version != self.members_version {
+            self.members_version = membership.version;
+            self.events.push(Event::Members(membership.clone()));
+        }
+        if self.is_observed || self.stages.has_stopwatches {
+            let reached = Reached {
+                last: raft.last().index,
+                durable: raft.durable(),
+                committed: raft.committed(),
+                applied,
+            };
+            let term = (raft.term(), raft.state() == State::Leader);
+            let passed = self.stages.look(now.monotonic, term, reached);
+            let events = passed
+                .into_iter()
+                .map(|(stage, time)| Event::Stage(stage, time));
+            self.events.extend(events);
+        }
+        std::mem::take(&mut self.events)
+    }
+}

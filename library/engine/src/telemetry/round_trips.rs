@@ -1,0 +1,48 @@
+//! Measures the round-trip time to each follower.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use little_raft_core::ReplicaId;
+
+/// The sampling period in nanoseconds. The minimum is reported, because other replies may have
+/// waited for the follower's disk.
+const PERIOD: u64 = 1_000_000_000;
+
+/// For each follower, the start of the current period and the minimum round-trip time so far.
+#[derive(Default)]
+pub(crate) struct RoundTrips(BTreeMap<ReplicaId, (u64, u64)>);
+
+impl RoundTrips {
+    /// Records a reply to a message that was sent at `sent`. Returns the minimum at the end of each
+    /// period.
+    pub(crate) fn add(&mut self, now: u64, from: ReplicaId, sent: u64) -> Option<Duration> {
+        // A send time of zero or in the future can only be forged.
+        let time = now.checked_sub(sent).filter(|_| sent > 0)?;
+        let (begun, shortest) = self.0.entry(from).or_insert((now, time));
+        *shortest = time.min(*shortest);
+        if now - *begun < PERIOD {
+            return None;
+        }
+        let (_, shortest) = self.0.remove(&from)?;
+        Some(Duration::from_nanos(shortest))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn minimum_per_second_is_reported() {
+        let (mut trips, to) = (RoundTrips::default(), ReplicaId(2));
+        let begun = 5 * PERIOD;
+        assert_eq!(trips.add(begun, to, begun - 700), None);
+        assert_eq!(trips.add(begun + 1_000, to, begun + 800), None);
+        assert_eq!(trips.add(begun + 2_000, to, begun + 9_000), None, "forged");
+        let end = begun + PERIOD;
+        let shortest = Some(Duration::from_nanos(200));
+        assert_eq!(trips.add(end, to, end - 900), shortest);
+        assert_eq!(trips.add(end, to, end - 900), None, "a new period should start");
+    }
+}

@@ -1,0 +1,107 @@
+//! Replicas that run on a copy of a data directory. This is unsupported, but it must be detected
+//! and must not stop the cluster.
+#![allow(missing_docs)]
+
+mod common;
+
+use std::fs;
+use std::path::Path;
+
+use common::{Watchdog, Dir, Journal, members, outcome, stop, timing, until};
+use little_raft::status::State;
+use little_raft::{Builder, Replica};
+
+fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
+    let builder = Replica::<Journal>::builder(id).members(members.to_vec());
+    builder.data_dir(dir).timing(timing())
+}
+
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("temp dir should be writable");
+    for entry in fs::read_dir(from).expect("directory should be readable") {
+        let entry = entry.expect("directory should be readable");
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        match from.is_dir() {
+            true => copy(&from, &to),
+            false => drop(fs::copy(&from, &to).expect("temp dir should be writable")),
+        }
+    }
+}
+
+/// A leader with two followers. The directory `copy` is a copy of the first follower's directory
+/// from before its latest start.
+struct Three {
+    leader: Replica<Journal>,
+    follower: Replica<Journal>,
+    other: Replica<Journal>,
+    members: Vec<(u64, String)>,
+    dir: Dir,
+    _watchdog: Watchdog,
+}
+
+impl Three {
+    fn new(name: &str) -> Self {
+        let (bound, dir, members) = (Watchdog::new(), Dir::new(name), members(4));
+        let three = &members[..3];
+        let start = |id: u64| {
+            let started = builder(id, three, &dir.0.join(id.to_string()));
+            started.start(Journal::default).expect("replica should start")
+        };
+        let mut group: Vec<_> = (1..=3).map(start).collect();
+        outcome(group[0].propose("a".into())).expect("proposal should succeed");
+        let leader = until("a leader", || group[0].status().leader);
+        let at = group.iter().position(|replica| replica.id() == leader);
+        let leader = group.remove(at.expect("leader should be a member"));
+        let id = group[0].id().0;
+        stop([group.remove(0)]);
+        copy(&dir.0.join(id.to_string()), &dir.0.join("copy"));
+        let follower = start(id);
+        outcome(follower.propose("b".into())).expect("proposal should succeed");
+        Self {
+            leader,
+            follower,
+            other: group.remove(0),
+            members,
+            dir,
+            _watchdog: bound,
+        }
+    }
+
+    /// Returns a builder for a replica that uses the copy.
+    fn copy(&self) -> Builder<Journal> {
+        let id = self.follower.id().0;
+        builder(id, &self.members[..3], &self.dir.0.join("copy"))
+    }
+}
+
+#[test]
+fn p69_member_restored_from_copy_catches_up() {
+    let three = Three::new("goes-back");
+    let term = three.leader.status().term;
+    let copy = three.copy();
+    stop([three.follower]);
+    let restored = copy.start(Journal::default).expect("replica should start");
+    outcome(three.leader.propose("c".into())).expect("proposal should succeed");
+    let commands = outcome(restored.read(|journal| journal.commands.clone()));
+    assert_eq!(commands.expect("read should succeed"), ["a", "b", "c"]);
+    assert_eq!(three.leader.status().term, term, "the leader should not change");
+}
+
+#[test]
+fn p69_running_copy_does_not_displace_original() {
+    let three = Three::new("beside");
+    // Without this follower, the leader needs the original for a quorum.
+    stop([three.other.clone()]);
+    // The other replicas do not know this address.
+    let address = &three.members[3].1;
+    let start = || three.copy().listen(address).start(Journal::default);
+    for _ in 0..4 {
+        // Each start increases the incarnation number, which eventually exceeds the original's.
+        let copy = start().expect("replica should start");
+        until("the copy starts campaigning", || {
+            (copy.status().state != State::Follower).then_some(())
+        });
+        outcome(three.leader.propose("c".into())).expect("proposal should succeed");
+        stop([copy]);
+    }
+}

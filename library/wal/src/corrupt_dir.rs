@@ -1,0 +1,90 @@
+//! Inspects a corrupt data directory before its data is discarded.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use little_raft_core::{HardState, Identity, Position};
+
+use crate::directory::lock;
+use crate::disk::{Disk, DiskLock};
+use crate::error::{OpenError, unless_corrupt};
+use crate::log_state::LogState;
+use crate::manifest::Manifest;
+use crate::crash_recovery::readable_part;
+use crate::segment::segment_number;
+use crate::wal::Wal;
+
+/// The readable part of a stopped replica's data directory, which stays locked until this value is
+/// dropped.
+#[derive(Default)]
+pub struct DamagedDirectory {
+    /// The replica's identity, if it is readable.
+    pub identity: Option<Identity>,
+    /// The hard state before the first corruption.
+    pub hard_state: HardState,
+    /// The position after which the readable log starts.
+    pub base: Position,
+    /// The last entry before the first corruption.
+    pub last: Position,
+    /// The names of the log's files and subdirectories, in deletion order. In this order, a
+    /// partially deleted log is always detected as corrupt.
+    pub names: Vec<String>,
+    _lock: Option<Box<dyn DiskLock>>,
+}
+
+impl DamagedDirectory {
+    /// Locks and reads the directory `dir`. Corruption is not an error here.
+    ///
+    /// A missing directory counts as empty. It is not created, because it may have been renamed,
+    /// and an operator who moves it back would otherwise move it into the new one.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the directory cannot be locked, or an I/O error occurs. [`OpenError::Locked`] means
+    /// that the replica is running.
+    pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, OpenError> {
+        let failed = |error| OpenError::io(dir, error);
+        if disk
+            .list(dir)
+            .is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        {
+            return Ok(Self::default());
+        }
+        let lock = lock(disk, dir)?;
+        let identity = unless_corrupt(Wal::identity(disk, dir))?.flatten();
+        let log = match &identity {
+            Some(identity) => read_log(disk, dir, identity.directory_id)?,
+            None => LogState::default(),
+        };
+        let mut names = disk.list(dir).map_err(failed)?;
+        names.retain(|name| deletion_rank(name).is_some());
+        names.sort_by_key(|name| deletion_rank(name));
+        Ok(Self {
+            identity,
+            hard_state: log.hard_state,
+            base: log.base.position,
+            last: Position::new(log.last, log.term_at(log.last).unwrap_or(0)),
+            names,
+            _lock: Some(lock),
+        })
+    }
+}
+
+fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<LogState, OpenError> {
+    match unless_corrupt(Manifest::load(disk, dir, directory_id))? {
+        Some(manifest) => readable_part(disk, dir, directory_id, manifest.listed()),
+        None => Ok(LogState::default()),
+    }
+}
+
+/// Returns a file's rank in the deletion order. The manifest is first and the identity last,
+/// because one without the other counts as corruption.
+fn deletion_rank(name: &str) -> Option<u8> {
+    match name {
+        "manifest" => Some(0),
+        "snapshots" | "recovered" => Some(1),
+        _ if segment_number(name).is_some() => Some(1),
+        "identity" => Some(2),
+        _ => None,
+    }
+}

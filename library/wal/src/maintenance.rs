@@ -1,0 +1,390 @@
+//! Segment maintenance, off the append path: deletes compacted segments, and preallocates the next
+//! one before it is needed.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+
+use crate::disk::{Disk, DiskFile, DiskLock, is_full, is_out_of_files};
+use crate::error::AppendError;
+use crate::log_state::LogState;
+use crate::manifest::{SegmentList, LogOffset, Manifest};
+use crate::segment::{Segment, segment_path};
+use crate::{Appended, Options};
+
+const FILL_BYTES: u64 = 1 << 20;
+const PREPARED_NAME: &str = "prepared.tmp";
+const RECYCLED_MAX: usize = 2;
+/// If a new segment would leave less free space than this, it gets the minimum size, because
+/// freeing disk space may itself need some.
+const LEFT_BYTES: u64 = 64 << 20;
+/// The number of segments after which new segments double in size. The size keeps doubling at this
+/// interval, up to `DOUBLED_BYTES_MAX`.
+const SEGMENTS_BEFORE_DOUBLING: usize = 64;
+const DOUBLINGS_MAX: usize = 6;
+const DOUBLED_BYTES_MAX: u64 = 256 << 20;
+
+/// The state shared by the log, its readers and its maintenance.
+///
+/// Lock order: `upkeep`, then `index`. `index` is never held during I/O.
+pub(crate) struct Shared {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) dir: PathBuf,
+    pub(crate) options: Options,
+    pub(crate) directory_id: u64,
+    pub(crate) index: RwLock<Index>,
+    pub(crate) upkeep: Mutex<MaintenanceState>,
+    pub(crate) low_space: AtomicBool,
+    /// The reason why the log is closed, if it is.
+    pub(crate) closed: Mutex<Option<String>>,
+}
+
+/// The locations of all durable entries.
+pub(crate) struct Index {
+    pub(crate) log: LogState,
+    pub(crate) segments: BTreeMap<u64, Arc<Segment>>,
+    /// The number and size of the active segment.
+    pub(crate) active: (u64, u64),
+    /// The end of the newest synced batch.
+    pub(crate) synced: LogOffset,
+}
+
+/// The state that only maintenance modifies.
+pub(crate) struct MaintenanceState {
+    pub(crate) manifest: Manifest,
+    /// The next segment, which is listed and preallocated but still unused.
+    pub(crate) spare: Option<Arc<Segment>>,
+    /// Full-size files of dropped segments, which are reused for new segments.
+    pub(crate) recycled: Vec<PathBuf>,
+    /// The directory's lock, held as long as the log is open.
+    pub(crate) lock: Option<Box<dyn DiskLock>>,
+}
+
+/// The reason why a segment could not be preallocated.
+enum PrepareError {
+    /// The disk is full, or too many files are open. Nothing has changed, so a retry may succeed.
+    Full,
+    /// An operation failed, leaving the disk in an unknown state.
+    Failed(PathBuf, io::Error),
+}
+
+fn prepare_error(path: &Path) -> impl Fn(io::Error) -> PrepareError {
+    let path = path.to_path_buf();
+    move |error| {
+        if is_full(&error) || is_out_of_files(&error) {
+            PrepareError::Full
+        } else {
+            PrepareError::Failed(path.clone(), error)
+        }
+    }
+}
+
+/// A handle for running log maintenance on any thread.
+#[derive(Clone)]
+pub struct Maintainer {
+    pub(crate) shared: Arc<Shared>,
+}
+
+impl Maintainer {
+    /// Like [`Wal::maintenance`](crate::Wal::maintenance), but can run concurrently with appends.
+    ///
+    /// # Errors
+    ///
+    /// See [`Wal::maintenance`](crate::Wal::maintenance).
+    pub fn run(&self) -> Result<Appended, AppendError> {
+        self.shared.maintain()
+    }
+
+    /// Like [`Wal::checkpoint`](crate::Wal::checkpoint), but can run concurrently with appends.
+    ///
+    /// # Errors
+    ///
+    /// See [`Wal::checkpoint`](crate::Wal::checkpoint).
+    pub fn checkpoint(&self) -> Result<(), AppendError> {
+        self.shared.checkpoint()
+    }
+}
+
+impl Shared {
+    pub(crate) fn upkeep(&self) -> MutexGuard<'_, MaintenanceState> {
+        self.upkeep.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn check_open(&self) -> Result<(), AppendError> {
+        let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*closed {
+            Some(reason) => Err(AppendError::Closed {
+                reason: reason.clone(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Closes the log permanently, because a failed write or fsync must not be retried.
+    pub(crate) fn fail(&self, file: PathBuf, source: io::Error) -> AppendError {
+        self.close(format!("writing {} failed: {source}", file.display()));
+        AppendError::Failed { file, source }
+    }
+
+    pub(crate) fn close(&self, reason: String) {
+        let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        closed.get_or_insert(reason);
+    }
+
+    pub(crate) fn appended(&self) -> Appended {
+        Appended {
+            low_space: self.low_space.load(Ordering::Relaxed),
+        }
+    }
+
+    pub(crate) fn maintain(&self) -> Result<Appended, AppendError> {
+        let mut upkeep = self.upkeep();
+        self.check_open()?;
+        self.drop_head(&mut upkeep)?;
+        self.release_recycled(&mut upkeep);
+        // A full disk is reported by `low_space`.
+        let _full = self.prepare(&mut upkeep, 0, true)?;
+        Ok(self.appended())
+    }
+
+    pub(crate) fn checkpoint(&self) -> Result<(), AppendError> {
+        let mut upkeep = self.upkeep();
+        self.check_open()?;
+        let listed = upkeep.manifest.listed();
+        let synced = (self.index.read().unwrap_or_else(PoisonError::into_inner)).synced;
+        if synced == listed.synced {
+            return Ok(());
+        }
+        let changed = upkeep.manifest.change(SegmentList { synced, ..listed });
+        changed.map_err(|error| self.fail(upkeep.manifest.path().to_path_buf(), error))
+    }
+
+    /// Drops the leading segments that no longer contain live entries. No vote is lost, because
+    /// every segment starts with the hard state and the base.
+    fn drop_head(&self, upkeep: &mut MaintenanceState) -> Result<(), AppendError> {
+        let listed = upkeep.manifest.listed();
+        let first = {
+            let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
+            let needed = index.log.oldest_segment();
+            needed.unwrap_or(u64::MAX).min(index.active.0)
+        };
+        if first <= listed.first {
+            return Ok(());
+        }
+        let path = upkeep.manifest.path().to_path_buf();
+        upkeep
+            .manifest
+            .change(SegmentList { first, ..listed })
+            .map_err(|error| self.fail(path, error))?;
+        let dropped = {
+            let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
+            let kept = index.segments.split_off(&first);
+            std::mem::replace(&mut index.segments, kept)
+        };
+        for segment in dropped.into_values() {
+            self.recycle(upkeep, segment);
+        }
+        Ok(())
+    }
+
+    /// Keeps a dropped segment's file for reuse, or deletes it. A failure is harmless, because the
+    /// next startup cleans up.
+    fn recycle(&self, upkeep: &mut MaintenanceState, segment: Arc<Segment>) {
+        let path = segment.path.clone();
+        let full_size = segment.bytes == self.options.segment_bytes();
+        // A reader that still holds the file must not see it overwritten.
+        let unread = Arc::try_unwrap(segment).is_ok();
+        // On a full disk, new segments are small, so this file would only occupy the space that
+        // they need.
+        let has_room = !self.low_space.load(Ordering::Relaxed);
+        if unread && full_size && has_room && upkeep.recycled.len() < RECYCLED_MAX {
+            let name = path.with_extension("recycled");
+            if self.disk.rename(&path, &name).is_ok() {
+                upkeep.recycled.push(name);
+            }
+        } else {
+            let _left_for_the_next_start = self.disk.remove(&path);
+        }
+    }
+
+    /// Deletes the recycled files if the disk is nearly full. New segments are too small to reuse
+    /// them then, and the state machine may need the space.
+    fn release_recycled(&self, upkeep: &mut MaintenanceState) {
+        let free_bytes = || self.disk.free_bytes(&self.dir);
+        if !upkeep.recycled.is_empty() && free_bytes().is_some_and(|free| free < LEFT_BYTES) {
+            for path in upkeep.recycled.drain(..) {
+                let _left_for_the_next_start = self.disk.remove(&path);
+            }
+        }
+    }
+
+    /// Ensures that a next segment of at least `need` bytes exists, or returns `false` if there is
+    /// no space. With `fill`, the segment is zero-filled, which makes later writes faster.
+    pub(crate) fn prepare(
+        &self,
+        upkeep: &mut MaintenanceState,
+        need: u64,
+        fill: bool,
+    ) -> Result<bool, AppendError> {
+        if upkeep
+            .spare
+            .as_ref()
+            .is_some_and(|spare| spare.bytes >= need)
+        {
+            self.low_space.store(false, Ordering::Relaxed);
+            return Ok(true);
+        }
+        match self.make_spare(upkeep, need, fill) {
+            Ok(spare) => {
+                upkeep.spare = Some(Arc::new(spare));
+                self.low_space.store(false, Ordering::Relaxed);
+                Ok(true)
+            }
+            Err(PrepareError::Full) => {
+                self.low_space.store(true, Ordering::Relaxed);
+                Ok(false)
+            }
+            Err(PrepareError::Failed(file, source)) => Err(self.fail(file, source)),
+        }
+    }
+
+    fn make_spare(
+        &self,
+        upkeep: &mut MaintenanceState,
+        need: u64,
+        fill: bool,
+    ) -> Result<Segment, PrepareError> {
+        let listed = upkeep.manifest.listed();
+        let number = upkeep
+            .spare
+            .as_ref()
+            .map_or(listed.last + 1, |spare| spare.number);
+        let planned = self.planned_bytes().max(need.next_multiple_of(4096));
+        let (file, from, bytes) = self.take_recycled(upkeep, planned).map_or_else(
+            || self.make_file(planned, need, fill),
+            |(file, from)| Ok((file, from, planned)),
+        )?;
+        let path = segment_path(&self.dir, number);
+        // The segment's name must be durable and listed in the manifest before anything is written
+        // to it.
+        self.disk
+            .rename(&from, &path)
+            .map_err(prepare_error(&path))?;
+        let failed = |path: &Path, error| PrepareError::Failed(path.to_path_buf(), error);
+        let is_new = number > listed.last;
+        let synced = self.disk.sync_dir(&self.dir);
+        synced.map_err(|error| match is_new && is_out_of_files(&error) {
+            // Nothing was synced and the manifest does not list the new segment yet, so a later
+            // call can retry. Replacing a smaller spare with the same number cannot be retried,
+            // because the rename has removed the listed file.
+            true => PrepareError::Full,
+            false => failed(&self.dir, error),
+        })?;
+        let change = upkeep.manifest.change(SegmentList {
+            last: number,
+            last_bytes: bytes,
+            ..listed
+        });
+        change.map_err(|error| failed(upkeep.manifest.path(), error))?;
+        Ok(Segment {
+            number,
+            path,
+            file,
+            bytes,
+        })
+    }
+
+    /// Returns the size of the next segment. Sizes double up to the configured one, so that the
+    /// first startup is fast and a small log stays small. Because each segment holds a file
+    /// descriptor, sizes grow further if the log has many segments.
+    fn planned_bytes(&self) -> u64 {
+        let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
+        let usual = self.options.segment_bytes();
+        let doublings = (index.segments.len() / SEGMENTS_BEFORE_DOUBLING).min(DOUBLINGS_MAX);
+        let most = (usual << doublings).min(DOUBLED_BYTES_MAX).max(usual);
+        (index.active.1 * 2).min(most)
+    }
+
+    fn take_recycled(
+        &self,
+        upkeep: &mut MaintenanceState,
+        planned: u64,
+    ) -> Option<(Arc<dyn DiskFile>, PathBuf)> {
+        while planned == self.options.segment_bytes() {
+            let path = upkeep.recycled.pop()?;
+            match self.disk.open(&path) {
+                Ok(file) if file.length().is_ok_and(|length| length == planned) => {
+                    return Some((file, path));
+                }
+                _ => {
+                    let _left_for_the_next_start = self.disk.remove(&path);
+                }
+            }
+        }
+        None
+    }
+
+    /// Creates a file of `planned` bytes. If space is short, the size is halved repeatedly, but
+    /// never below `need`. If little free space would remain, it starts with the minimum size.
+    fn make_file(
+        &self,
+        planned: u64,
+        need: u64,
+        fill: bool,
+    ) -> Result<(Arc<dyn DiskFile>, PathBuf, u64), PrepareError> {
+        let path = self.dir.join(PREPARED_NAME);
+        let least = need
+            .next_multiple_of(4096)
+            .max(self.options.first_bytes())
+            .min(planned);
+        let free = self.disk.free_bytes(&self.dir);
+        let is_scarce = free.is_some_and(|free| free < planned + LEFT_BYTES);
+        let mut bytes = if is_scarce { least } else { planned };
+        loop {
+            match reserve(&*self.disk, &path, bytes, fill) {
+                Ok(file) => return Ok((file, path, bytes)),
+                Err(error) if is_full(&error) => {
+                    let _room = self.disk.remove(&path);
+                    if bytes == least {
+                        return Err(PrepareError::Full);
+                    }
+                    bytes = (bytes / 2).max(least);
+                }
+                Err(error) => return Err(prepare_error(&path)(error)),
+            }
+        }
+    }
+}
+
+/// Creates a preallocated file of `bytes` bytes, and zero-fills it if `fill` is set.
+pub(crate) fn reserve(
+    disk: &dyn Disk,
+    path: &Path,
+    bytes: u64,
+    fill: bool,
+) -> io::Result<Arc<dyn DiskFile>> {
+    let file = disk.create(path)?;
+    let reserved = match file.reserve(bytes) {
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => false,
+        other => {
+            other?;
+            true
+        }
+    };
+    if fill || !reserved {
+        let zeros = vec![0; FILL_BYTES.min(bytes) as usize];
+        let mut offset = 0;
+        while offset < bytes {
+            let piece = &zeros[..FILL_BYTES.min(bytes - offset) as usize];
+            file.write_at(piece, offset)?;
+            // Sync in small steps, to avoid delaying the syncs of appends.
+            file.sync_data()?;
+            offset += piece.len() as u64;
+        }
+    } else {
+        file.sync_data()?;
+    }
+    Ok(file)
+}

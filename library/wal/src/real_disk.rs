@@ -1,0 +1,200 @@
+//! The file system implementation of `Disk`, based on `std::fs` and `flock`.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::Path;
+use std::sync::Arc;
+
+use rustix::fs::{FlockOperation, flock, statvfs};
+
+use crate::disk::{Disk, DiskFile, DiskLock};
+
+/// The local file system.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RealDisk;
+
+struct RealFile(File);
+
+/// A held `flock`. The operating system releases it when the process is killed.
+struct RealLock {
+    file: File,
+}
+
+impl DiskLock for RealLock {}
+
+impl Drop for RealLock {
+    /// Releases the lock explicitly. A child process that another thread is spawning shares the
+    /// open file until it calls `exec`, so closing the file alone could leave the lock held.
+    fn drop(&mut self) {
+        // An error is harmless, because closing the file eventually releases the lock as well.
+        let _ = flock(&self.file, FlockOperation::Unlock);
+    }
+}
+
+impl Disk for RealDisk {
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let file = OpenOptions::new().read(true).write(true).open(path)?;
+        Ok(Arc::new(RealFile(file)))
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        Ok(Arc::new(RealFile(private().truncate(true).open(path)?)))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(dir)? {
+            // This crate only creates UTF-8 names.
+            names.extend(entry?.file_name().into_string().ok());
+        }
+        names.sort();
+        Ok(names)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        File::open(or_current_dir(dir))?.sync_all()
+    }
+
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        if dir.as_os_str().is_empty() || dir.is_dir() {
+            return Ok(());
+        }
+        let parent = dir.parent().unwrap_or(Path::new(""));
+        self.create_dir(parent)?;
+        // Only the owner may read the replicated data.
+        let mut builder = DirBuilder::new();
+        #[cfg(unix)]
+        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+        match builder.create(dir) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && dir.is_dir() => {}
+            other => other?,
+        }
+        self.sync_dir(parent)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
+        let file = private().open(path)?;
+        flock(&file, FlockOperation::NonBlockingLockExclusive)?;
+        Ok(Box::new(RealLock { file }))
+    }
+
+    fn free_bytes(&self, dir: &Path) -> Option<u64> {
+        let disk = statvfs(or_current_dir(dir)).ok()?;
+        Some(disk.f_bavail * disk.f_frsize)
+    }
+}
+
+/// Returns options that open a file, or create it with owner-only permissions, because its
+/// directory may be accessible to others.
+fn private() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create(true).mode(0o600);
+    options
+}
+
+fn or_current_dir(dir: &Path) -> &Path {
+    if dir.as_os_str().is_empty() {
+        Path::new(".")
+    } else {
+        dir
+    }
+}
+
+impl DiskFile for RealFile {
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.0.write_all_at(bytes, offset)
+    }
+
+    fn read_at(&self, mut buffer: &mut [u8], mut offset: u64) -> io::Result<usize> {
+        let wanted = buffer.len();
+        while !buffer.is_empty() {
+            match self.0.read_at(buffer, offset) {
+                Ok(0) => break,
+                Ok(count) => {
+                    buffer = &mut buffer[count..];
+                    offset += count as u64;
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(wanted - buffer.len())
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    #[cfg(target_os = "linux")]
+    fn reserve(&self, bytes: u64) -> io::Result<()> {
+        use rustix::fs::{FallocateFlags, fallocate};
+        let reserve = || fallocate(&self.0, FallocateFlags::empty(), 0, bytes);
+        rustix::io::retry_on_intr(reserve).map_err(io::Error::from)
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn reserve(&self, _bytes: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn is_at(&self, path: &Path) -> io::Result<bool> {
+        use io::ErrorKind::{NotADirectory, NotFound};
+        let open = self.0.metadata()?;
+        // This detects a deletion even if `path` is no longer accessible.
+        if open.nlink() == 0 {
+            return Ok(false);
+        }
+        let named = match fs::metadata(path) {
+            Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(false),
+            named => named?,
+        };
+        Ok((named.dev(), named.ino()) == (open.dev(), open.ino()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deletion_is_detected_even_if_the_path_cannot_be_resolved() {
+        let name = format!("little-raft-deleted-{}", std::process::id());
+        let path = std::env::temp_dir().join(name);
+        let file = RealDisk.create(&path).expect("creates");
+        assert!(file.is_at(&path).expect("checks"));
+        fs::remove_file(&path).expect("deletes");
+        // Unlike missing permissions, a loop of symbolic links also fails for root.
+        std::os::unix::fs::symlink(&path, &path).expect("links");
+        let found = file.is_at(&path);
+        fs::remove_file(&path).expect("deletes");
+        assert!(!found.expect("checks"));
+    }
+
+    #[test]
+    fn lock_is_released_while_a_child_has_the_file_open() {
+        let name = format!("little-raft-lock-{}", std::process::id());
+        let path = std::env::temp_dir().join(name);
+        let file = File::create(&path).expect("temp dir should be writable");
+        flock(&file, FlockOperation::NonBlockingLockExclusive).expect("new file should not be locked");
+        // A child process that is being started shares the open file in the same way.
+        let of_the_child = file.try_clone().expect("file should be clonable");
+        drop(RealLock { file });
+        let again = RealDisk.lock(&path).map(drop);
+        drop(of_the_child);
+        fs::remove_file(&path).expect("lock file should exist");
+        again.expect("lock should have been released");
+    }
+}

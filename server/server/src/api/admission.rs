@@ -1,0 +1,41 @@
+//! Request admission. A replica that has just started has stale state until it has applied its log,
+//! and requests must not observe that state.
+
+use axum::http::request::Parts;
+use tonic::Status;
+
+use super::Api;
+use super::callers::manages_cluster;
+use crate::command::Caller;
+
+impl Api {
+    /// Waits until this replica has caught up after startup, then authorizes the request and
+    /// returns its caller. The order matters, because permissions may have changed while the
+    /// replica was down.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if there is no leader or the caller is not authorized to use the method.
+    pub(super) async fn authorize(&self, request: &Parts) -> Result<Caller, Status> {
+        self.update_login(request);
+        if !is_about_replica(request.uri.path()) {
+            self.check_leader(&request.headers)?;
+            self.node.catch_up().await?;
+            self.update_login(request);
+        }
+        let caller = self.identify(request)?;
+        if !manages_cluster(request.uri.path()) {
+            return Ok(caller);
+        }
+        // The caller's permission may have been revoked by a change that this member has not
+        // applied yet.
+        self.node.barrier().await?;
+        self.identify(request)
+    }
+}
+
+/// Returns whether a method reports this member's health. Such methods must work even when the
+/// cluster is unavailable.
+fn is_about_replica(path: &str) -> bool {
+    path == "/etcdserverpb.Maintenance/Status" || path.starts_with("/grpc.health.v1.Health/")
+}

@@ -1,0 +1,295 @@
+//! Buffers incoming messages until their handlers consume them, with memory limits per connection
+//! and in total. Most buffered data belongs to incomplete messages.
+//!
+//! Request bytes are drained from the HTTP library as soon as they arrive and are passed on one
+//! message at a time, so that no data accumulates without being accounted for. The HTTP library
+//! would also disconnect a client whose small messages accumulate in its buffers.
+
+mod framing;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream};
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt;
+use futures_util::stream::{Fuse, try_unfold};
+use tokio::sync::Notify;
+use tokio::task::coop::consume_budget;
+use tokio::task::yield_now;
+use tokio::time::timeout;
+use tonic::Status;
+
+pub(crate) use framing::{Framing, GRPC_HEADER_BYTES, Json};
+
+use super::anonymous::Login;
+use crate::status::too_many_requests;
+
+/// The maximum number of bytes buffered per connection. A request that exceeds it is rejected.
+const CONNECTION_BYTES_MAX: usize = 128 << 20;
+/// The maximum number of bytes buffered across all connections. Beyond it, the requests with the
+/// oldest buffered data are rejected.
+const ALL_BYTES_MAX: usize = 512 << 20;
+/// The maximum message size on an unauthenticated connection.
+const ANONYMOUS_MESSAGE_BYTES_MAX: usize = 16 << 10;
+/// The maximum number of bytes buffered per request on an unauthenticated connection.
+const ANONYMOUS_CALL_BYTES_MAX: usize = 64 << 10;
+/// The idle timeout for draining a body after its handler has stopped reading.
+const REST_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The request memory budget of one connection.
+#[derive(Clone)]
+pub(crate) struct RequestBudget {
+    connection_bytes: Arc<AtomicUsize>,
+    all: Arc<Mutex<All>>,
+    message_bytes_max: usize,
+}
+
+#[derive(Default)]
+struct All {
+    bytes: usize,
+    /// The requests with buffered data, oldest first.
+    calls: BTreeMap<u64, Weak<Call>>,
+    last_number: u64,
+}
+
+/// The buffer between a request's body and its handler.
+#[derive(Default)]
+struct Call {
+    buffer: Mutex<Buffer>,
+    /// Wakes the handler when the buffer changes.
+    changed: Notify,
+    /// Notifies the body reader that the handler has stopped reading.
+    ended: Notify,
+}
+
+#[derive(Default)]
+struct Buffer {
+    bytes: BytesMut,
+    /// Accounts for `bytes` while the buffer is not empty.
+    permit: Option<Permit>,
+    /// The outcome of the body, once it has ended.
+    end: Option<Result<(), Status>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl RequestBudget {
+    /// Creates the budget of the first connection, for messages of up to `message_bytes_max` bytes.
+    pub fn new(message_bytes_max: usize) -> Self {
+        Self {
+            connection_bytes: Arc::default(),
+            all: Arc::default(),
+            message_bytes_max,
+        }
+    }
+
+    /// Creates the budget of another connection, which shares the global limit.
+    pub fn next(&self) -> Self {
+        Self {
+            connection_bytes: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    /// Returns a body that yields one frame per message of `body`, and the future that feeds it.
+    /// The future must run concurrently with the handler.
+    pub fn split(
+        &self,
+        body: Body,
+        framing: Framing,
+        login: &Arc<Login>,
+    ) -> (Body, impl Future<Output = ()> + Send + use<>) {
+        let call = Arc::new(Call::default());
+        let messages = Messages {
+            call: Arc::clone(&call),
+            framing,
+            login: Arc::clone(login),
+            bytes_max: self.message_bytes_max,
+        };
+        let messages = try_unfold(messages, |mut messages| async {
+            let message = messages.next().await?;
+            Ok::<_, Status>(message.map(|message| (message, messages)))
+        });
+        let (memory, login) = (self.clone(), Arc::clone(login));
+        let reader = async move {
+            let mut body = body.into_data_stream().fuse();
+            tokio::select! {
+                biased;
+                end = memory.read(&mut body, &call, &login) => call.end(end),
+                () = call.ended.notified() => {}
+            }
+            // Drain the rest of the body. The HTTP library treats frames for a dropped body as
+            // errors and closes the connection after too many.
+            while let Ok(Some(Ok(_))) = timeout(REST_TIMEOUT, body.next()).await {}
+        };
+        (Body::from_stream(messages), reader)
+    }
+
+    /// Reads all available bytes without yielding, so as not to fall behind the connection on a
+    /// busy host.
+    async fn read(
+        &self,
+        body: &mut Fuse<BodyDataStream>,
+        call: &Arc<Call>,
+        login: &Login,
+    ) -> Result<(), Status> {
+        while let Some(bytes) = body.next().await {
+            let bytes = bytes.map_err(|error| Status::from_error(error.into_inner()))?;
+            let waiting_bytes = self.append(call, &bytes)?;
+            self.refuse_oldest_calls();
+            if waiting_bytes > ANONYMOUS_CALL_BYTES_MAX && login.is_anonymous() {
+                // The token in the connection's first request may not have been checked yet.
+                yield_now().await;
+                if login.is_anonymous() {
+                    return Err(too_many_requests());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends bytes to a request's buffer and returns the new length.
+    fn append(&self, call: &Arc<Call>, bytes: &[u8]) -> Result<usize, Status> {
+        let Buffer {
+            bytes: waiting,
+            permit,
+            end,
+        } = &mut *lock(&call.buffer);
+        let connection_bytes = self.connection_bytes.load(Ordering::Relaxed);
+        if end.is_some() || connection_bytes + bytes.len() > CONNECTION_BYTES_MAX {
+            return Err(too_many_requests());
+        }
+        waiting.extend_from_slice(bytes);
+        let permit = permit.get_or_insert_with(|| Permit::new(self, call));
+        permit.resize(waiting.len());
+        call.changed.notify_one();
+        Ok(waiting.len())
+    }
+
+    /// Enforces the global limit. A well-behaved client completes its message long before it
+    /// becomes the oldest.
+    fn refuse_oldest_calls(&self) {
+        loop {
+            let mut all = lock(&self.all);
+            let is_full = all.bytes > ALL_BYTES_MAX;
+            let Some((_, oldest)) = is_full.then(|| all.calls.pop_first()).flatten() else {
+                return;
+            };
+            // Lock order: a buffer is always locked before `all`.
+            drop(all);
+            if let Some(oldest) = oldest.upgrade() {
+                oldest.end(Err(too_many_requests()));
+            }
+        }
+    }
+}
+
+impl Call {
+    /// Ends the body. An error also discards the buffered bytes.
+    fn end(&self, end: Result<(), Status>) {
+        let mut buffer = lock(&self.buffer);
+        if end.is_err() {
+            (buffer.bytes, buffer.permit, buffer.end) = (BytesMut::new(), None, None);
+        }
+        buffer.end.get_or_insert(end);
+        self.changed.notify_one();
+    }
+}
+
+/// The handler's side of the buffer.
+struct Messages {
+    call: Arc<Call>,
+    framing: Framing,
+    login: Arc<Login>,
+    bytes_max: usize,
+}
+
+impl Messages {
+    /// Returns the next message as soon as it is complete. The last one may be truncated, which its
+    /// decoder reports.
+    async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        consume_budget().await;
+        loop {
+            let bytes_max = match self.login.is_anonymous() {
+                true => ANONYMOUS_MESSAGE_BYTES_MAX,
+                false => self.bytes_max,
+            };
+            {
+                let mut buffer = lock(&self.call.buffer);
+                if let Some(length) = self.framing.find_end(&buffer.bytes, bytes_max)? {
+                    return Ok(Some(buffer.take(length)));
+                }
+                if let Some(end) = buffer.end.clone() {
+                    let length = buffer.bytes.len();
+                    return end.map(|()| (length > 0).then(|| buffer.take(length)));
+                }
+            }
+            self.call.changed.notified().await;
+        }
+    }
+}
+
+impl Drop for Messages {
+    fn drop(&mut self) {
+        self.call.ended.notify_one();
+    }
+}
+
+impl Buffer {
+    fn take(&mut self, length: usize) -> Bytes {
+        if length == self.bytes.len() {
+            self.permit = None;
+            // Move the allocation into the message.
+            return take(&mut self.bytes).freeze();
+        }
+        let message = self.bytes.split_to(length).freeze();
+        let permit = self.permit.as_mut().expect("non-empty buffer should have a permit");
+        permit.resize(self.bytes.len());
+        message
+    }
+}
+
+/// Accounts for the bytes of one buffer until dropped.
+struct Permit {
+    memory: RequestBudget,
+    number: u64,
+    bytes: usize,
+}
+
+impl Permit {
+    fn new(memory: &RequestBudget, call: &Arc<Call>) -> Self {
+        let mut all = lock(&memory.all);
+        all.last_number += 1;
+        let number = all.last_number;
+        all.calls.insert(number, Arc::downgrade(call));
+        Self {
+            memory: memory.clone(),
+            number,
+            bytes: 0,
+        }
+    }
+
+    fn resize(&mut self, bytes: usize) {
+        let mut all = lock(&self.memory.all);
+        all.bytes = all.bytes + bytes - self.bytes;
+        let connection = &self.memory.connection_bytes;
+        connection.fetch_add(bytes, Ordering::Relaxed);
+        connection.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.bytes = bytes;
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.resize(0);
+        lock(&self.memory.all).calls.remove(&self.number);
+    }
+}

@@ -1,0 +1,109 @@
+use std::convert::Infallible;
+
+use futures_util::{FutureExt, stream};
+use tonic::Code;
+
+use super::*;
+use crate::port::anonymous::Anonymous;
+
+const MIB: usize = 1 << 20;
+const MESSAGE_BYTES_MAX: usize = 64 * MIB;
+
+async fn user() -> Arc<Login> {
+    let login = Anonymous::new().add(None).await;
+    login.succeed();
+    login
+}
+
+/// Returns the prefix of a gRPC message of `length` bytes.
+fn header(length: usize) -> Bytes {
+    [&[0][..], &(length as u32).to_be_bytes()].concat().into()
+}
+
+/// Starts a request whose client sends `parts` and then stalls. Returns its message stream once all
+/// parts have been read.
+async fn call(
+    memory: &RequestBudget,
+    login: &Arc<Login>,
+    framing: Framing,
+    parts: Vec<Bytes>,
+) -> BodyDataStream {
+    let (sent, is_sent) = tokio::sync::oneshot::channel::<()>();
+    let silence = stream::once(async {
+        drop(sent);
+        std::future::pending().await
+    });
+    let parts = stream::iter(parts).chain(silence).map(Ok::<_, Infallible>);
+    let (messages, reader) = memory.split(Body::from_stream(parts), framing, login);
+    tokio::spawn(reader);
+    is_sent.await.expect_err("sender should be dropped without sending");
+    messages.into_data_stream()
+}
+
+/// Starts a request with an incomplete message of almost 64 MiB.
+async fn unfinished(memory: &RequestBudget, login: &Arc<Login>) -> BodyDataStream {
+    let parts = vec![header(MESSAGE_BYTES_MAX), vec![0; 63 * MIB].into()];
+    call(memory, login, Framing::Grpc, parts).await
+}
+
+/// Returns the status code if the request was rejected.
+fn refusal(messages: &mut BodyDataStream) -> Option<Code> {
+    let error = messages.next().now_or_never()??.err()?;
+    Some(Status::from_error(error.into_inner()).code())
+}
+
+#[tokio::test]
+async fn messages_are_reassembled_from_any_split() {
+    let (memory, login) = (RequestBudget::new(100), user().await);
+    let grpc = [&b"\0\0\0\0\x03abc"[..], b"\0\0\0\0\0", b"\0\0\0\0\x01d"];
+    let json = [&br#"{"a":{"b":"}"}}"#[..], b"\n{}", br#" {"\"}":"\\"}"#];
+    for length in 1..40 {
+        for (framing, sent) in [
+            (Framing::Grpc, grpc),
+            (Framing::Json(Json::default()), json),
+        ] {
+            let all = sent.concat();
+            let parts = all.chunks(length).map(Bytes::copy_from_slice).collect();
+            let mut messages = call(&memory, &login, framing, parts).await;
+            for message in sent {
+                assert_eq!(messages.next().await.unwrap().unwrap(), message);
+            }
+            assert_eq!(lock(&memory.all).bytes, 0);
+        }
+    }
+}
+
+#[tokio::test]
+async fn connection_limit_rejects_the_newest_request() {
+    let (memory, login) = (RequestBudget::new(MESSAGE_BYTES_MAX), user().await);
+    let mut calls = Vec::new();
+    for _ in 0..3 {
+        calls.push(unfinished(&memory, &login).await);
+    }
+    let refusals: Vec<_> = calls.iter_mut().map(refusal).collect();
+    assert_eq!(refusals, [None, None, Some(Code::ResourceExhausted)]);
+}
+
+#[tokio::test]
+async fn global_limit_rejects_the_oldest_request() {
+    let (first, login) = (RequestBudget::new(MESSAGE_BYTES_MAX), user().await);
+    let mut calls = Vec::new();
+    for _ in 0..=ALL_BYTES_MAX / MESSAGE_BYTES_MAX {
+        calls.push(unfinished(&first.next(), &login).await);
+    }
+    assert!(lock(&first.all).bytes <= ALL_BYTES_MAX);
+    assert_eq!(refusal(&mut calls[0]), Some(Code::ResourceExhausted));
+    assert!(calls[1..].iter_mut().all(|call| refusal(call).is_none()));
+}
+
+#[tokio::test]
+async fn unauthenticated_requests_have_tight_limits() {
+    let memory = RequestBudget::new(MESSAGE_BYTES_MAX);
+    let login = Anonymous::new().add(None).await;
+    let large = vec![header(ANONYMOUS_MESSAGE_BYTES_MAX + 1)];
+    let many = vec![header(0); ANONYMOUS_CALL_BYTES_MAX];
+    for parts in [large, many] {
+        let mut messages = call(&memory, &login, Framing::Grpc, parts).await;
+        assert_eq!(refusal(&mut messages), Some(Code::ResourceExhausted));
+    }
+}

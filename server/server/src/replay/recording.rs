@@ -1,0 +1,93 @@
+//! Converts a cluster's flight recordings to a dashboard recording.
+
+use std::collections::VecDeque;
+
+use little_raft_page::frame::{Frame, Message, PageEvent, Recording, Text};
+use little_raft_tools::record::playback::Record;
+use little_raft_tools::record::{self, PlayError};
+
+use super::details::Details;
+use super::cluster::{FRAMES_MAX, ReplayedCluster};
+use super::replica_view::millis;
+use super::votes::Votes;
+use crate::events::page_event;
+
+/// How long a lost message is shown, in milliseconds.
+const LOST: f64 = 100.0;
+
+/// Replays the replicas' flight recordings and combines them with their `timeline` of events.
+///
+/// # Errors
+///
+/// Returns an error if the recordings were written by a different version.
+pub fn recording(
+    records: &[Record],
+    timeline: &[record::TimedEvent],
+) -> Result<Recording, PlayError> {
+    let mut group = ReplayedCluster::play(records, Details::of(timeline))?;
+    let mut frames = std::mem::take(&mut group.frames);
+    let messages = std::mem::take(&mut group.messages);
+    let messages = messages.matched(|replica, time| group.knows(replica, time));
+    for message in messages {
+        show_message(&mut frames, &message);
+    }
+    for event in timeline {
+        if let Some(shown) = told(event, &group.votes) {
+            tell(&mut frames, shown);
+        }
+    }
+    Ok(Recording {
+        title: Text {
+            en: "Flight recorder replay".to_owned(),
+            zh: "副本做过的事".to_owned(),
+        },
+        about: about(group.is_cut),
+        frames: frames.into(),
+    })
+}
+
+fn told(event: &record::TimedEvent, votes: &Votes) -> Option<PageEvent> {
+    let mut shown = page_event(|| millis(event.time), event.replica, &event.event)?;
+    if let Some(reason) = votes.reason(event) {
+        shown.text.en += &reason.en;
+        shown.text.zh += &reason.zh;
+    }
+    Some(shown)
+}
+
+/// Adds a message to every frame during which it is in flight, or to the next frame if there is
+/// none.
+fn show_message(frames: &mut VecDeque<Frame>, message: &Message) {
+    let end = message.arrives.unwrap_or(message.sent + LOST);
+    let first = frames.partition_point(|frame| frame.time < message.sent);
+    let later = frames.partition_point(|frame| frame.time <= end);
+    for frame in frames.iter_mut().take(later.max(first + 1)).skip(first) {
+        frame.messages.push(message.clone());
+    }
+}
+
+/// Adds an event to the first frame after it.
+fn tell(frames: &mut VecDeque<Frame>, shown: PageEvent) {
+    let at = frames.partition_point(|frame| frame.time < shown.time);
+    let is_dropped = frames.front().is_some_and(|frame| shown.time < frame.time) && at == 0;
+    let last = frames.len().saturating_sub(1);
+    if let Some(frame) = frames.get_mut(at.min(last)).filter(|_| !is_dropped) {
+        frame.events.push(shown);
+    }
+}
+
+fn about(is_cut: bool) -> Text {
+    let mut en = "This is a replay of the replicas' flight recordings. It shows every step around \
+         elections, and about one frame per second otherwise. Replication messages are \
+         sampled under heavy load."
+        .to_owned();
+    let mut zh =
+        "这些副本正在重演它们所记录的一切。选举前后显示每一步，其他时候大约每秒显示一个时刻。\
+                  复制日志的消息很多时，会省略其中一部分。"
+            .to_owned();
+    if is_cut {
+        en += &format!(" Only the latest {FRAMES_MAX} frames are included.");
+        zh += &format!("这里只有最近的 {FRAMES_MAX} 个时刻。");
+    }
+    Text { en, zh }
+}

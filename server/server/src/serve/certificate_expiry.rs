@@ -1,0 +1,103 @@
+//! Certificate expiry monitoring: a metric for each certificate, and warnings ahead of expiry.
+//!
+//! Operators may replace the files while the server is running, so they are reread on every scrape,
+//! and once a minute for the warnings.
+
+mod warnings;
+
+use std::time::Duration;
+
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::MetricFamily;
+use prometheus::{IntGaugeVec, Opts};
+use time::OffsetDateTime;
+use x509_parser::parse_x509_certificate;
+
+use crate::config::{CertificateSource, Config};
+use crate::metrics::Metrics;
+use warnings::Warnings;
+
+/// The interval between expiry checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A certificate and its expiry time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Expiry {
+    subject: String,
+    /// Distinguishes a renewed CA from the old one with the same subject.
+    serial: String,
+    at: OffsetDateTime,
+}
+
+/// Registers the metric and spawns the tasks that log warnings.
+pub(super) fn watch(config: &Config, metrics: &Metrics) {
+    let sources = &config.certificates_in_use;
+    metrics.add_collector(Metric {
+        sources: sources.clone(),
+        empty: gauges(),
+    });
+    for source in sources {
+        tokio::spawn(warn_in_time(source.clone()));
+    }
+}
+
+async fn warn_in_time(source: CertificateSource) {
+    let mut warnings = Warnings::default();
+    loop {
+        let read = source.clone();
+        let expiries = tokio::task::spawn_blocking(move || expiries(&read)).await;
+        let now = OffsetDateTime::now_utc();
+        if let Some(warning) = warnings.due(&source, &expiries.unwrap_or_default(), now) {
+            tracing::warn!("{warning}");
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+fn expiries(source: &CertificateSource) -> Vec<Expiry> {
+    let expiry = |der: &[u8]| {
+        let (_, certificate) = parse_x509_certificate(der).ok()?;
+        Some(Expiry {
+            subject: certificate.subject().to_string(),
+            serial: certificate.raw_serial_as_string(),
+            at: certificate.validity().not_after.to_datetime(),
+        })
+    };
+    source.read().iter().filter_map(|der| expiry(der)).collect()
+}
+
+/// The expiry collector. It creates new gauges for every scrape, so that a replaced certificate
+/// leaves no stale series.
+struct Metric {
+    sources: Vec<CertificateSource>,
+    /// Used only to describe the metric to the registry.
+    empty: IntGaugeVec,
+}
+
+impl Collector for Metric {
+    fn desc(&self) -> Vec<&Desc> {
+        self.empty.desc()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let gauges = gauges();
+        for source in &self.sources {
+            let file = source.file.as_ref().map(|path| path.to_string_lossy());
+            for expiry in expiries(source) {
+                // A generated certificate has a new serial number on every scrape, which would
+                // create a new series each time.
+                let (file, serial) = file.as_ref().map_or(("", ""), |path| (path, &expiry.serial));
+                let gauge = gauges.with_label_values(&[source.flag, file, &expiry.subject, serial]);
+                gauge.set(expiry.at.unix_timestamp());
+            }
+        }
+        gauges.collect()
+    }
+}
+
+fn gauges() -> IntGaugeVec {
+    let name = "little_raft_certificate_expiry_timestamp_seconds";
+    let options = Opts::new(name, "Unix time at which the certificate expires.");
+    let gauges = IntGaugeVec::new(options, &["flag", "file", "subject", "serial"]);
+    gauges.expect("metric name and labels should be valid")
+}

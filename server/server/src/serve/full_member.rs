@@ -1,0 +1,206 @@
+//! Runs a full member. The replica is started once and reopens the store after each repair.
+//!
+//! The API holds readers that keep the store file open. It therefore runs on a separate tokio
+//! runtime for each opened store, and dropping that runtime releases all of the readers.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+
+use little_raft::error::{StartError, StopReason, StorageError};
+use little_raft::{Builder, Replica};
+use tokio::sync::{oneshot, watch};
+
+use super::startup::StartupGuard;
+use super::process::api_runtime;
+use super::{Monitoring, Port, ServeError, api, archive, open_ports, replica_builder, serve_api, tokens};
+use crate::config::Config;
+use crate::data_dir::{self, store_file};
+use crate::node::until;
+use crate::store::{Reader, Store, StoreError};
+
+/// State passed from the replica's store factory to the API. The API holds the lock while serving,
+/// which delays a repair until the store is released.
+#[derive(Default)]
+struct OpenStore {
+    reader: Option<Reader>,
+    /// The error with which the last store failed or could not be opened. The replica keeps only a
+    /// summary.
+    failure: Option<ServeError>,
+}
+
+type Shared = Arc<Mutex<OpenStore>>;
+
+/// Returns the function that opens the store in the data directory.
+pub(super) fn opener(config: &Config) -> impl FnMut() -> Result<Store, ServeError> + use<> {
+    let dir = config.data_dir.clone();
+    move || {
+        // The directory may have been deleted since the last call.
+        data_dir::claim(&dir, false)?;
+        Ok(Store::open_with_reserve(&store_file(&dir))?)
+    }
+}
+
+/// Serves until a shutdown signal arrives or the replica stops permanently, in which case the
+/// reason is returned.
+pub(super) fn serve(
+    config: &Config,
+    monitoring: &Monitoring,
+    open: impl FnMut() -> Result<Store, ServeError> + Send + 'static,
+    stopping: &watch::Receiver<bool>,
+) -> Result<Option<StopReason>, ServeError> {
+    let mut runtime = api_runtime()?;
+    let (mut early, mut ports) = runtime.block_on(open_ports_early(config))?;
+    runtime.block_on(async { super::check_peer_ports(config) })?;
+    data_dir::claim(&config.data_dir, false)?;
+    let mut first_tokens = Some(tokens(config)?);
+    let shared = Shared::default();
+    let builder = archive::keep_log(config, replica_builder(config, monitoring));
+    let replica = runtime.block_on(start(builder, open, &shared, stopping.clone()))?;
+    let ended = loop {
+        let opened = lock(&shared);
+        if let Some(reader) = opened.reader.as_ref().filter(|_| !replica.is_repairing()) {
+            let tokens = first_tokens.take().map_or_else(|| tokens(config), Ok)?;
+            monitoring
+                .metrics
+                .add_store(reader.clone(), config.quota_bytes);
+            let ended = runtime.block_on(async {
+                let api = api(config, monitoring, &replica, reader.clone(), tokens)?;
+                drop(early);
+                let failed = failed(&replica, reader);
+                Ok::<_, ServeError>(
+                    serve_api(config, api.into(), failed, ports, stopping.clone()).await,
+                )
+            })?;
+            drop(runtime);
+            monitoring.metrics.remove_store();
+            if *stopping.borrow() || !replica.is_repairing() {
+                break ended;
+            }
+            runtime = api_runtime()?;
+            (early, ports) = runtime.block_on(open_ports_early(config))?;
+        }
+        drop(opened);
+        if !runtime.block_on(is_repaired(&replica, stopping.clone())) {
+            break None;
+        }
+    };
+    // The replica can still fail here, while writing its remaining data.
+    let stopped = replica.stop().wait();
+    match lock(&shared).take_failure() {
+        Some(error) => Err(error),
+        None => Ok(ended.or(stopped.err())),
+    }
+}
+
+async fn open_ports_early(config: &Config) -> Result<(StartupGuard, Vec<Port>), ServeError> {
+    let ports = open_ports(config).await?.into_iter();
+    let early = StartupGuard::begin();
+    let ports = ports.map(|(clients, content)| (early.answer(clients), content));
+    let ports = ports.collect();
+    Ok((early, ports))
+}
+
+/// Starts the replica, which first repairs the store and the log if they are corrupt.
+async fn start(
+    builder: Builder<Store>,
+    open: impl FnMut() -> Result<Store, ServeError> + Send + 'static,
+    shared: &Shared,
+    mut stopping: watch::Receiver<bool>,
+) -> Result<Replica<Store>, ServeError> {
+    let (sender, mut started) = oneshot::channel();
+    let for_replica = shared.clone();
+    let thread = thread::Builder::new().name("start".into());
+    let spawned =
+        thread.spawn(move || drop(sender.send(start_replica(builder, open, for_replica))));
+    spawned.map_err(|source| ServeError::System {
+        action: "start the runtime",
+        source,
+    })?;
+    let started = tokio::select! {
+        started = &mut started => started,
+        _ = stopping.wait_for(|stop| *stop) => {
+            // The store is being repaired, and a repair can safely be interrupted at any point.
+            let failure = lock(shared).failure.take();
+            match failure {
+                Some(error) => return Err(error),
+                None => started.await,
+            }
+        }
+    };
+    let started = started.expect("startup thread should not panic");
+    started.map_err(|error| lock(shared).failure.take().unwrap_or_else(|| error.into()))
+}
+
+fn start_replica(
+    builder: Builder<Store>,
+    mut open: impl FnMut() -> Result<Store, ServeError> + Send + 'static,
+    shared: Shared,
+) -> Result<Replica<Store>, StartError> {
+    let for_repair = shared.clone();
+    let builder = builder.before_repair(move || {
+        let mut opened = lock(&for_repair);
+        opened.failure = opened.take_failure();
+    });
+    builder.start_durable(move |_| match open() {
+        Ok(store) => {
+            let reader = Some(store.reader());
+            *lock(&shared) = OpenStore {
+                reader,
+                failure: None,
+            };
+            Ok(store)
+        }
+        Err(error) => {
+            let damage = match &error {
+                ServeError::Store(error) => error.corruption(),
+                _ => None,
+            };
+            let summary = damage.map_or_else(
+                || StorageError::fatal(&error),
+                |damage| StorageError::Damaged(damage.into()),
+            );
+            lock(&shared).failure = Some(error);
+            Err(summary)
+        }
+    })
+}
+
+/// Waits until the API cannot continue with this store. Returns the reason, or `None` for a repair.
+async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason> {
+    let ended = || {
+        until(replica, |status| {
+            status.stopped.is_some() || replica.is_repairing()
+        })
+    };
+    // The replica itself would notice a failed store only at the next write.
+    let error = tokio::select! {
+        status = ended() => return status.stopped,
+        error = reader.failed() => error,
+    };
+    tracing::error!(%error, "the store has failed");
+    if !matches!(error, StoreError::Damaged { .. }) {
+        return Some(StopReason::Machine(error.to_string().into()));
+    }
+    replica.report_damage(|store| store.reader().failure()?.corruption());
+    ended().await.stopped
+}
+
+/// Waits for a repair to finish. Returns `false` if it failed or a shutdown signal arrived.
+async fn is_repaired(replica: &Replica<Store>, mut stopping: watch::Receiver<bool>) -> bool {
+    tokio::select! {
+        _ = until(replica, |_| !replica.is_repairing()) => replica.status().stopped.is_none(),
+        _ = stopping.wait_for(|stop| *stop) => false,
+    }
+}
+
+impl OpenStore {
+    /// Releases the store and returns its error, if any.
+    fn take_failure(&mut self) -> Option<ServeError> {
+        let failure = self.reader.take().and_then(|reader| reader.failure());
+        failure.map(ServeError::from).or(self.failure.take())
+    }
+}
+
+fn lock(shared: &Shared) -> MutexGuard<'_, OpenStore> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,157 @@
+//! The startup phase, in which the store is loaded or fetched. This can take minutes for a large
+//! store, so the server answers `/livez` and extends systemd's timeout to avoid being killed as
+//! hung.
+//!
+//! gRPC connections are left pending, so that their clients use other members in the meantime.
+
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::{StatusCode, header};
+use axum::routing::get;
+use sd_notify::NotifyState;
+use tokio::sync::mpsc::channel;
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tonic::codegen::tokio_stream::StreamExt;
+
+use super::notify;
+use crate::port::connections::{Client, Clients};
+use crate::port::http::serve_client;
+
+/// The amount by which each notification extends systemd's startup timeout.
+const TIMEOUT_EXTENSION: Duration = Duration::from_secs(60);
+const EXTENSION_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A guard for the startup phase, which ends when the guard is dropped.
+pub(crate) struct StartupGuard {
+    is_open: watch::Sender<bool>,
+    news: AbortHandle,
+}
+
+impl StartupGuard {
+    /// Begins the startup phase and notifies systemd.
+    pub fn begin() -> Self {
+        let extend = || notify(NotifyState::ExtendTimeoutUsec(TIMEOUT_EXTENSION.as_micros() as u32));
+        extend();
+        let news = tokio::spawn(async move {
+            loop {
+                sleep(EXTENSION_INTERVAL).await;
+                extend();
+            }
+        });
+        Self {
+            is_open: watch::Sender::new(false),
+            news: news.abort_handle(),
+        }
+    }
+
+    /// Serves HTTP endpoints on a port during startup. Returns all other connections, which are
+    /// held until startup completes.
+    pub fn answer(&self, mut clients: Clients) -> Clients {
+        let (waiting, served) = channel(1);
+        let is_open = self.is_open.subscribe();
+        tokio::spawn(async move {
+            loop {
+                let client = tokio::select! {
+                    client = clients.next() => client,
+                    () = waiting.closed() => return,
+                };
+                let Some(client) = client else { return };
+                let (waiting, is_open) = (waiting.clone(), is_open.clone());
+                tokio::spawn(async move {
+                    if let Some(client) = answer_early(client, is_open).await {
+                        // Fails if the server has stopped in the meantime.
+                        let _ = waiting.send(client).await;
+                    }
+                });
+            }
+        });
+        Clients::new(served)
+    }
+}
+
+impl Drop for StartupGuard {
+    fn drop(&mut self) {
+        self.news.abort();
+        self.is_open.send_replace(true);
+    }
+}
+
+/// Serves an HTTP client during startup. Any other client is returned once startup completes.
+async fn answer_early(client: Client, mut is_open: watch::Receiver<bool>) -> Option<Client> {
+    let is_early = tokio::select! {
+        biased;
+        _ = is_open.wait_for(|open| *open) => false,
+        true = client.is_http1() => true,
+        () = client.connection.login.closed() => return None,
+    };
+    if !is_early {
+        return Some(client);
+    }
+    serve_client(client, pages(), None, CancellationToken::new()).await;
+    None
+}
+
+/// Returns the startup router. Every response closes the connection, so that the next request can
+/// reach the fully started server.
+fn pages() -> Router {
+    let end = [(header::CONNECTION, "close")];
+    let starting = (
+        StatusCode::SERVICE_UNAVAILABLE,
+        end.clone(),
+        "the server is starting: loading the store\n",
+    );
+    Router::new()
+        .route("/livez", get(move || async move { (end, "ok\n") }))
+        .fallback(move || async move { starting })
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::port::connections::{accept, places};
+
+    const TIMEOUT: Duration = Duration::from_secs(20);
+
+    async fn page(port: std::net::SocketAddr, path: &str) -> String {
+        let mut client = TcpStream::connect(port).await.expect("server should be listening");
+        let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\n\r\n");
+        let sent = client.write_all(request.as_bytes()).await;
+        sent.expect("write should succeed");
+        let mut answer = String::new();
+        let read = timeout(TIMEOUT, client.read_to_string(&mut answer)).await;
+        read.expect("connection should close").expect("response should be UTF-8");
+        answer
+    }
+
+    #[tokio::test]
+    async fn http_is_served_during_startup_while_grpc_waits() {
+        let port = TcpListener::bind("127.0.0.1:0").await.expect("a port should be available");
+        let address = port.local_addr().expect("listener should be bound");
+        let early = StartupGuard::begin();
+        let mut clients = early.answer(accept(port, None, places(100)));
+        let mut grpc = TcpStream::connect(address).await.expect("server should be listening");
+        let preface = grpc.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
+        preface.expect("write should succeed");
+
+        assert!(page(address, "/livez").await.starts_with("HTTP/1.1 200"));
+        assert!(page(address, "/readyz").await.starts_with("HTTP/1.1 503"));
+        let waiting = timeout(Duration::from_millis(50), clients.next()).await;
+        assert!(waiting.is_err(), "gRPC connection was accepted during startup");
+
+        drop(early);
+        let client = timeout(TIMEOUT, clients.next()).await;
+        let mut client = client.expect("connection should be accepted").expect("port should be open");
+        let mut begin = [0; 3];
+        let read = client.read_exact(&mut begin).await;
+        read.expect("preface should be preserved");
+        assert_eq!(&begin, b"PRI");
+    }
+}

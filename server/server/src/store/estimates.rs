@@ -1,0 +1,117 @@
+//! Estimates response and write sizes from the index, before anything is read or proposed.
+
+use bytes::Bytes;
+use little_raft_api::etcdserverpb::request_op::Request;
+use little_raft_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
+
+use super::Reader;
+use super::budget::{Budget, LIMITS};
+use super::check::{keys_of_kept_values, put_cost, txn_cost};
+use super::error::Refusal;
+use super::index::KeyRange;
+use super::checkpoint::NEVER_COMPACTED;
+use super::range::{limit, passes, wanted};
+use super::record::HEADER_BYTES;
+use crate::command::command::Kind;
+
+/// The encoded size of one lease in a list, including protobuf tags.
+const LISTED_LEASE_BYTES: u64 = 12;
+
+impl Reader {
+    /// Estimates the size of the response to a range request.
+    pub fn weigh(&self, request: &RangeRequest) -> u64 {
+        let range = KeyRange {
+            key: &request.key,
+            end: &request.range_end,
+        };
+        let _turn = self.shared.turn(&[range]);
+        let state = self.shared.read();
+        let revision = match request.revision {
+            ..=0 => state.committed.revision,
+            asked => asked,
+        };
+        let keys = state.index.range(range, revision);
+        let selected = keys.filter(|(_, version)| passes(request, version));
+        let (mut sum, mut largest) = (0, 0);
+        for (key, version) in selected.take(wanted(request)) {
+            let bytes = match request.keys_only {
+                true => (HEADER_BYTES + key.len()) as u64,
+                false => version.bytes.into(),
+            };
+            sum += bytes;
+            largest = bytes.max(largest);
+        }
+        // In any order other than key order, the largest keys may be the ones within the limit.
+        sum.min(largest.saturating_mul(limit(request) as u64))
+    }
+
+    /// Estimates the size of the list of all leases.
+    pub fn estimate_lease_list_bytes(&self) -> u64 {
+        self.shared.read().leases.all().size() as u64 * LISTED_LEASE_BYTES
+    }
+
+    /// Estimates the response size of a transaction, or of a put or deletion that returns previous
+    /// values. Other responses are small.
+    pub fn estimate_command_bytes(&self, command: &Kind) -> u64 {
+        match command {
+            Kind::Put(request) => self.weigh(&range(&request.key, &Bytes::new())),
+            Kind::DeleteRange(request) => self.weigh(&range(&request.key, &request.range_end)),
+            Kind::Txn(request) => self.estimate_txn_bytes(request),
+            _ => 0,
+        }
+    }
+
+    /// Estimates the response size of a transaction's larger branch. Visits no more keys than the
+    /// transaction itself may, and returns the maximum response size if the branches contain more.
+    pub fn estimate_txn_bytes(&self, request: &TxnRequest) -> u64 {
+        let bytes = self.weigh_branches(request, &Budget::new(Some(LIMITS)));
+        bytes.unwrap_or(LIMITS.bytes).min(LIMITS.bytes)
+    }
+
+    /// Returns the maximum number of bytes that a command would add to the store. A put with
+    /// `ignore_value` stores the existing value again.
+    pub fn cost(&self, command: &Kind) -> u64 {
+        let sent = match command {
+            Kind::Put(request) => put_cost(request),
+            Kind::Txn(request) => txn_cost(request),
+            _ => 0,
+        };
+        let kept = keys_of_kept_values(command).into_iter().filter_map(|key| {
+            let state = self.shared.read();
+            Some(u64::from(state.index.at(key, state.revision)?.bytes))
+        });
+        sent + kept.sum::<u64>()
+    }
+
+    fn weigh_branches(&self, request: &TxnRequest, budget: &Budget) -> Result<u64, Refusal> {
+        let weigh = |op: &RequestOp| match &op.request {
+            Some(Request::RequestRange(read)) => self.weigh_within(read, budget),
+            Some(Request::RequestDeleteRange(delete)) if delete.prev_kv => {
+                self.weigh_within(&range(&delete.key, &delete.range_end), budget)
+            }
+            Some(Request::RequestPut(put)) if put.prev_kv => {
+                self.weigh_within(&range(&put.key, &Bytes::new()), budget)
+            }
+            Some(Request::RequestTxn(nested)) => self.weigh_branches(nested, budget),
+            _ => Ok(0),
+        };
+        let branch = |ops: &[RequestOp]| ops.iter().map(weigh).sum::<Result<u64, Refusal>>();
+        Ok(branch(&request.success)?.max(branch(&request.failure)?))
+    }
+
+    fn weigh_within(&self, request: &RangeRequest, budget: &Budget) -> Result<u64, Refusal> {
+        let range = KeyRange::new(&request.key, &request.range_end);
+        let turn = self.shared.turn(&[range]);
+        budget.walk(&self.shared.read().index, range, NEVER_COMPACTED)?;
+        drop(turn);
+        Ok(self.weigh(request))
+    }
+}
+
+fn range(key: &Bytes, range_end: &Bytes) -> RangeRequest {
+    RangeRequest {
+        key: key.clone(),
+        range_end: range_end.clone(),
+        ..RangeRequest::default()
+    }
+}

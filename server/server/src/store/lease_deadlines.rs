@@ -1,0 +1,186 @@
+//! Lease deadlines. Only the leader tracks them accurately, because keep-alives update its memory
+//! and are not replicated.
+//!
+//! A new leader does not know which leases were renewed, so it resets each one to its full TTL.
+//! Expiry itself is a command, because all replicas must delete the same keys at the same log
+//! position.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use little_raft::raw::Question;
+use prost::Message;
+
+use super::{Reader, Store};
+use crate::command::Lease;
+
+const SECOND: u64 = 1_000_000_000;
+
+/// A leader query about leases.
+#[derive(Clone, PartialEq, Message)]
+pub struct LeaseQuestion {
+    /// The lease IDs.
+    #[prost(int64, repeated, tag = "1")]
+    pub ids: Vec<i64>,
+    /// Whether to renew the leases to their full TTL.
+    #[prost(bool, tag = "2")]
+    pub keeps_alive: bool,
+}
+
+/// The leader's response.
+#[derive(Clone, PartialEq, Message)]
+pub struct LeaseAnswer {
+    /// One entry per lease, in query order.
+    #[prost(message, repeated, tag = "1")]
+    pub times: Vec<LeaseTime>,
+}
+
+/// The TTL of a lease. All fields are zero if the lease does not exist.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct LeaseTime {
+    /// The granted TTL in seconds.
+    #[prost(int64, tag = "1")]
+    pub granted: i64,
+    /// The remaining TTL in seconds.
+    #[prost(int64, tag = "2")]
+    pub left: i64,
+    /// Whether an expiry has been proposed but not yet decided. If so, retry the query.
+    #[prost(bool, tag = "3")]
+    pub is_ending: bool,
+}
+
+/// Lease deadlines, in nanoseconds since the Unix epoch.
+///
+/// Invariant: `in_order` has one item for each entry of `ends` that is not in `ending`.
+#[derive(Debug, Default)]
+pub struct Deadlines {
+    /// The term in which this replica, as leader, last reset all leases.
+    term: u64,
+    ends: BTreeMap<i64, u64>,
+    in_order: BTreeSet<(u64, i64)>,
+    /// The leases whose expiry has been proposed.
+    ending: BTreeSet<i64>,
+}
+
+impl Deadlines {
+    /// Starts or restarts a lease's TTL.
+    pub fn begin(&mut self, lease: &Lease, now: u64) {
+        self.remove(lease.id);
+        let end = now.saturating_add((lease.ttl as u64).saturating_mul(SECOND));
+        self.ends.insert(lease.id, end);
+        self.in_order.insert((end, lease.id));
+    }
+
+    /// Removes a lease.
+    pub fn remove(&mut self, id: i64) {
+        self.ending.remove(&id);
+        if let Some(end) = self.ends.remove(&id) {
+            self.in_order.remove(&(end, id));
+        }
+    }
+
+    /// Returns the earliest deadline among the leases whose expiry has not been proposed.
+    pub fn first(&self) -> Option<u64> {
+        self.in_order.first().map(|(end, _)| *end)
+    }
+
+    /// Returns all lease IDs, earliest deadline first.
+    pub fn ids(&self) -> Vec<i64> {
+        let mut ids: Vec<_> = self.ends.iter().map(|(id, end)| (*end, *id)).collect();
+        ids.sort_unstable();
+        ids.into_iter().map(|(_, id)| id).collect()
+    }
+
+    /// Resets all leases to their full TTL if `term` is a new leadership term.
+    pub fn lead<'a>(&mut self, term: u64, now: u64, all: impl Iterator<Item = &'a Lease>) {
+        if term > self.term {
+            *self = Self {
+                term,
+                ..Self::default()
+            };
+            all.for_each(|lease| self.begin(lease, now));
+        }
+    }
+
+    /// Takes up to `count_max` leases whose deadline is at or before `time`, so that their expiry
+    /// can be proposed.
+    fn take_ended(&mut self, time: u64, count_max: usize) -> Vec<i64> {
+        let mut ids = Vec::new();
+        while ids.len() < count_max
+            && let Some((end, id)) = self.in_order.first().copied()
+            && end <= time
+        {
+            self.in_order.remove(&(end, id));
+            self.ending.insert(id);
+            ids.push(id);
+        }
+        ids
+    }
+
+    /// Reschedules a lease whose proposed expiry will never be applied.
+    fn reschedule(&mut self, id: i64) {
+        if self.ending.remove(&id) {
+            self.in_order.insert((self.ends[&id], id));
+        }
+    }
+
+    fn time(&self, lease: &Lease, now: u64) -> LeaseTime {
+        let end = self.ends.get(&lease.id).copied().unwrap_or(now);
+        LeaseTime {
+            granted: lease.ttl,
+            left: (end.saturating_sub(now) / SECOND) as i64,
+            is_ending: self.ending.contains(&lease.id),
+        }
+    }
+}
+
+impl Store {
+    /// Answers a lease query. This replica is the leader of the query's term and has applied all
+    /// previously committed entries.
+    pub(super) fn lease_times(&self, question: &Question) -> Bytes {
+        // The library has confirmed the term. A malformed query gets an empty response.
+        let asked = LeaseQuestion::decode(question.question.clone()).unwrap_or_default();
+        let mut state = self.shared().write();
+        let leases = &mut state.leases;
+        leases.lead(question.term, question.time);
+        let times = asked.ids.iter().map(|id| {
+            let Some(lease) = leases.all().get(id).copied() else {
+                return LeaseTime::default();
+            };
+            let time = leases.ends.time(&lease, question.time);
+            if asked.keeps_alive && !time.is_ending {
+                leases.ends.begin(&lease, question.time);
+            }
+            time
+        });
+        let times = times.collect();
+        LeaseAnswer { times }.encode_to_vec().into()
+    }
+}
+
+impl Reader {
+    /// Resets all leases to their full TTL, once per term. The leader must have applied all entries
+    /// of earlier terms.
+    pub fn lead_leases(&self, term: u64, now: u64) {
+        self.shared.write().leases.lead(term, now);
+    }
+
+    /// Returns the earliest lease deadline. Meaningful only on the leader.
+    pub fn next_lease_end(&self) -> Option<u64> {
+        self.shared.read().leases.ends.first()
+    }
+
+    /// Takes up to `count_max` leases whose deadline is at or before `time`, so that their expiry
+    /// can be proposed. They cannot be renewed until the outcome is known.
+    pub fn take_ended_leases(&self, time: u64, count_max: usize) -> Vec<Lease> {
+        let leases = &mut self.shared.write().leases;
+        let ids = leases.ends.take_ended(time, count_max).into_iter();
+        ids.filter_map(|id| leases.all().get(&id).copied())
+            .collect()
+    }
+
+    /// Reschedules a lease whose proposed expiry will never be applied.
+    pub fn reschedule_lease(&self, id: i64) {
+        self.shared.write().leases.ends.reschedule(id);
+    }
+}

@@ -1,0 +1,339 @@
+//! Role-based access control: users have roles, and roles have permissions on key ranges.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use little_raft_api::authpb::Permission;
+use little_raft_api::authpb::permission::Type;
+use little_raft_api::etcdserverpb::request_op::Request;
+use little_raft_api::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
+
+use super::Reader;
+use super::error::Refusal;
+use super::span::{Edge, one_key, span};
+use super::state::State;
+use crate::command::command::Kind;
+use crate::command::{Auth, Caller, Role, User};
+
+/// The name of the superuser and of its role.
+pub const ROOT: &str = "root";
+
+/// An authentication, authorization or user management error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AuthRefusal {
+    /// Authentication cannot be enabled without a root user.
+    #[error("etcdserver: root user does not exist")]
+    NoRoot,
+    /// Authentication cannot be enabled until the root user has the root role.
+    #[error("etcdserver: root user does not have root role")]
+    RootLacksRootRole,
+    /// A user with this name already exists.
+    #[error("etcdserver: user name already exists")]
+    UserExists,
+    /// The user name is empty, or the caller is unauthenticated.
+    #[error("etcdserver: user name is empty")]
+    NoUser,
+    /// No user has this name.
+    #[error("etcdserver: user name not found")]
+    UserNotFound,
+    /// A role with this name already exists.
+    #[error("etcdserver: role name already exists")]
+    RoleExists,
+    /// The role name is empty.
+    #[error("etcdserver: role name is empty")]
+    NoRole,
+    /// No role has this name.
+    #[error("etcdserver: role name not found")]
+    RoleNotFound,
+    /// The user doesn't have the role.
+    #[error("etcdserver: role is not granted to the user")]
+    RoleNotGranted,
+    /// The request does not specify a permission.
+    #[error("etcdserver: permission not given")]
+    NoPermission,
+    /// The role doesn't have the permission.
+    #[error("etcdserver: permission is not granted to the role")]
+    PermissionNotGranted,
+    /// The caller lacks the required permission.
+    #[error("etcdserver: permission denied")]
+    Denied,
+    /// Authentication is disabled.
+    #[error("etcdserver: authentication is not enabled")]
+    NotEnabled,
+    /// The user name or password is incorrect.
+    #[error("etcdserver: authentication failed, invalid user ID or password")]
+    Failed,
+    /// The token is invalid or expired.
+    #[error("etcdserver: invalid auth token")]
+    BadToken,
+    /// The change would remove the root user or its role, or the permission covers no keys.
+    #[error("etcdserver: invalid auth management")]
+    InvalidManagement,
+    /// The auth state has changed since the caller was authenticated.
+    #[error("etcdserver: revision of auth store is old")]
+    OldRevision,
+}
+
+/// A caller's effective permissions.
+pub enum Permissions<'a> {
+    /// Unrestricted access.
+    All,
+    /// Access limited to these permissions.
+    Some(Vec<&'a Permission>),
+}
+
+impl Auth {
+    /// Returns the user with this name.
+    pub fn user(&self, name: &str) -> Option<&User> {
+        self.users.iter().find(|user| user.name == name)
+    }
+
+    /// Returns the role with this name.
+    pub fn role(&self, name: &str) -> Option<&Role> {
+        self.roles.iter().find(|role| role.name == name)
+    }
+
+    /// Returns a caller's effective permissions.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the caller is unauthenticated or its auth revision is stale.
+    pub fn rights(&self, caller: &Caller) -> Result<Permissions<'_>, Refusal> {
+        if !self.enabled {
+            return Ok(Permissions::All);
+        }
+        if caller.user.is_empty() {
+            return Err(AuthRefusal::NoUser.into());
+        }
+        if caller.auth_revision != self.revision {
+            return Err(AuthRefusal::OldRevision.into());
+        }
+        let user = self.user(&caller.user).ok_or(AuthRefusal::Denied)?;
+        if user.roles.iter().any(|role| role == ROOT) {
+            return Ok(Permissions::All);
+        }
+        let roles = user.roles.iter().filter_map(|role| self.role(role));
+        Ok(Permissions::Some(roles.flat_map(|role| &role.permissions).collect()))
+    }
+}
+
+impl Permissions<'_> {
+    /// Checks the permission to read a range.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error unless the caller may read the entire range.
+    pub fn read(&self, key: &Bytes, range_end: &Bytes) -> Result<(), Refusal> {
+        self.covers(Type::Write, key, range_end)
+    }
+
+    /// Checks the permission to write to a range.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error unless the caller may write to the entire range.
+    pub fn write(&self, key: &Bytes, range_end: &Bytes) -> Result<(), Refusal> {
+        self.covers(Type::Read, key, range_end)
+    }
+
+    /// Checks that the permissions, ignoring those of type `except`, together cover a range.
+    fn covers(&self, except: Type, key: &Bytes, range_end: &Bytes) -> Result<(), Refusal> {
+        // An empty range requires permission on its start key. Otherwise, any user could fill the
+        // log with such requests.
+        let wanted = Some(span(key, range_end)).filter(|range| !range.is_empty());
+        self.leaves_out(except, wanted.unwrap_or_else(|| one_key(key)), |_| true)
+    }
+
+    /// Checks that the permissions, ignoring those of type `except`, cover all keys of a lease. It
+    /// examines the gaps between permissions, because a lease may have many keys.
+    fn cover_lease(&self, except: Type, state: &State, id: i64) -> Result<(), Refusal> {
+        let all = Edge::Key(Bytes::new())..Edge::End;
+        self.leaves_out(except, all, |gap| state.leases.has_key_in(id, gap))
+    }
+
+    /// Fails if the permissions, ignoring those of type `except`, leave a gap in `wanted` for which
+    /// `matters` returns `true`.
+    fn leaves_out(
+        &self,
+        except: Type,
+        wanted: Range<Edge>,
+        matters: impl Fn(Range<&Edge>) -> bool,
+    ) -> Result<(), Refusal> {
+        let Self::Some(permissions) = self else {
+            return Ok(());
+        };
+        // A permission of an unknown type allows nothing.
+        let counts = |permission: &&&Permission| Type::try_from(permission.perm_type).is_ok_and(|kind| kind != except);
+        let permissions = permissions.iter().filter(counts);
+        let mut spans: Vec<_> = permissions.map(|permission| span(&permission.key, &permission.range_end)).collect();
+        spans.sort_by(|a, b| a.start.cmp(&b.start));
+        let mut covered = &wanted.start;
+        for span in &spans {
+            if span.end <= *covered || span.start >= wanted.end {
+                continue;
+            }
+            if span.start > *covered && matters(covered..&span.start) {
+                return Err(AuthRefusal::Denied.into());
+            }
+            covered = &span.end;
+        }
+        match *covered < wanted.end && matters(covered..&wanted.end) {
+            true => Err(AuthRefusal::Denied.into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks the permission to manage the cluster, users and roles.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the caller lacks the root role.
+    pub fn root(&self) -> Result<(), Refusal> {
+        match self {
+            Self::All => Ok(()),
+            Self::Some(_) => Err(AuthRefusal::Denied.into()),
+        }
+    }
+
+    /// Checks the permissions for both branches of a transaction.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the caller lacks a required permission.
+    pub fn txn(&self, state: &State, request: &TxnRequest) -> Result<(), Refusal> {
+        if let Self::All = self {
+            return Ok(());
+        }
+        for compare in &request.compare {
+            self.read(&compare.key, &compare.range_end)?;
+        }
+        for op in request.success.iter().chain(&request.failure) {
+            match &op.request {
+                Some(Request::RequestRange(read)) => self.read(&read.key, &read.range_end)?,
+                Some(Request::RequestPut(put)) => self.put(state, put)?,
+                Some(Request::RequestDeleteRange(delete)) => self.delete(delete)?,
+                Some(Request::RequestTxn(nested)) => self.txn(state, nested)?,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn put(&self, state: &State, request: &PutRequest) -> Result<(), Refusal> {
+        let one = Bytes::new();
+        self.write(&request.key, &one)?;
+        if request.prev_kv {
+            self.read(&request.key, &one)?;
+        }
+        // Attaching a key to a lease requires write access to the lease's other keys, because
+        // revoking the lease deletes them.
+        self.cover_lease(Type::Read, state, request.lease)
+    }
+
+    fn delete(&self, request: &DeleteRangeRequest) -> Result<(), Refusal> {
+        self.write(&request.key, &request.range_end)?;
+        match request.prev_kv {
+            true => self.read(&request.key, &request.range_end),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Checks the permissions for a command. This runs at apply time, because permissions may have
+/// changed since the proposal.
+///
+/// # Errors
+///
+/// Returns an error if the caller lacks a required permission.
+pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Refusal> {
+    let rights = || state.auth.rights(caller);
+    match command {
+        Kind::Put(request) => rights()?.put(state, request),
+        Kind::DeleteRange(request) => rights()?.delete(request),
+        Kind::Txn(request) => rights()?.txn(state, request),
+        Kind::LeaseRevoke(request) => rights()?.cover_lease(Type::Read, state, request.id),
+        Kind::EnableAuth(_)
+        | Kind::DisableAuth(_)
+        | Kind::AddUser(_)
+        | Kind::DeleteUser(_)
+        | Kind::ChangePassword(_)
+        | Kind::GrantRole(_)
+        | Kind::RevokeRole(_)
+        | Kind::AddRole(_)
+        | Kind::DeleteRole(_)
+        | Kind::GrantPermission(_)
+        | Kind::RevokePermission(_) => rights()?.root(),
+        // These commands are either open to all users or proposed by the server itself.
+        Kind::Compact(_)
+        | Kind::LeaseGrant(_)
+        | Kind::ExpireLease(_)
+        | Kind::Attributes(_)
+        | Kind::RaiseRevision(_) => Ok(()),
+    }
+}
+
+impl Reader {
+    /// Checks the permissions for a command against the local state. They are checked again when
+    /// the command is applied.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the caller lacks a required permission.
+    pub fn permit(&self, caller: &Caller, command: &Kind) -> Result<(), Refusal> {
+        permit(&self.shared.read(), caller, command)
+    }
+
+    /// Checks the permissions for a transaction against the local state.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the caller lacks a required permission.
+    pub fn permit_txn(&self, caller: &Caller, request: &TxnRequest) -> Result<(), Refusal> {
+        let state = self.shared.read();
+        state.auth.rights(caller)?.txn(&state, request)
+    }
+
+    /// Checks the permission to list the keys of a lease.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error unless the caller may read all of the keys.
+    pub fn permit_keys(&self, caller: &Caller, lease: i64) -> Result<(), Refusal> {
+        let state = self.shared.read();
+        let rights = state.auth.rights(caller)?;
+        rights.cover_lease(Type::Write, &state, lease)
+    }
+
+    /// Checks the permission to list all leases.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error unless the caller may read the keys of all leases.
+    pub fn permit_all_leases(&self, caller: &Caller) -> Result<(), Refusal> {
+        let _turn = self.shared.turn_for_leases();
+        let state = self.shared.read();
+        let rights = state.auth.rights(caller)?;
+        let mut leases = state.leases.all().keys();
+        leases.try_for_each(|id| rights.cover_lease(Type::Write, &state, *id))
+    }
+
+    /// Checks the permission to renew leases. A keep-alive stream remains valid when other users
+    /// change.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the caller may not write all of the leases' keys, or its password has
+    /// changed.
+    pub fn permit_renewals(&self, caller: &Caller, leases: &[i64]) -> Result<(), Refusal> {
+        let state = self.shared.read();
+        let (auth, mut caller) = (&state.auth, caller.clone());
+        let user = auth.user(&caller.user);
+        if user.is_some_and(|user| user.since <= caller.auth_revision) {
+            caller.auth_revision = auth.revision;
+        }
+        let rights = auth.rights(&caller)?;
+        let mut leases = leases.iter();
+        leases.try_for_each(|id| rights.cover_lease(Type::Read, &state, *id))
+    }
+}

@@ -1,0 +1,180 @@
+//! Throttles long index scans. A scan holds the store's read lock and blocks writes, so long scans
+//! run one at a time and leave half of the time to writes.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use little_raft_api::etcdserverpb::range_request::SortTarget;
+use little_raft_api::etcdserverpb::request_op::Request;
+use little_raft_api::etcdserverpb::{RangeRequest, TxnRequest};
+
+use super::check::keys_of_kept_values;
+use super::index::KeyRange;
+use super::checkpoint::NEVER_COMPACTED;
+use super::{Reader, Shared};
+use crate::command::command::Kind;
+
+/// A read that scans at least this many keys is long.
+pub const LONG_READ_KEYS: u64 = 1000;
+/// A command that scans at least this many keys is long. It takes about as long as an fsync.
+const LONG_COMMAND_KEYS: u64 = 10_000;
+/// A fixed number of keys charged per range, to cover the search for its first key.
+const SEARCH_KEYS: u64 = 4;
+
+/// Serializes long scans.
+#[derive(Default)]
+pub struct LongWalks {
+    /// Held by the running scan. The value is the earliest time at which the next scan may start.
+    pub(super) not_before: Mutex<Option<Instant>>,
+    write_has_waited: AtomicBool,
+}
+
+impl LongWalks {
+    /// Records that a write is waiting for the store's lock.
+    pub fn write_waits(&self) {
+        self.write_has_waited.store(true, Ordering::Relaxed);
+    }
+
+    fn turn(&self) -> Turn<'_> {
+        let not_before = self.not_before.lock();
+        let mut not_before = not_before.unwrap_or_else(PoisonError::into_inner);
+        if let Some(time) = not_before.take() {
+            std::thread::sleep(time.saturating_duration_since(Instant::now()));
+        }
+        self.write_has_waited.store(false, Ordering::Relaxed);
+        Turn {
+            write_has_waited: &self.write_has_waited,
+            not_before,
+            begun: Instant::now(),
+        }
+    }
+}
+
+/// A permit for one long scan. If the scan blocked a write, the next scan is delayed by this scan's
+/// duration.
+pub struct Turn<'a> {
+    write_has_waited: &'a AtomicBool,
+    not_before: MutexGuard<'a, Option<Instant>>,
+    begun: Instant,
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        if self.write_has_waited.load(Ordering::Relaxed) {
+            *self.not_before = Some(Instant::now() + self.begun.elapsed());
+        }
+    }
+}
+
+impl Shared {
+    /// Waits for a permit if scanning these ranges is long.
+    pub(super) fn turn(&self, ranges: &[KeyRange<'_>]) -> Option<Turn<'_>> {
+        let is_long = self.walks_through(ranges, LONG_READ_KEYS);
+        is_long.then(|| self.long_walks.turn())
+    }
+
+    /// Waits for a permit if scanning all leases is long.
+    pub(super) fn turn_for_leases(&self) -> Option<Turn<'_>> {
+        self.has_many_leases().then(|| self.long_walks.turn())
+    }
+
+    fn has_many_leases(&self) -> bool {
+        self.read().leases.all().size() as u64 >= LONG_READ_KEYS
+    }
+
+    /// Returns whether these ranges contain at least `keys` keys in total, without visiting more
+    /// than that.
+    fn walks_through(&self, ranges: &[KeyRange<'_>], keys: u64) -> bool {
+        let mut left = keys;
+        for range in ranges {
+            let own = match range.end.is_empty() {
+                true => 1,
+                false => self.read().index.count(*range, NEVER_COMPACTED, left),
+            };
+            left = left.saturating_sub(own + SEARCH_KEYS);
+            if left == 0 {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+impl Reader {
+    /// Returns whether a range is expensive to read, even if its response is small.
+    pub fn is_long_range(&self, request: &RangeRequest) -> bool {
+        let ranges = [KeyRange::new(&request.key, &request.range_end)];
+        sorts_values(request) || self.shared.walks_through(&ranges, LONG_READ_KEYS)
+    }
+
+    /// Returns whether the ranges of a transaction are expensive to read.
+    pub fn is_long_txn(&self, request: &TxnRequest) -> bool {
+        let mut ops = request.success.iter().chain(&request.failure);
+        ops.any(|op| matches!(&op.request, Some(Request::RequestRange(inner)) if sorts_values(inner)))
+            || self.shared.walks_through(&ranges(request), LONG_READ_KEYS)
+    }
+
+    /// Returns whether listing all leases is expensive.
+    pub fn has_many_leases(&self) -> bool {
+        self.shared.has_many_leases()
+    }
+
+    /// Returns whether a command may be expensive to apply. A small command with `ignore_value` may
+    /// have to copy megabytes.
+    pub fn is_long_command(&self, command: &Kind) -> bool {
+        if !keys_of_kept_values(command).is_empty() {
+            return true;
+        }
+        let ranges = match command {
+            Kind::Txn(request) => ranges(request),
+            Kind::DeleteRange(request) => vec![KeyRange::new(&request.key, &request.range_end)],
+            _ => return false,
+        };
+        self.shared.walks_through(&ranges, LONG_COMMAND_KEYS)
+    }
+}
+
+fn sorts_values(request: &RangeRequest) -> bool {
+    request.sort_target == SortTarget::Value as i32
+}
+
+/// Returns the ranges and keys that either branch of a transaction may visit.
+pub fn ranges(request: &TxnRequest) -> Vec<KeyRange<'_>> {
+    let compares = request.compare.iter();
+    let mut all: Vec<_> = compares
+        .map(|compare| KeyRange::new(&compare.key, &compare.range_end))
+        .collect();
+    for op in request.success.iter().chain(&request.failure) {
+        match &op.request {
+            Some(Request::RequestRange(inner)) => all.push(KeyRange::new(&inner.key, &inner.range_end)),
+            Some(Request::RequestDeleteRange(inner)) => {
+                all.push(KeyRange::new(&inner.key, &inner.range_end));
+            }
+            Some(Request::RequestPut(inner)) => all.push(KeyRange::new(&inner.key, &[])),
+            Some(Request::RequestTxn(nested)) => all.extend(ranges(nested)),
+            None => {}
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn scan_that_blocked_a_write_delays_the_next_scan() {
+        let (walks, long) = (LongWalks::default(), Duration::from_millis(20));
+        drop(walks.turn());
+        assert_eq!(*walks.not_before.lock().unwrap(), None);
+        let mut turn = walks.turn();
+        turn.begun -= long;
+        walks.write_waits();
+        let ended = Instant::now();
+        drop(turn);
+        assert!(walks.turn().begun >= ended + long);
+    }
+}

@@ -1,0 +1,319 @@
+//! File corruption, both at rest and while the store is running. It must be either detected or
+//! harmless; corrupt data is never used.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use super::*;
+use crate::store::record::{Record, Revision};
+
+const PATH: &str = "the/store";
+/// The log positions at which the store is flushed. The last commands exist only in the log.
+const FLUSHED_AT: [u64; 3] = [60, 110, 150];
+
+/// An in-memory file that a test can corrupt while a store has it open.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct File {
+    bytes: Arc<Mutex<Vec<u8>>>,
+    read_bytes: Arc<AtomicUsize>,
+    flushes: Arc<AtomicUsize>,
+    /// Syncs block while a test holds this lock.
+    pub(crate) flush: Arc<Mutex<()>>,
+}
+
+impl File {
+    fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
+        self.bytes.lock().unwrap()
+    }
+
+    /// Returns the total number of bytes read.
+    pub(crate) fn read_bytes(&self) -> usize {
+        self.read_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of syncs started.
+    pub(crate) fn flushes(&self) -> usize {
+        self.flushes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn copy(&self) -> Self {
+        Self {
+            bytes: Arc::new(Mutex::new(self.bytes().clone())),
+            ..Self::default()
+        }
+    }
+
+    /// Flips one bit in every byte after the first page.
+    pub(crate) fn rot(&self) {
+        self.bytes()[4096..].iter_mut().for_each(|byte| *byte ^= 1);
+    }
+}
+
+impl redb::StorageBackend for File {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.bytes().len() as u64)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.read_bytes.fetch_add(out.len(), Ordering::Relaxed);
+        let bytes = self.bytes();
+        let stored = bytes.get(offset as usize..).unwrap_or_default();
+        let stored = stored.get(..out.len());
+        out.copy_from_slice(stored.ok_or(io::ErrorKind::UnexpectedEof)?);
+        Ok(())
+    }
+
+    fn set_len(&self, bytes: u64) -> io::Result<()> {
+        self.bytes().resize(bytes as usize, 0);
+        Ok(())
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.flushes.fetch_add(1, Ordering::Relaxed);
+        drop(self.flush.lock());
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let at = offset as usize;
+        self.bytes()[at..at + data.len()].copy_from_slice(data);
+        Ok(())
+    }
+}
+
+/// Opens a store without a cache, so that every read goes to the file.
+pub(crate) fn open(file: &File) -> Result<Store, StoreError> {
+    Store::without_thread(Disk::on(Path::new(PATH), file.clone(), 0)?)
+}
+
+/// A kind of file corruption.
+#[derive(Clone, Copy, Debug)]
+enum Damage {
+    Bit(usize),
+    Sector(usize),
+}
+
+impl Damage {
+    /// Corrupts the file. Returns `false` if that left it unchanged.
+    fn strike(self, file: &File) -> bool {
+        let mut bytes = file.bytes();
+        match self {
+            Self::Bit(bit) => bytes[bit / 8] ^= 1 << (bit % 8),
+            Self::Sector(sector) => {
+                let sector = &mut bytes[sector * 512..][..512];
+                if sector.iter().all(|byte| *byte == 0) {
+                    return false;
+                }
+                sector.fill(0);
+            }
+        }
+        true
+    }
+
+    /// Yields one corruption for every sector, and one for every `bits_apart` bits.
+    fn all(file: &File, bits_apart: usize) -> impl Iterator<Item = Self> {
+        let bytes = file.bytes().len();
+        let bits = (0..bytes * 8).step_by(bits_apart).map(Self::Bit);
+        (0..bytes / 512).map(Self::Sector).chain(bits)
+    }
+}
+
+/// Returns enough commands to produce a multi-level tree with compacted versions.
+fn commands() -> Vec<Kind> {
+    let value = "value".repeat(20);
+    let put = |n| put(&format!("key{}", n * 7 % 100), &format!("{value}{n}"));
+    let mut commands: Vec<Kind> = (0..160).map(put).collect();
+    commands[80] = compact(50);
+    commands[120] = Kind::DeleteRange(delete("key1", "key2"));
+    commands
+}
+
+/// Returns the checksums of a store's records and of its history.
+fn held(driven: &TestStore) -> io::Result<(u32, Option<u64>)> {
+    let failure = |_| driven.reader().failure().expect("failure should be recorded");
+    let hash = driven.reader().hash().map_err(failure)?;
+    Ok((hash, driven.store.digest()))
+}
+
+/// Applies the commands and returns the resulting file and the store's final checksums.
+fn written(commands: &[Kind]) -> (File, (u32, Option<u64>)) {
+    let file = File::default();
+    let mut driven = TestStore::new(open(&file).unwrap());
+    for command in commands {
+        driven.apply(command.clone()).unwrap();
+        if FLUSHED_AT.contains(&driven.index) {
+            driven.store.flush().unwrap();
+        }
+    }
+    let held = held(&driven).unwrap();
+    (file, held)
+}
+
+/// Opens the file and returns the error if it is rejected as corrupt. Otherwise, checks that
+/// replaying the rest of the log produces the expected state.
+fn refusal(file: &File, commands: &[Kind], expected: (u32, Option<u64>)) -> Option<StoreError> {
+    let mut driven = match open(file) {
+        Ok(store) => TestStore::new(store),
+        Err(error) => {
+            assert_names_the_file(&error);
+            return Some(error);
+        }
+    };
+    for command in &commands[driven.index as usize..] {
+        driven.apply(command.clone()).unwrap();
+    }
+    assert_eq!(held(&driven).unwrap(), expected);
+    None
+}
+
+fn assert_names_the_file(error: &impl ToString) {
+    let text = error.to_string();
+    let is_named = text.starts_with("the store the/store is corrupt: ");
+    assert!(is_named, "{text}");
+}
+
+#[test]
+fn corruption_at_rest_is_detected_or_harmless() {
+    let commands = commands();
+    let (whole, expected) = written(&commands);
+    let (mut refused, mut harmless) = (0, 0);
+    for damage in Damage::all(&whole, 8191) {
+        let file = whole.copy();
+        if !damage.strike(&file) {
+            continue;
+        }
+        println!("{damage:?}");
+        match refusal(&file, &commands, expected) {
+            Some(_) => refused += 1,
+            None => harmless += 1,
+        }
+    }
+    assert!(refused > 50 && harmless > 50, "{refused}, {harmless}");
+}
+
+#[test]
+fn corruption_while_running_is_detected_or_harmless() {
+    let commands = commands();
+    let (whole, expected) = written(&commands);
+    let (mut ended, mut harmless) = (0, 0);
+    for damage in Damage::all(&whole, 8191) {
+        let file = whole.copy();
+        let mut driven = TestStore::new(open(&file).unwrap());
+        if !damage.strike(&file) {
+            continue;
+        }
+        println!("{damage:?}");
+        match finish_log(&mut driven, &commands) {
+            Ok(held) => {
+                assert_eq!(held, expected);
+                harmless += 1;
+            }
+            Err(error) => {
+                assert_names_the_file(&error);
+                let failure = driven.reader().failure().expect("store should have failed");
+                assert_names_the_file(&failure);
+                assert_eq!(contents(&driven.reader(), 0), Err(Refusal::Corrupt));
+                ended += 1;
+            }
+        }
+        drop(driven);
+        // Later writes may have given corrupt pages valid checksums.
+        drop(refusal(&file, &commands, expected));
+    }
+    assert!(ended > 50 && harmless > 50, "{ended}, {harmless}");
+}
+
+/// Applies the rest of the log, flushes, and reads all data.
+fn finish_log(driven: &mut TestStore, commands: &[Kind]) -> io::Result<(u32, Option<u64>)> {
+    for command in &commands[driven.index as usize..] {
+        // A failure is reported by the commit.
+        drop(driven.apply_only(command.clone()));
+        let upto = Position::new(driven.index, 1);
+        driven.store.commit(upto, &LibraryState::default())?;
+    }
+    driven.store.flush()?;
+    held(driven)
+}
+
+/// A record key type that sorts in reverse order.
+#[derive(Debug)]
+struct NewestFirst;
+
+impl redb::Value for NewestFirst {
+    type SelfType<'a> = (i64, u32);
+    type AsBytes<'a> = <(i64, u32) as redb::Value>::AsBytes<'a>;
+
+    fn fixed_width() -> Option<usize> {
+        <(i64, u32)>::fixed_width()
+    }
+
+    fn from_bytes<'a>(data: &'a [u8]) -> (i64, u32)
+    where
+        Self: 'a,
+    {
+        <(i64, u32)>::from_bytes(data)
+    }
+
+    fn as_bytes<'a, 'b: 'a>(value: &'a (i64, u32)) -> Self::AsBytes<'a>
+    where
+        Self: 'b,
+    {
+        <(i64, u32)>::as_bytes(value)
+    }
+
+    fn type_name() -> redb::TypeName {
+        <(i64, u32)>::type_name()
+    }
+}
+
+impl redb::Key for NewestFirst {
+    fn compare(one: &[u8], other: &[u8]) -> std::cmp::Ordering {
+        <(i64, u32)>::compare(other, one)
+    }
+}
+
+/// redb gives a corrupt page a valid checksum when it rewrites it.
+#[test]
+fn misordered_records_are_detected_despite_valid_checksums() {
+    let file = File::default();
+    let database = redb::Database::builder().create_with_backend(file.clone());
+    let write = database.unwrap().begin_write().unwrap();
+    let records = redb::TableDefinition::<NewestFirst, &[u8]>::new("records");
+    for main in [2, 3] {
+        let mut stored = Vec::new();
+        let revision = Revision { main, sub: 0 };
+        Record::tombstone(Bytes::from_static(b"key")).encode(revision, &mut stored);
+        let mut records = write.open_table(records).unwrap();
+        records.insert((main, 0), &stored[..]).unwrap();
+    }
+    let point = Checkpoint {
+        revision: 3,
+        ..Checkpoint::default()
+    };
+    let meta = redb::TableDefinition::<&str, &[u8]>::new("meta");
+    let mut meta = write.open_table(meta).unwrap();
+    meta.insert("point", &point.encode()[..]).unwrap();
+    drop(meta);
+    write.commit().unwrap();
+    let error = open(&file).map(drop).unwrap_err();
+    assert_names_the_file(&error);
+    let is_exact = error
+        .to_string()
+        .contains("revision 2.0 is out of order");
+    assert!(is_exact, "{error}");
+}
+
+#[test]
+fn compaction_detects_a_missing_record() {
+    let mut driven = TestStore::in_memory();
+    driven.apply(put("key", "1")).unwrap();
+    driven.apply(put("key", "2")).unwrap();
+    driven.store.flush().unwrap();
+    let shared = driven.store.shared();
+    let write = shared.disk.write().unwrap();
+    write.remove(&[Revision { main: 2, sub: 0 }]).unwrap();
+    write.commit(&shared.read().durable).unwrap();
+    driven.apply(compact(3)).unwrap();
+    let error = driven.store.flush().unwrap_err().to_string();
+    assert!(error.contains("revision 2.0 is missing"), "{error}");
+}

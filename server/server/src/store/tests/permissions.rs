@@ -1,0 +1,208 @@
+//! Persistence and enforcement of users, roles and permissions.
+
+use std::time::{Duration, Instant};
+
+use little_raft_api::authpb::Permission;
+use little_raft_api::authpb::permission::Type;
+use little_raft_api::etcdserverpb::{
+    AuthDisableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
+    AuthUserGrantRoleRequest, LeaseGrantRequest,
+};
+
+use super::*;
+use crate::command::{Auth, EnableAuth, RaiseRevision};
+
+fn add_user(name: &str) -> Kind {
+    Kind::AddUser(AuthUserAddRequest {
+        name: name.into(),
+        hashed_password: "hash".into(),
+        ..AuthUserAddRequest::default()
+    })
+}
+
+fn grant(user: &str, role: &str) -> Kind {
+    Kind::GrantRole(AuthUserGrantRoleRequest {
+        user: user.into(),
+        role: role.into(),
+    })
+}
+
+/// Returns a store with a root user and a user `ann` who may read the key `a`.
+fn managed(store: Store) -> TestStore {
+    let mut driven = TestStore::new(store);
+    let permission = Permission {
+        key: "a".into(),
+        ..Permission::default()
+    };
+    for command in [
+        add_user("root"),
+        add_user("ann"),
+        Kind::AddRole(AuthRoleAddRequest { name: "r".into() }),
+        Kind::GrantPermission(AuthRoleGrantPermissionRequest {
+            name: "r".into(),
+            perm: Some(permission),
+        }),
+        grant("root", "root"),
+        grant("ann", "r"),
+        Kind::EnableAuth(EnableAuth {}),
+    ] {
+        driven.apply(command).unwrap();
+    }
+    driven
+}
+
+fn check(store: &Store, expected: &Auth) {
+    let reader = store.reader();
+    let auth = reader.auth();
+    assert_eq!(&*auth, expected);
+    let ann = Caller {
+        user: "ann".into(),
+        auth_revision: auth.revision,
+    };
+    let read = |key: &'static str| {
+        let request = RangeRequest {
+            key: key.into(),
+            ..RangeRequest::default()
+        };
+        reader.range_for(&ann, &request).map(drop)
+    };
+    assert_eq!(read("a"), Ok(()));
+    assert_eq!(read("b"), Err(AuthRefusal::Denied.into()));
+}
+
+#[test]
+fn users_and_roles_survive_a_restart() {
+    let folder = TempDir::new("rights");
+    let open = || Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap();
+    let driven = managed(open());
+    let auth = driven.reader().auth();
+    driven.store.flush().unwrap();
+    drop(driven);
+    check(&open(), &auth);
+}
+
+#[test]
+fn auth_survives_snapshot_backup_and_revision_bump() {
+    let driven = managed(Store::in_memory().unwrap());
+    let auth = driven.reader().auth();
+    let mut backup = Vec::new();
+    let mut view = driven.reader().view().unwrap();
+    view.write_to(&mut backup).unwrap();
+    for bytes in [snapshot_of(&driven), backup] {
+        let mut restored = TestStore::in_memory();
+        restored.store.restore(&mut &bytes[..]).unwrap();
+        restored.commit();
+        check(&restored.store, &auth);
+        assert_eq!(restored.store.digest(), driven.store.digest());
+        let raise = Kind::RaiseRevision(RaiseRevision { by: 1000 });
+        restored.apply(raise).unwrap();
+        let mut without_tokens = Auth::clone(&auth);
+        without_tokens.end_tokens();
+        check(&restored.store, &without_tokens);
+    }
+}
+
+#[test]
+fn digest_depends_on_auth_state() {
+    let digest = |commands: &[Kind]| {
+        let mut driven = managed(Store::in_memory().unwrap());
+        let root = Caller {
+            user: "root".into(),
+            auth_revision: driven.reader().auth().revision,
+        };
+        for command in commands {
+            driven.apply_for(&root, command.clone()).unwrap();
+        }
+        driven.store.digest()
+    };
+    let digests = [
+        digest(&[]),
+        digest(&[add_user("eve")]),
+        digest(&[add_user("joe")]),
+        digest(&[grant("ann", "root")]),
+        digest(&[Kind::DisableAuth(AuthDisableRequest {})]),
+    ];
+    for (at, digest) in digests.iter().enumerate() {
+        assert!(!digests[..at].contains(digest), "{at}");
+    }
+}
+
+/// A command may be proposed before a permission is revoked but enter the log after it.
+#[test]
+fn permissions_are_checked_at_apply_time() {
+    let mut driven = managed(Store::in_memory().unwrap());
+    let root = Caller {
+        user: "root".into(),
+        auth_revision: driven.reader().auth().revision,
+    };
+    assert_eq!(
+        driven.apply(put("a", "1")),
+        Err(AuthRefusal::NoUser.into()),
+        "anonymous write should be rejected"
+    );
+    assert!(driven.apply_for(&root, put("a", "1")).is_ok());
+    driven.apply_for(&root, add_user("eve")).unwrap();
+    assert_eq!(
+        driven.apply_for(&root, put("a", "2")),
+        Err(AuthRefusal::OldRevision.into())
+    );
+    assert_eq!(driven.reader().revision(), 2);
+}
+
+/// Writing with a lease requires permission on all of its keys. Checking them one by one would make
+/// each write block all others.
+#[test]
+fn write_to_a_lease_with_many_keys_is_fast() {
+    const KEYS: u32 = 20_000;
+    let mut driven = TestStore::in_memory();
+    let lease = LeaseGrantRequest { id: 7, ttl: 60 };
+    driven.apply(Kind::LeaseGrant(lease)).unwrap();
+    let bound = |key: String| {
+        Kind::Put(PutRequest {
+            lease: 7,
+            ..put_request(&key, "bound")
+        })
+    };
+    for number in 0..KEYS {
+        driven.apply(bound(format!("k/{number}"))).unwrap();
+    }
+    let permit = |key: &'static str, range_end: &'static str| {
+        Kind::GrantPermission(AuthRoleGrantPermissionRequest {
+            name: "r".into(),
+            perm: Some(Permission {
+                perm_type: Type::Readwrite.into(),
+                key: key.into(),
+                range_end: range_end.into(),
+            }),
+        })
+    };
+    for command in [
+        add_user("root"),
+        add_user("ann"),
+        Kind::AddRole(AuthRoleAddRequest { name: "r".into() }),
+        permit("k/", "k/5"),
+        permit("k/5", "k0"),
+        permit("x", ""),
+        grant("root", "root"),
+        grant("ann", "r"),
+        Kind::EnableAuth(EnableAuth {}),
+    ] {
+        driven.apply(command).unwrap();
+    }
+    let caller = |name: &str| Caller {
+        user: name.into(),
+        auth_revision: driven.reader().auth().revision,
+    };
+    let (ann, root) = (caller("ann"), caller("root"));
+    let begun = Instant::now();
+    for number in 0..1000 {
+        let again = bound(format!("k/{number}"));
+        driven.apply_for(&ann, again).unwrap();
+    }
+    let time = begun.elapsed();
+    assert!(time < Duration::from_secs(20), "{time:?} for 1000 writes");
+
+    driven.apply_for(&root, bound("other".into())).unwrap();
+    let denied = Err(AuthRefusal::Denied.into());
+    assert_eq!(driven.apply_for(&ann, bound("k/1".into())), denied);
+}

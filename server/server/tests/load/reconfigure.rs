@@ -1,0 +1,115 @@
+//! Membership changes under load must not lose acknowledged writes or apply them twice.
+
+use std::time::{Duration, Instant};
+
+use little_raft_cli::demo::replicas::{COUNT, SEATS, State};
+use little_raft_cli::demo::writer::Writer;
+
+use crate::three::change::Change;
+use crate::three::{OFTEN_KILLED, Three};
+use crate::turns::block_on;
+
+const LANES: usize = 8;
+const KILLS: usize = 20;
+/// The approximate duration of an undisturbed membership change. A new replica takes `JOINING` times as long to join.
+const CHANGE: Duration = Duration::from_millis(8);
+const JOINING: u32 = 50;
+
+/// Three initial members grow to five members, which are then replaced by five others, one by one.
+#[test]
+fn rolling_replacement_of_five_members_under_load() {
+    block_on(async {
+        let mut three = Three::start(&OFTEN_KILLED).await;
+        let writer = three.write(LANES);
+        three.more(&writer, 100).await;
+        let mut members = vec![0, 1, 2];
+        for new in 3..10 {
+            let joins = three.newcomer(new, &members);
+            three.ask_for(joins, members[0]).await.expect("replica should join");
+            writer.set_enabled(new, true);
+            members.push(new);
+            if members.len() > 5 {
+                let old = members.remove(0);
+                writer.set_enabled(old, false);
+                let leaves = three.leaver(old).await;
+                three.ask_for(leaves, members[0]).await.expect("replica should leave");
+                three.gone(old).await;
+            }
+            three.more(&writer, 40).await;
+        }
+        assert_eq!(members, [5, 6, 7, 8, 9]);
+        let ledger = writer.stop().await;
+        three.prove_at(&ledger, &members).await;
+        let listed = three.clients[7].members().await.expect("server should respond");
+        assert_eq!(listed.len(), 5);
+        // They restart on their own, although all initial members are gone.
+        three.replicas.kill_all();
+        for &which in &members {
+            three.replicas.start(which).expect("process should start");
+        }
+        three.prove_at(&ledger, &members).await;
+    });
+}
+
+/// The cycle is: a replica joins, leadership moves, the replica leaves, leadership moves. A replica is killed during
+/// each step.
+#[test]
+fn twenty_kills_during_reconfiguration_lose_no_writes() {
+    block_on(async {
+        let mut three = Three::start(&OFTEN_KILLED).await;
+        let writer = three.write(LANES);
+        let (mut cycle, mut kills, mut lasts) = (0, 0, CHANGE);
+        while kills < KILLS {
+            three.more(&writer, 20).await;
+            let leader = three.all_follow().await;
+            let follower = (leader + 1) % COUNT;
+            // Each new replica has its own address, and so an id that was never used.
+            let guest = COUNT + cycle / 4;
+            let (change, times) = match cycle % 4 {
+                0 => (three.newcomer(guest, &[0, 1, 2]), JOINING),
+                2 => (three.leaver(guest).await, 1),
+                _ => (Change::MoveLeader(three.id(follower).await), 1),
+            };
+            let change = three.ask_for(change, leader);
+            // The kill happens at a different moment of the step each time.
+            tokio::time::sleep(lasts * times * (cycle as u32 % 5) / 4).await;
+            match change.is_finished() {
+                // The step finished before the kill, so do not count it, and kill sooner next time.
+                true => lasts /= 2,
+                false => kills += 1,
+            }
+            match cycle % 3 {
+                0 => kill_one(&mut three, leader, &writer).await,
+                1 => kill_one(&mut three, follower, &writer).await,
+                _ => kill_all(&mut three).await,
+            }
+            change.await.expect("change should complete despite the kill");
+            if cycle % 4 == 2 {
+                three.gone(guest).await;
+            }
+            cycle += 1;
+        }
+        let ledger = writer.stop().await;
+        three.prove(&ledger).await;
+    });
+}
+
+async fn kill_one(three: &mut Three, victim: usize, writer: &Writer) {
+    let killed = Instant::now();
+    three.replicas.kill(victim);
+    three.acknowledged_since(writer, killed).await;
+    three.replicas.start(victim).expect("process should start");
+}
+
+async fn kill_all(three: &mut Three) {
+    let states = three.states();
+    let running = (0..SEATS).filter(|which| states[*which] == State::Running);
+    three.replicas.kill_all();
+    for which in running {
+        if which >= COUNT {
+            // A joining replica exits if it finds no running member.
+            three.all_follow().await;
+        }
+        three.replicas.start(which).expect("process should start");
+    }
+}

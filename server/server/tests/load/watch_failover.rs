@@ -1,0 +1,214 @@
+//! Watches that resume on other members must not lose, repeat or reorder events, whichever member
+//! is killed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use little_raft_api::etcdserverpb::kv_client::KvClient;
+use little_raft_api::etcdserverpb::request_op::Request;
+use little_raft_api::etcdserverpb::watch_request::RequestUnion;
+use little_raft_api::etcdserverpb::{CompactionRequest, PutRequest, RequestOp, TxnRequest};
+use little_raft_cli::demo::client::{Client, Outcome};
+use little_raft_cli::demo::replicas::COUNT;
+use tokio::task::JoinHandle;
+use tonic::Status;
+
+use crate::three::{OFTEN_KILLED, Three};
+use crate::turns::block_on;
+use crate::watches::{Watches, watch};
+
+const PREFIX: &str = "key/";
+const END: &str = "key0";
+/// The key that is written last.
+const LAST: &str = "key/last";
+/// The number of keys in each transaction.
+const TOGETHER: usize = 3;
+/// The number of responses after which a watcher leaves a healthy member.
+const ANSWERS: usize = 50;
+const KILLS: usize = 8;
+const PAUSE: Duration = Duration::from_millis(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The keys of each revision, in order.
+type ReceivedEvents = BTreeMap<i64, Vec<String>>;
+
+fn keys(number: usize) -> [String; TOGETHER] {
+    ["a", "b", "c"].map(|part| format!("{PREFIX}{number:06}/{part}"))
+}
+
+/// Writes transactions through each member in turn until aborted. Returns the task and the latest
+/// acknowledged revision.
+fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
+    let newest = Arc::new(AtomicI64::new(0));
+    let (clients, told) = (clients[..COUNT].to_vec(), Arc::clone(&newest));
+    let writing = tokio::spawn(async move {
+        for number in 0.. {
+            let put = |key: String| RequestOp {
+                request: Some(Request::RequestPut(PutRequest {
+                    key: key.into(),
+                    ..PutRequest::default()
+                })),
+            };
+            let txn = TxnRequest {
+                success: keys(number).map(put).into(),
+                ..TxnRequest::default()
+            };
+            let mut kv = KvClient::new(clients[number % COUNT].channel());
+            // Whether failed requests took effect is determined at the end.
+            if let Ok(Ok(answer)) = tokio::time::timeout(REQUEST_TIMEOUT, kv.txn(txn)).await {
+                let header = answer.into_inner().header.expect("response should have a header");
+                told.fetch_max(header.revision, Ordering::Relaxed);
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    });
+    (writing, newest)
+}
+
+/// Writes the last key. Returns its revision.
+async fn write_last(three: &mut Three) -> i64 {
+    let put = async |three: &Three| {
+        for client in &three.clients[..COUNT] {
+            if let Outcome::Acknowledged { revision } = client.put(LAST, "", REQUEST_TIMEOUT).await {
+                return Some(revision);
+            }
+        }
+        None
+    };
+    three.until("the last write", put).await
+}
+
+fn next(heard: &ReceivedEvents) -> i64 {
+    heard.last_key_value().map_or(1, |(last, _)| *last) + 1
+}
+
+/// Watches one member until it fails or has sent `ANSWERS` responses, and returns whether the last
+/// write was received. Each revision must be new and complete.
+async fn listen(client: &Client, heard: &mut ReceivedEvents) -> Result<bool, Status> {
+    let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(heard)));
+    let mut watches = Watches::open_with(client.channel(), first, false).await?;
+    for _ in 0..ANSWERS {
+        let Some(answer) = watches.next_or_end().await? else {
+            return Ok(false);
+        };
+        assert!(!answer.canceled, "{answer:?}");
+        let next = next(heard);
+        for event in answer.events {
+            let kv = event.kv.expect("event should have a key");
+            assert!(kv.mod_revision >= next, "revision {} was repeated", kv.mod_revision);
+            let key = String::from_utf8(kv.key.into()).expect("value should be UTF-8");
+            let is_last = key == LAST;
+            heard.entry(kv.mod_revision).or_default().push(key);
+            if is_last {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// Returns all written keys, by revision.
+async fn written(three: &mut Three) -> ReceivedEvents {
+    let ask = async |three: &Three| three.clients[0].get_all(PREFIX, None).await.ok();
+    let (_, keys) = three.until("all keys", ask).await;
+    let mut written = ReceivedEvents::new();
+    for kv in keys {
+        let key = String::from_utf8(kv.key.into()).expect("value should be UTF-8");
+        written.entry(kv.mod_revision).or_default().push(key);
+    }
+    written
+}
+
+/// Asserts that every event up to the last write was received. A write that was in flight when the
+/// writer stopped may come after it.
+async fn assert_complete(heard: &ReceivedEvents, three: &mut Three) {
+    let written = written(three).await;
+    let revisions = 0..next(heard);
+    let wrong = revisions.filter(|revision| heard.get(revision) != written.get(revision));
+    let wrong: Vec<_> = wrong
+        .map(|revision| (revision, heard.get(&revision), written.get(&revision)))
+        .collect();
+    assert!(wrong.is_empty(), "mismatches (revision, received, written): {wrong:?}");
+}
+
+#[test]
+fn watcher_switching_members_receives_each_revision_once() {
+    block_on(async {
+        let mut three = Three::start(&OFTEN_KILLED).await;
+        let (writing, newest) = write(&three.clients);
+        let clients = three.clients.clone();
+        let watcher = tokio::spawn(async move {
+            let (mut heard, mut moves) = (ReceivedEvents::new(), 0);
+            // If the member was killed, move on to the next one.
+            while !matches!(listen(&clients[moves % COUNT], &mut heard).await, Ok(true)) {
+                moves += 1;
+            }
+            (heard, moves)
+        });
+        for _ in 0..KILLS {
+            let goal = newest.load(Ordering::Relaxed) + 60;
+            let has_more = async |_: &Three| (newest.load(Ordering::Relaxed) >= goal).then_some(());
+            three.until("more writes", has_more).await;
+            let leader = three.all_follow().await;
+            three.replicas.kill(leader);
+            let goal = newest.load(Ordering::Relaxed) + 5;
+            let has_more = async |_: &Three| (newest.load(Ordering::Relaxed) >= goal).then_some(());
+            three.until("writes while the member is down", has_more).await;
+            three.replicas.start(leader).expect("process should start");
+        }
+        three.all_follow().await;
+        writing.abort();
+        drop(writing.await);
+        write_last(&mut three).await;
+        let (heard, moves) = watcher.await.expect("watcher should receive no duplicates");
+        assert_complete(&heard, &mut three).await;
+        println!("{} revisions at {moves} members", heard.len());
+    });
+}
+
+/// The leader has compacted the missing entries, so the member receives a snapshot while the watch
+/// is open.
+#[test]
+fn watch_across_snapshot_misses_nothing_or_is_canceled() {
+    block_on(async {
+        let mut three = Three::start(&["--snapshot-count=20"]).await;
+        for is_compacted in [false, true] {
+            let behind = (three.all_follow().await + 1) % COUNT;
+            let mut heard = written(&mut three).await;
+            three.replicas.kill(behind);
+            let (writing, newest) = write(&three.clients);
+            let goal = next(&heard) + 200;
+            let has_more = async |_: &Three| (newest.load(Ordering::Relaxed) >= goal).then_some(());
+            three.until("writes while the member is down", has_more).await;
+            writing.abort();
+            drop(writing.await);
+            let revision = write_last(&mut three).await;
+            if is_compacted {
+                let request = CompactionRequest {
+                    revision,
+                    physical: false,
+                };
+                let mut kv = KvClient::new(three.clients[(behind + 1) % COUNT].channel());
+                kv.compact(request).await.expect("compaction should succeed");
+            }
+            three.replicas.start(behind).expect("process should start");
+            let client = three.clients[behind].clone();
+            if is_compacted {
+                let open = async |_: &Three| {
+                    let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(&heard)));
+                    let opened = Watches::open_with(client.channel(), first, false);
+                    opened.await.ok()
+                };
+                let mut watches = three.until("a watch on the restarted member", open).await;
+                assert!(watches.next().await.created);
+                let told = watches.next().await;
+                assert_eq!((told.canceled, told.compact_revision), (true, revision));
+            } else {
+                while !matches!(listen(&client, &mut heard).await, Ok(true)) {}
+                assert_complete(&heard, &mut three).await;
+            }
+        }
+    });
+}

@@ -1,0 +1,276 @@
+//! Migrates a cluster's data from etcd to our server and back.
+//!
+//! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`. `etcdutl` or `etcdctl`
+//! must be in the same directory.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use little_raft_api::etcdserverpb::request_op::Request;
+use little_raft_api::etcdserverpb::watch_request::RequestUnion;
+use little_raft_api::etcdserverpb::{
+    DeleteRangeRequest, HashKvRequest, PutRequest, RequestOp, TxnRequest, WatchCreateRequest,
+};
+use serde_json::Value;
+
+use crate::bound::{self, block_on};
+use crate::common::skipped::skipped;
+use crate::common::{Folder, Server};
+use crate::ctl::{self, after, ctl, soon, text};
+use crate::watches::Watches;
+
+const ROOT: &str = "--user=root:secret";
+/// The revision at which the scenario compacts.
+const COMPACTED: i64 = 12;
+
+#[test]
+fn migration_from_etcd_and_back_keeps_all_revisions() {
+    let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD").map(PathBuf::from) else {
+        return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
+    };
+    let folder = Folder::new();
+    let file = |name: &str| folder.0.join(name).display().to_string();
+    let named = ["--name", "default"];
+
+    let first = Server::etcd_with(&etcd, &named);
+    tell_story(&first);
+    let from_etcd = file("from-etcd");
+    soon(&first.client_url, &[ROOT, "snapshot", "save", &from_etcd]);
+
+    // Users, passwords and permissions are preserved.
+    let mut ours = Server::ours_with(&named);
+    let little_raft = PathBuf::from(env!("CARGO_BIN_EXE_little-raft"));
+    let restored = restore(&little_raft, &[&from_etcd], &mut ours);
+    assert!(
+        restored.contains("only if etcd has accepted no writes since"),
+        "{restored}"
+    );
+    for server in [&first, &ours] {
+        let url = &server.client_url;
+        assert_eq!(soon(url, &["--user=one:first", "get", "key3"]), "key3\n3\n");
+        let refused = ctl(&["--endpoints", url, "--user=one:first", "get", "other"]);
+        assert!(
+            text(&refused.stderr).contains("permission denied"),
+            "{refused:?}"
+        );
+        soon(url, &[ROOT, "auth", "disable"]);
+    }
+    assert_eq!(seen(&ours), seen(&first));
+
+    let to_etcd = file("to-etcd");
+    let save = ["snapshot", "save", "--format=etcd", &to_etcd];
+    soon(&ours.client_url, &save);
+    let mut second = Server::etcd_with(&etcd, &named);
+    restore(&restorer(&etcd), &[&to_etcd], &mut second);
+    assert_eq!(seen(&second), seen(&first));
+    assert_eq!(hash(&second), hash(&first));
+
+    // Have etcd modify every part of the restored file, then check that the result can be imported
+    // again.
+    let url = &second.client_url;
+    block_on(async {
+        let mut kv = second.kv().await;
+        for number in 0..1000 {
+            kv.put(put(&format!("new{}", number % 300), "x"))
+                .await
+                .expect("put should succeed");
+        }
+    });
+    soon(url, &["del", "key", "--prefix"]);
+    soon(url, &["role", "delete", "reader"]);
+    let lease = soon(url, &["lease", "list"]);
+    let lease = lease.lines().last().expect("a lease should exist").to_owned();
+    soon(url, &["lease", "revoke", &lease]);
+    soon(url, &["compaction", "900", "--physical"]);
+    let again = file("again");
+    soon(url, &["snapshot", "save", &again]);
+    restore(&little_raft, &[&again, "--bump-revision=1000"], &mut ours);
+    let newest = |server: &Server| soon(&server.client_url, &["get", "", "--prefix"]);
+    assert_eq!(newest(&ours), newest(&second));
+    let revision = ctl::revision(url);
+    assert_eq!(ctl::revision(&ours.client_url), revision + 1000);
+    let earlier = format!("--rev={revision}");
+    let refused = ctl(&["--endpoints", &ours.client_url, "get", "a", &earlier]);
+    assert!(
+        text(&refused.stderr).contains("has been compacted"),
+        "{refused:?}"
+    );
+}
+
+fn put(key: &str, value: &str) -> PutRequest {
+    PutRequest {
+        key: key.to_owned().into(),
+        value: value.to_owned().into(),
+        ..PutRequest::default()
+    }
+}
+
+/// Writes every kind of data.
+fn tell_story(server: &Server) {
+    let url = &server.client_url;
+    block_on(async {
+        let mut kv = server.kv().await;
+        for number in 0..20 {
+            let key = format!("key{}", number % 4);
+            kv.put(put(&key, &number.to_string()))
+                .await
+                .expect("put should succeed");
+        }
+        let ops = [
+            Request::RequestPut(put("key3", "3")),
+            Request::RequestDeleteRange(DeleteRangeRequest {
+                key: "key0".into(),
+                range_end: "key2".into(),
+                ..DeleteRangeRequest::default()
+            }),
+            Request::RequestPut(put("other", &"long".repeat(5000))),
+        ];
+        let txn = TxnRequest {
+            success: ops.map(|op| RequestOp { request: Some(op) }).into(),
+            ..TxnRequest::default()
+        };
+        kv.txn(txn).await.expect("transaction should succeed");
+    });
+    for (ttl, keys) in [("1000", 2), ("2000", 0)] {
+        let granted = soon(url, &["lease", "grant", ttl]);
+        let lease = after(&granted, "lease ").split(' ').next().expect("output should contain an ID");
+        for key in 0..keys {
+            soon(
+                url,
+                &["put", &format!("leased{key}"), "x", "--lease", lease],
+            );
+        }
+    }
+    soon(url, &["compaction", &COMPACTED.to_string()]);
+    // The newest write is a deletion.
+    soon(url, &["del", "key2"]);
+    for args in [
+        &["role", "add", "reader"][..],
+        &["role", "add", "root"],
+        &[
+            "role",
+            "grant-permission",
+            "reader",
+            "read",
+            "key",
+            "--prefix",
+        ],
+        &["role", "grant-permission", "reader", "readwrite", "a", "b"],
+        &["user", "add", "root:secret"],
+        &["user", "add", "one:first"],
+        &["user", "add", "two", "--no-password"],
+        &["user", "grant-role", "root", "root"],
+        &["user", "grant-role", "one", "reader"],
+        &["auth", "enable"],
+    ] {
+        soon(url, args);
+    }
+}
+
+/// Returns the path of the tool that restores etcd snapshots.
+fn restorer(etcd: &Path) -> PathBuf {
+    let tools = ["etcdutl", "etcdctl"].map(|name| etcd.with_file_name(name));
+    let found = tools.into_iter().find(|path| path.exists());
+    found.expect("etcdutl or etcdctl should be next to etcd")
+}
+
+/// Replaces a server's data by restoring a snapshot with `program`, restarts the server, and
+/// returns the tool's output.
+fn restore(program: &Path, args: &[&str], server: &mut Server) -> String {
+    server.kill();
+    // The directory is missing if the server was killed before creating it.
+    drop(fs::remove_dir_all(server.flag("--data-dir")));
+    let flags = [
+        "--name",
+        "--initial-cluster",
+        "--initial-advertise-peer-urls",
+        "--data-dir",
+    ];
+    let flags = flags
+        .map(|flag| [flag.to_owned(), server.flag(flag)])
+        .concat();
+    let mut command = Command::new(program);
+    let ended = bound::output(command.args(["snapshot", "restore"]).args(args).args(flags));
+    assert!(ended.status.success(), "{ended:?}");
+    server.restart();
+    text(&ended.stdout)
+}
+
+/// Returns all client-visible state: the keys at each revision, events, leases, users and roles.
+fn seen(server: &Server) -> Vec<Value> {
+    let url = &server.client_url;
+    let shown = |args: &[&str]| {
+        let shown = soon(url, &[args, &["--write-out=json"]].concat());
+        let mut shown: Value = serde_json::from_str(&shown).expect("JSON should be valid");
+        let fields = shown.as_object_mut().expect("output should be a JSON object");
+        // These fields depend on the cluster or the time.
+        for field in [
+            "header",
+            "cluster_id",
+            "member_id",
+            "raft_term",
+            "revision",
+            "ttl",
+        ] {
+            fields.remove(field);
+        }
+        // etcd returns a lease's keys in arbitrary order.
+        if let Some(keys) = fields.get_mut("keys").and_then(Value::as_array_mut) {
+            keys.sort_by_key(ToString::to_string);
+        }
+        shown
+    };
+    let newest = ctl::revision(url);
+    let mut seen: Vec<Value> = (COMPACTED..=newest)
+        .map(|revision| shown(&["get", "", "--prefix", &format!("--rev={revision}")]))
+        .collect();
+    seen.push(newest.into());
+    seen.extend(events(server, newest));
+    for lease in soon(url, &["lease", "list"]).lines().skip(1) {
+        seen.push(shown(&["lease", "timetolive", lease, "--keys"]));
+    }
+    for kind in ["user", "role"] {
+        let names = soon(url, &[kind, "list"]);
+        // etcd 3.5 does not list root's permissions.
+        for name in names.lines().filter(|name| *name != "root") {
+            seen.push(name.into());
+            seen.push(shown(&[kind, "get", name]));
+        }
+    }
+    seen
+}
+
+/// Returns all watch events after the compacted revision.
+fn events(server: &Server, newest: i64) -> Vec<Value> {
+    block_on(async {
+        let mut watches = Watches::open(server.channel().await).await;
+        let watch = WatchCreateRequest {
+            key: vec![0].into(),
+            range_end: vec![0].into(),
+            start_revision: COMPACTED + 1,
+            ..WatchCreateRequest::default()
+        };
+        watches.ask(RequestUnion::CreateRequest(watch)).await;
+        let mut events = Vec::new();
+        let mut upto = 0;
+        while upto < newest {
+            for event in watches.next().await.events {
+                upto = event.kv.as_ref().map_or(upto, |kv| kv.mod_revision);
+                events.push(format!("{event:?}").into());
+            }
+        }
+        events
+    })
+}
+
+/// Returns etcd's own checksum of all revisions.
+fn hash(server: &Server) -> (u32, i64) {
+    block_on(async {
+        let mut client = MaintenanceClient::new(server.channel().await);
+        let hash = client.hash_kv(HashKvRequest::default()).await;
+        let hash = hash.expect("request should succeed").into_inner();
+        (hash.hash, hash.compact_revision)
+    })
+}

@@ -1,0 +1,73 @@
+//! The flight recordings of killed servers must explain why the leader changed.
+
+use crate::bound::block_on;
+use crate::cluster::leader;
+use crate::common::Server;
+use crate::common::skipped::skipped;
+use crate::ctl::{ctl, soon, text, until};
+use crate::flushed::strace;
+
+/// Returns `true` if `text` contains a hexadecimal word as long as a server ID.
+fn has_an_id(text: &str) -> bool {
+    let mut words = text.split(|c: char| !c.is_ascii_hexdigit());
+    words.any(|word| word.len() > 12)
+}
+
+#[test]
+fn members_are_named_even_without_their_recording() {
+    let servers = Server::three();
+    let leader = block_on(leader(&servers));
+    let follower = (leader + 1) % 3;
+    let dir = servers[follower].flag("--data-dir");
+    let play = || text(&ctl(&["replay", "--text", &dir]).stdout);
+    until("the recording to show a leader", || play().contains(": became a follower of "));
+    let story = play();
+    assert!(
+        story.contains(&format!(" m{follower}: became a follower of ")),
+        "{story}"
+    );
+    assert!(!has_an_id(&story), "{story}");
+}
+
+#[test]
+fn recordings_explain_election_caused_by_slow_sync() {
+    let mut servers = Server::three();
+    for server in &servers {
+        soon(&server.client_url, &["get", "key"]);
+    }
+    let slow = block_on(leader(&servers));
+    let slowly = [
+        "-f",
+        "-e",
+        "trace=fdatasync",
+        "-e",
+        "inject=fdatasync:delay_enter=1500000",
+    ];
+    let Some(mut tracer) = strace(&servers[slow], &slowly) else {
+        return skipped("strace is not installed, or tracing is not permitted");
+    };
+    let other = servers[(slow + 1) % 3].client_url.clone();
+    until("another leader", || {
+        ctl(&["--endpoints", &other, "put", "key", "value"]);
+        block_on(leader(&servers)) != slow
+    });
+    let dirs: Vec<String> = servers.iter().map(|server| server.flag("--data-dir")).collect();
+    let dirs: Vec<&str> = dirs.iter().map(String::as_str).collect();
+    let play = || text(&ctl(&[&["replay", "--text"], &dirs[..]].concat()).stdout);
+    // Recordings can also be replayed while the servers are running.
+    until("the sync to finish", || {
+        play().contains(": synced the log in 1.5s")
+    });
+    servers.iter_mut().for_each(Server::kill);
+    tracer.wait().expect("strace should exit with its target");
+
+    let story = play();
+    let mut lines = story.lines();
+    let mut tells = |text: &str| lines.any(|line| line.contains(text));
+    assert!(
+        tells(": stepped down: the local disk lags a majority"),
+        "{story}"
+    );
+    assert!(tells(": started an election: no message from leader "), "{story}");
+    assert!(tells(": became leader in term "), "{story}");
+}

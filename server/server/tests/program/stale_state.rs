@@ -1,0 +1,139 @@
+//! A member that has just started must not serve stale state, even for serializable reads.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use little_raft_api::etcdserverpb::kv_client::KvClient;
+use little_raft_api::etcdserverpb::watch_request::RequestUnion;
+use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, RangeResponse, WatchCreateRequest};
+use tokio::time::timeout;
+use tonic::transport::Channel;
+
+use crate::bound::block_on;
+use crate::common::{Server, http};
+use crate::ctl::{self, members, soon};
+use crate::watches::Watches;
+
+const KILLS: usize = 3;
+const LARGE: usize = 40;
+/// Long enough for a member to respond if it were going to serve stale state.
+const SILENCE: Duration = Duration::from_millis(300);
+
+/// Performs a serializable read.
+async fn read_local(channel: Channel) -> RangeResponse {
+    let request = RangeRequest {
+        key: "key".into(),
+        serializable: true,
+        ..RangeRequest::default()
+    };
+    let answer = KvClient::new(channel).range(request).await;
+    answer.expect("read should eventually succeed").into_inner()
+}
+
+/// Watches all keys without a start revision, and returns the revision at which the watch starts.
+async fn watch_from_now(channel: Channel) -> (Watches, i64) {
+    let all = RequestUnion::CreateRequest(WatchCreateRequest {
+        key: vec![0].into(),
+        range_end: vec![0].into(),
+        ..WatchCreateRequest::default()
+    });
+    let opened = Watches::open_with(channel, all, false).await;
+    let mut watches = opened.expect("watch should eventually start");
+    let created = watches.next().await;
+    (watches, created.header.expect("response should have a header").revision)
+}
+
+fn signal(servers: &[Server], signal: &str) {
+    for server in servers {
+        let id = server.child.id().to_string();
+        let sent = Command::new("kill").args([signal, &id]).status();
+        assert!(sent.expect("kill should run").success());
+    }
+}
+
+/// Performs a read and starts a watch concurrently.
+async fn ask(channel: Channel) -> (RangeResponse, Watches, i64) {
+    let (read, (watches, begun)) =
+        tokio::join!(read_local(channel.clone()), watch_from_now(channel));
+    (read, watches, begun)
+}
+
+/// Starts the last member while the others are paused, queries it, and then resumes the others.
+async fn ask_first(three: &mut [Server]) -> (RangeResponse, Watches, i64) {
+    signal(&three[..2], "-STOP");
+    three[2].restart();
+    let mut asked = tokio::spawn(ask(three[2].channel().await));
+    let early = timeout(SILENCE, &mut asked).await;
+    let address = three[2].address();
+    let live = http(address, "/livez");
+    signal(&three[..2], "-CONT");
+    assert!(live.starts_with("HTTP/1.1 200"), "{live}");
+    match early {
+        Ok(early) => early.expect("task should not panic"),
+        Err(_) => asked.await.expect("task should not panic"),
+    }
+}
+
+/// Writes the key, and returns the revision.
+fn write(endpoints: &str, value: &str) -> i64 {
+    soon(endpoints, &["put", "key", value]);
+    ctl::revision(endpoints)
+}
+
+#[test]
+fn p75_restarted_member_serves_no_stale_reads_or_watches() {
+    let mut three = Server::three();
+    let others = [&three[0].client_url[..], &three[1].client_url].join(",");
+    soon(&three[2].client_url, &["put", "key", "0"]);
+    for kill in 1..=KILLS {
+        three[2].kill();
+        let value = kill.to_string();
+        let written = write(&others, &value);
+        block_on(async {
+            let (read, mut watches, begun) = ask_first(&mut three).await;
+            let read = read.kvs.first().map(|kv| kv.value.clone());
+            assert_eq!(read, Some(value.into()));
+            assert!(begun >= written, "watch started at {begun}, before revision {written}");
+            soon(&others, &["put", "next", "x"]);
+            let events = watches.next().await.events;
+            let first = events[0].kv.as_ref().expect("event should have a key");
+            assert_eq!(first.key, "next");
+        });
+    }
+}
+
+#[test]
+fn p75_readded_wiped_member_never_returns_empty_state() {
+    let mut three = Server::three();
+    let others = [&three[0].client_url[..], &three[1].client_url].join(",");
+    // Large values delay the transfer of the key that is written after them.
+    block_on(async {
+        let mut kv = three[0].kv().await;
+        for number in 0..LARGE {
+            let put = PutRequest {
+                key: format!("large{number}").into(),
+                value: vec![b'x'; 1_000_000].into(),
+                ..PutRequest::default()
+            };
+            kv.put(put).await.expect("put should succeed");
+        }
+    });
+    let written = write(&others, "x");
+    let peer = three[2].flag("--listen-peer-urls");
+    let data = three[2].flag("--data-dir");
+    let is_known = || members(&others).iter().any(|row| row.contains("m2"));
+    ctl::until("the last member to be listed", is_known);
+    three[2].kill();
+    let list = members(&others);
+    let row = list.iter().find(|row| row.contains(&peer));
+    let id = row.and_then(|row| row.split(", ").next());
+    soon(&others, &["member", "remove", id.expect("member should be listed")]);
+    fs::remove_dir_all(&data).expect("path should exist");
+    soon(&others, &["member", "add", "m2", "--peer-urls", &peer]);
+    three[2].set_flag("--initial-cluster-state", "existing");
+    three[2].restart();
+    let (read, _, begun) = block_on(async { ask(three[2].channel().await).await });
+    assert_eq!(read.count, 1, "{read:?}");
+    assert!(begun >= written, "watch started at {begun}, before revision {written}");
+}

@@ -1,0 +1,84 @@
+//! Messages in transit.
+
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use little_raft_core::message::Body;
+use little_raft_core::{Message, ReplicaId};
+
+/// A message in transit.
+#[derive(Clone)]
+pub struct Envelope {
+    message: Arc<Message>,
+    /// A hash of the message without its timestamp.
+    digest: u64,
+    sent: u64,
+}
+
+impl Envelope {
+    pub(crate) fn new(mut message: Message) -> Self {
+        if let Body::AppendEntriesReply(reply) = &mut message.body {
+            // The core ignores this field, so it must not distinguish states.
+            reply.applied = 0;
+        }
+        let sent = moment(&mut message.body).map_or(0, std::mem::take);
+        let mut hasher = DefaultHasher::new();
+        message.hash(&mut hasher);
+        if let Some(there) = moment(&mut message.body) {
+            *there = sent;
+        }
+        let digest = hasher.finish();
+        let message = Arc::new(message);
+        Self {
+            message,
+            digest,
+            sent,
+        }
+    }
+
+    pub(crate) fn message(&self) -> &Message {
+        &self.message
+    }
+
+    /// Returns the sender and the receiver.
+    pub(crate) fn link(&self) -> (ReplicaId, ReplicaId) {
+        (self.message.from, self.message.to)
+    }
+
+    /// Returns a key that identifies the message, with its timestamp relative to `now`.
+    pub(crate) fn key(&self, now: u64) -> (u64, u64) {
+        (self.digest, now - self.sent)
+    }
+}
+
+/// Returns the timestamp of a request, or the one that a reply echoes.
+fn moment(body: &mut Body) -> Option<&mut u64> {
+    match body {
+        Body::AppendEntries(append) => Some(&mut append.stamp.sent),
+        Body::Heartbeat(heartbeat) => Some(&mut heartbeat.stamp.sent),
+        Body::AppendEntriesReply(reply) => Some(&mut reply.stamp.sent),
+        _ => None,
+    }
+}
+
+impl PartialEq for Envelope {
+    fn eq(&self, other: &Self) -> bool {
+        (self.digest, self.sent) == (other.digest, other.sent)
+    }
+}
+
+impl Eq for Envelope {}
+
+impl fmt::Debug for Envelope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Message {
+            from,
+            to,
+            term,
+            body,
+            ..
+        } = &*self.message;
+        write!(f, "{from} -> {to} in term {term}: {body:?}")
+    }
+}

@@ -1,0 +1,268 @@
+//! The global history of a run, and the invariants that are checked after every step.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use little_raft_core::{SnapshotMeta, Entry, EntryKind, Position, Raft, ReplicaId, State};
+
+use crate::disk::Disk;
+use crate::machine::Machine;
+use crate::quorum::{has_quorum, is_voter};
+use crate::reads::Reads;
+use crate::replica::{Effects, Replica};
+
+/// A violated invariant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Invariant {
+    /// Two leaders were elected in one term (Raft §5.2).
+    ElectionSafety,
+    /// Two logs have the same entry at an index, but differ before it (Raft §5.3).
+    LogMatching,
+    /// A replica that is missing a committed entry is the leader, or could be elected given the
+    /// logs on disk (Raft §5.4).
+    LeaderCompleteness,
+    /// Two different entries were committed at one index, or a replica's commit index decreased.
+    Committed,
+    /// A committed entry is not on the disks of a majority.
+    Durability,
+    /// Two replicas applied different entries at one index, or a replica skipped an index (Raft
+    /// §5.4.3).
+    StateMachineSafety,
+    /// A read missed an entry that was committed when the read was requested, or saw an uncommitted
+    /// one (thesis §6.4).
+    Reads,
+    /// A snapshot or the base of a log differs from the committed entries up to its index (Raft
+    /// §7).
+    Snapshots,
+    /// An assertion in the core failed.
+    Panic,
+}
+
+impl Invariant {
+    /// All invariants, with their names.
+    pub const ALL: [(Self, &'static str); 9] = [
+        (Self::ElectionSafety, "election safety"),
+        (Self::LogMatching, "log matching"),
+        (Self::LeaderCompleteness, "leader completeness"),
+        (Self::Committed, "committed"),
+        (Self::Durability, "durability"),
+        (Self::StateMachineSafety, "state machine safety"),
+        (Self::Reads, "freshness of reads"),
+        (Self::Snapshots, "snapshots"),
+        (Self::Panic, "no panic"),
+    ];
+}
+
+pub(crate) fn ensure(holds: bool, otherwise: Invariant) -> Result<(), Invariant> {
+    if holds { Ok(()) } else { Err(otherwise) }
+}
+
+/// A committed entry.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Commit {
+    entry: Entry,
+    /// The lowest term in which any replica marked the entry as committed.
+    known_in: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct History {
+    /// The leader of each term, and its incarnation number.
+    pub(crate) leaders: BTreeMap<u64, (ReplicaId, u64)>,
+    committed: Vec<Commit>,
+    /// Each replica's applied index and commit index in its current incarnation.
+    progress: BTreeMap<ReplicaId, (u64, u64)>,
+    pub(crate) reads: Reads,
+    pub(crate) has_installed: bool,
+}
+
+impl History {
+    pub(crate) fn has_command(&self) -> bool {
+        let mut kinds = self.committed.iter().map(|commit| commit.entry.kind);
+        kinds.any(|kind| kind == EntryKind::Command)
+    }
+
+    pub(crate) fn committed_terms(&self) -> usize {
+        let terms = self.committed.iter();
+        let terms: BTreeSet<u64> = terms.map(|commit| commit.entry.position.term).collect();
+        terms.len()
+    }
+
+    pub(crate) fn has_change(&self) -> bool {
+        let mut memberships = self.committed.iter().rev();
+        let newest = memberships.find_map(|commit| commit.entry.membership());
+        newest.is_some_and(|newest| !newest.is_joint())
+    }
+
+    /// Resets the progress of a replica that crashed. It restarts from its snapshot at index `saved`.
+    pub(crate) fn crashed(&mut self, id: ReplicaId, saved: u64) {
+        self.progress.insert(id, (saved, 0));
+        self.reads.crashed(id);
+    }
+
+    /// Records that a client requested a read.
+    pub(crate) fn read(&mut self, ticket: u64, at: ReplicaId) {
+        self.reads.asked(ticket, at, self.committed.len() as u64);
+    }
+
+    /// Checks all invariants after a step of `replica`.
+    pub(crate) fn stepped<'a>(
+        &mut self,
+        replica: &Replica,
+        all: impl Iterator<Item = &'a Replica> + Clone,
+        effects: &Effects,
+    ) -> Result<(), Invariant> {
+        let raft = &replica.raft;
+        let others = all.clone().filter(|other| other.id() != replica.id());
+        for other in others {
+            logs_match(&replica.logical, &other.logical)?;
+        }
+        self.leads(replica)?;
+        for position in self.commits(replica)? {
+            is_durable(position, raft, all.clone())?;
+            let lacking = all.clone().filter(|replica| !replica.durable.holds(position));
+            for other in lacking {
+                let is_safe = !is_electable(&other.durable, other.id(), all.clone());
+                ensure(is_safe, Invariant::LeaderCompleteness)?;
+            }
+        }
+        self.begins(replica)?;
+        self.installs(replica.id(), effects.installed.as_ref())?;
+        self.applies(replica.id(), &effects.applied)?;
+        let committed = self.committed.len() as u64;
+        self.reads.answered(replica, &effects.reads, committed)
+    }
+
+    fn leads(&mut self, replica: &Replica) -> Result<(), Invariant> {
+        let raft = &replica.raft;
+        if raft.state() != State::Leader {
+            return Ok(());
+        }
+        let us = (replica.id(), replica.boot);
+        let known = *self.leaders.entry(raft.term()).or_insert(us);
+        ensure(known == us, Invariant::ElectionSafety)?;
+        let earlier = self
+            .committed
+            .iter()
+            .filter(|commit| commit.known_in < raft.term());
+        let mut earlier = earlier.map(|commit| commit.entry.position);
+        let begins_at = raft.base().index;
+        let has = |position: Position| position.index < begins_at || raft.term_at(position.index) == Some(position.term);
+        ensure(earlier.all(has), Invariant::LeaderCompleteness)
+    }
+
+    /// Returns the positions that this replica was the first to commit.
+    fn commits(&mut self, replica: &Replica) -> Result<Vec<Position>, Invariant> {
+        let raft = &replica.raft;
+        let (_, seen) = self.progress.entry(replica.id()).or_default();
+        ensure(raft.committed() >= *seen, Invariant::Committed)?;
+        let before = std::mem::replace(seen, raft.committed());
+        let mut new = Vec::new();
+        for index in before + 1..=raft.committed() {
+            // `begins` checks the start of the log.
+            if index <= raft.base().index && index <= self.committed.len() as u64 {
+                continue;
+            }
+            let term = raft.term_at(index);
+            let entry = replica.logical.entry(index).ok_or(Invariant::Committed)?;
+            ensure(term == Some(entry.position.term), Invariant::Committed)?;
+            let Some(known) = self.committed.get_mut(index as usize - 1) else {
+                self.committed.push(Commit {
+                    entry: entry.clone(),
+                    known_in: raft.term(),
+                });
+                new.push(entry.position);
+                continue;
+            };
+            known.known_in = known.known_in.min(raft.term());
+            ensure(known.entry == *entry, Invariant::Committed)?;
+        }
+        Ok(new)
+    }
+
+    /// Checks that the log starts after a committed entry, with the membership at that position.
+    fn begins(&self, replica: &Replica) -> Result<(), Invariant> {
+        let base = &replica.logical.base;
+        match base.position.index {
+            0 => Ok(()),
+            _ => self.is_committed(base),
+        }
+    }
+
+    fn is_committed(&self, base: &SnapshotMeta) -> Result<(), Invariant> {
+        let upto = self.committed.get(..base.position.index as usize);
+        let upto = upto.ok_or(Invariant::Snapshots)?;
+        let last = upto.last().map(|commit| commit.entry.position);
+        ensure(last == Some(base.position), Invariant::Snapshots)?;
+        let mut memberships = upto.iter().rev();
+        let newest = memberships.find_map(|commit| commit.entry.membership());
+        let is_same = newest.is_none_or(|newest| newest == base.membership);
+        ensure(is_same, Invariant::Snapshots)
+    }
+
+    /// Checks that an installed snapshot contains exactly the committed entries up to its index.
+    fn installs(&mut self, id: ReplicaId, installed: Option<&Machine>) -> Result<(), Invariant> {
+        let Some(installed) = installed else {
+            return Ok(());
+        };
+        self.is_committed(&installed.at)?;
+        let index = installed.at.position.index;
+        let mut expected = Machine::new(installed.at.membership.clone());
+        let upto = self.committed.iter().take(index as usize);
+        upto.for_each(|commit| expected.apply(&commit.entry));
+        ensure(expected.digest == installed.digest, Invariant::Snapshots)?;
+        self.has_installed = true;
+        self.progress.entry(id).or_default().0 = index;
+        Ok(())
+    }
+
+    fn applies(&mut self, id: ReplicaId, entries: &[Entry]) -> Result<(), Invariant> {
+        let (applied, _) = self.progress.entry(id).or_default();
+        for entry in entries {
+            *applied += 1;
+            let committed = self.committed.get(*applied as usize - 1);
+            let is_same = committed.is_some_and(|committed| committed.entry == *entry);
+            ensure(is_same, Invariant::StateMachineSafety)?;
+        }
+        Ok(())
+    }
+}
+
+fn logs_match(one: &Disk, other: &Disk) -> Result<(), Invariant> {
+    let first = one.base.position.index.max(other.base.position.index) + 1;
+    let last = one.last().index.min(other.last().index);
+    let both = (first..=last).filter_map(|index| Some((one.entry(index)?, other.entry(index)?)));
+    let both: Vec<(&Entry, &Entry)> = both.collect();
+    let last_same = both
+        .iter()
+        .rposition(|(one, other)| one.position == other.position);
+    let mut before = both.iter().take(last_same.map_or(0, |last| last + 1));
+    ensure(before.all(|(one, other)| one == other), Invariant::LogMatching)
+}
+
+/// Checks that the entry is on the disks of a majority of the voters, according to the replica that
+/// committed it first. A joint configuration needs both majorities.
+fn is_durable<'a>(
+    position: Position,
+    raft: &Raft,
+    all: impl Iterator<Item = &'a Replica>,
+) -> Result<(), Invariant> {
+    let holders = all.filter(|replica| replica.durable.holds(position));
+    let holders: Vec<ReplicaId> = holders.map(Replica::id).collect();
+    let is_held = has_quorum(raft.membership(), |id| holders.contains(&id));
+    ensure(is_held, Invariant::Durability)
+}
+
+/// Returns whether this replica could win an election given the logs on disk, according to its own
+/// membership.
+fn is_electable<'a>(
+    disk: &Disk,
+    id: ReplicaId,
+    all: impl Iterator<Item = &'a Replica> + Clone,
+) -> bool {
+    let members = disk.membership();
+    let grants = |voter: ReplicaId| {
+        let voter = all.clone().find(|replica| replica.id() == voter);
+        voter.is_some_and(|voter| disk.last() >= voter.durable.last())
+    };
+    is_voter(&members, id) && has_quorum(&members, grants)
+}

@@ -1,0 +1,265 @@
+//! A running replica: either a full replica or a witness.
+
+use std::fmt::Debug;
+use std::io::{self, Read};
+use std::marker::PhantomData;
+
+use little_raft::Context;
+use little_raft::cluster::Membership;
+use little_raft::error::{ProposeError, ReadError};
+use little_raft::raw::Bytes;
+use little_raft::raw::{Encoding, RawStateMachine};
+use little_raft_core::message::Body;
+use little_raft_core::{Config, Now, Raft};
+use little_raft_engine::raw::Kind;
+use little_raft_engine::{EngineInput, ReadTask};
+
+use super::checks::Durable;
+use super::disk::SimDisk;
+use super::leader_tasks::RunningTasks;
+use super::probe::Probe;
+use super::progress::Progress;
+use super::replica::{StepOutput, Part, Replica, Setup};
+use crate::random::Random;
+
+/// A placeholder for a witness's state machine, like [`little_raft::cluster::Witness`], but with
+/// the response type of the full replicas.
+pub(super) struct WitnessMachine<M>(PhantomData<fn(M)>);
+
+pub(super) enum AnyReplica<M: RawStateMachine<Response: Debug>> {
+    Full(Box<Replica<Probe<M>>>),
+    Witness(Box<Replica<WitnessMachine<M>>>),
+}
+
+/// Evaluates an expression for either variant.
+macro_rules! each {
+    ($either:expr, $replica:ident => $what:expr) => {
+        match $either {
+            AnyReplica::Full($replica) => $what,
+            AnyReplica::Witness($replica) => $what,
+        }
+    };
+}
+
+impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
+    /// Starts a witness on this disk.
+    pub(super) fn witness(
+        disk: &SimDisk,
+        durable: &Durable,
+        setup: &Setup,
+        config: impl FnOnce(Config) -> Config,
+        now: Now,
+    ) -> Result<Self, String> {
+        let config = |defaults| Config {
+            witness: true,
+            ..config(defaults)
+        };
+        let started = Replica::start(disk, durable, setup, WitnessMachine(PhantomData), config, now)?;
+        Ok(Self::Witness(Box::new(started)))
+    }
+
+    /// Starts a replica with this state machine.
+    pub(super) fn full(
+        disk: &SimDisk,
+        durable: &Durable,
+        setup: &Setup,
+        machine: Probe<M>,
+        config: impl FnOnce(Config) -> Config,
+        now: Now,
+    ) -> Result<Self, String> {
+        let started = Replica::start(disk, durable, setup, machine, config, now)?;
+        Ok(Self::Full(Box::new(started)))
+    }
+
+    pub(super) fn raft(&self) -> &Raft {
+        each!(self, replica => replica.engine.raft())
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        each!(self, replica => replica.progress())
+    }
+
+    pub(super) fn membership(&self) -> &Membership {
+        each!(self, replica => replica.engine.raft().membership())
+    }
+
+    pub(super) fn installs(&self) -> u64 {
+        each!(self, replica => replica.installs)
+    }
+
+    pub(super) fn deadline(&self) -> u64 {
+        each!(self, replica => replica.engine.deadline())
+    }
+
+    /// Returns how far the cluster time is ahead of the replica's monotonic clock.
+    pub(super) fn time_ahead(&self) -> u64 {
+        each!(self, replica => replica.engine.time_ahead())
+    }
+
+    /// Returns the background tasks that the replica runs as leader.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the replica is a witness.
+    pub(super) fn on_duty(&mut self) -> &mut Option<RunningTasks<Probe<M>>> {
+        match self {
+            Self::Full(replica) => &mut replica.on_duty,
+            Self::Witness(_) => panic!("a witness has no background tasks"),
+        }
+    }
+
+    pub(super) fn has_work(&self, part: Part) -> bool {
+        each!(self, replica => replica.has_work(part))
+    }
+
+    pub(super) fn delay_reads(&mut self, are_delayed: bool) {
+        each!(self, replica => replica.delay_reads(are_delayed));
+    }
+
+    pub(super) fn is_reading(&self) -> bool {
+        each!(self, replica => replica.is_reading())
+    }
+
+    pub(super) fn rest(&mut self) -> Result<(), String> {
+        each!(self, replica => replica.rest())
+    }
+
+    pub(super) fn stop(self) -> Result<(), String> {
+        each!(self, replica => replica.stop())
+    }
+
+    pub(super) fn end_in_the_middle(self, disk: &SimDisk, random: &mut Random) {
+        each!(self, replica => replica.end_in_the_middle(disk, random));
+    }
+
+    /// Returns the applied index. For a witness, this is the last index that is committed and durable.
+    pub(super) fn applied(&self) -> u64 {
+        match self {
+            Self::Full(replica) => replica.applied(),
+            Self::Witness(replica) => {
+                let progress = replica.progress();
+                progress.committed.min(progress.durable)
+            }
+        }
+    }
+
+    /// Returns the applied cluster version, unless the replica is a witness.
+    pub(super) fn cluster_version(&self) -> Option<u32> {
+        match self {
+            Self::Full(replica) => Some(replica.cluster_version()),
+            Self::Witness(_) => None,
+        }
+    }
+
+    /// Returns the digest of the state, if the state machine has one.
+    pub(super) fn digest(&self) -> Option<u64> {
+        match self {
+            Self::Full(replica) => replica.digest(),
+            Self::Witness(_) => None,
+        }
+    }
+
+    pub(super) fn give(&mut self, input: EngineInput<Probe<M>>) {
+        match self {
+            Self::Full(replica) => replica.give(input),
+            Self::Witness(replica) => for_witness(input)
+                .into_iter()
+                .for_each(|input| replica.give(input)),
+        }
+    }
+
+    /// Signals that the replica's deadline has passed.
+    pub(super) fn wake(&mut self) {
+        each!(self, replica => replica.wake());
+    }
+
+    /// Reads the local state after the queued commands have been applied.
+    pub(super) fn read_stale(&mut self, task: Box<dyn ReadTask<Probe<M>>>) {
+        match self {
+            Self::Full(replica) => replica.read_stale(task),
+            Self::Witness(_) => task.fail(ReadError::NoLeader),
+        }
+    }
+
+    /// Runs the next work item of one component. The replica must stop after an error.
+    pub(super) fn run(
+        &mut self,
+        part: Part,
+        now: Now,
+        random: &mut Random,
+    ) -> Result<StepOutput, String> {
+        let witness = match self {
+            Self::Full(replica) => return replica.run(part, now, random),
+            Self::Witness(replica) => replica,
+        };
+        let raft = witness.engine.raft();
+        let (base, last) = (raft.base().index, raft.last().index);
+        let mut output = witness.run(part, now, random)?;
+        let begins = witness.engine.raft().base().index;
+        let hands_over =
+            |message: &little_raft::cluster::Message| matches!(message.body, Body::TimeoutNow);
+        if output.messages.iter().any(hands_over) {
+            output.noted = Some("witness transferred leadership");
+        } else if begins > last {
+            output.noted = Some("witness log reset to snapshot metadata");
+        } else if begins > base {
+            output.noted = Some("witness dropped replicated entries");
+        }
+        Ok(output)
+    }
+}
+
+/// Converts an input for a witness's engine. Proposals and reads fail, because a witness does not
+/// serve them.
+fn for_witness<M: RawStateMachine<Response: Debug>>(
+    input: EngineInput<Probe<M>>,
+) -> Option<EngineInput<WitnessMachine<M>>> {
+    Some(match input {
+        EngineInput::Propose(proposal) => {
+            proposal.waiter.fail(ProposeError::NoLeader);
+            return None;
+        }
+        EngineInput::ChangeMembers(request) => EngineInput::ChangeMembers(request),
+        EngineInput::TransferLeadership(request) => EngineInput::TransferLeadership(request),
+        EngineInput::Read(task) | EngineInput::ReadAtLeast(_, task) => {
+            task.fail(ReadError::NoLeader);
+            return None;
+        }
+        EngineInput::Ask(question, answer) => EngineInput::Ask(question, answer),
+        EngineInput::Applied(applied) => EngineInput::Applied(applied),
+        EngineInput::Versions(versions) => EngineInput::Versions(versions),
+        EngineInput::SnapshotSaved(base) => EngineInput::SnapshotSaved(base),
+        EngineInput::ChunkStored(piece) => EngineInput::ChunkStored(piece),
+        EngineInput::Reading(to, reading) => EngineInput::Reading(to, reading),
+        EngineInput::Found(id, address) => EngineInput::Found(id, address),
+        EngineInput::Refused(refused) => EngineInput::Refused(refused),
+        EngineInput::Skip(command) => EngineInput::Skip(command),
+        EngineInput::Raft(input) => EngineInput::Raft(input),
+    })
+}
+
+impl<M: RawStateMachine<Response: Debug>> RawStateMachine for WitnessMachine<M> {
+    type Kind = Self;
+    type Command = Bytes;
+    type Response = M::Response;
+    type Snapshot = M::Snapshot;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<M::Response>> = M::RESPONSE_ENCODING;
+
+    fn apply(&mut self, _: Bytes, context: &Context) -> io::Result<M::Response> {
+        unreachable!("a witness was asked to apply index {}", context.index)
+    }
+
+    fn snapshot(&self) -> io::Result<M::Snapshot> {
+        Err(io::Error::other("a witness has no state"))
+    }
+
+    fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Err(io::Error::other("a witness has no state"))
+    }
+}
+
+impl<M: RawStateMachine<Response: Debug>> Kind<Self> for WitnessMachine<M> {
+    const IS_WITNESS: bool = true;
+}

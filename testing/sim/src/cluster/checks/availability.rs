@@ -1,0 +1,63 @@
+//! Determines whether a set of replicas is sufficient for the cluster to make progress.
+
+use little_raft_core::{Membership, Position, ReplicaId};
+
+use super::quorum::has_quorum;
+use super::{Checks, ReplicaModel};
+
+impl Checks {
+    /// Returns whether the healthy replicas must be able to commit. They have to form a majority of
+    /// every membership that may be in effect, and include an eligible leader that has all
+    /// committed entries or can get the missing ones from a witness.
+    pub(in crate::cluster) fn are_enough(&self, is_well: impl Fn(u64) -> bool) -> bool {
+        let is_well = |id: ReplicaId| is_well(id.0) && self.replicas.contains_key(&id);
+        let mut memberships = self.memberships().into_iter();
+        memberships.all(|membership| has_quorum(&membership, is_well) && self.has_successor(&membership, is_well))
+    }
+
+    fn has_successor(&self, members: &Membership, is_well: impl Fn(ReplicaId) -> bool) -> bool {
+        let last = self.committed.newest();
+        let well = || self.replicas.iter().filter(|(id, _)| is_well(**id));
+        let mut could_lead = well().filter(|(id, _)| members.may_lead(**id));
+        could_lead.any(|(_, replica)| {
+            replica.durable.look().holds(last) || well().any(|(_, other)| other.supplies(replica, last))
+        })
+    }
+
+    /// Returns the memberships that may be in effect: the committed one, and newer ones in any log.
+    pub(in crate::cluster) fn memberships(&self) -> Vec<Membership> {
+        let committed = self.changes.newest();
+        let logs = self.replicas.values().flat_map(|replica| {
+            let durable = replica.durable.look().membership().clone();
+            [durable, replica.logical.membership().clone()]
+        });
+        let newer = logs.filter(|membership| membership.version > committed.version);
+        let all = newer.chain([committed.clone()]);
+        all.flat_map(promoted).collect()
+    }
+}
+
+impl ReplicaModel {
+    /// Returns whether this witness can send `other` all its missing entries up to `last`.
+    fn supplies(&self, other: &Self, last: Position) -> bool {
+        let begins = self.durable.look().base.position;
+        self.is_witness && self.durable.look().holds(last) && other.durable.look().holds(begins)
+    }
+}
+
+/// Returns all memberships that can result from `membership` through automatic promotions.
+fn promoted(membership: Membership) -> Vec<Membership> {
+    let waiting = membership.members.iter();
+    let waiting = waiting.filter(|member| member.promote_when_caught_up);
+    let waiting: Vec<ReplicaId> = waiting.map(|member| member.id).collect();
+    let mut all = vec![membership];
+    for id in waiting {
+        let promoted = |membership: &Membership| {
+            let stable = membership.leave_joint();
+            Some(stable.changed(&membership.promotion(id)).ok()?.leave_joint())
+        };
+        let mut others = all.iter().filter_map(promoted).collect();
+        all.append(&mut others);
+    }
+    all
+}

@@ -1,0 +1,49 @@
+//! Checks that replicas persist before replying: everything that a message claims must already be
+//! on the sender's disk.
+
+use little_raft::cluster::Message;
+use little_raft_core::HardState;
+use little_raft_core::message::{AppendOutcome, Body, VoteKind};
+
+use super::Step;
+use super::image::LogImage;
+use crate::report::{Violation, ensure};
+
+pub(super) fn check(sends: &[Message], disk: &LogImage) -> Result<(), Violation> {
+    let broken = sends.iter().find(|message| !is_kept(disk, message));
+    ensure(broken.is_none(), "persist before reply", || {
+        let (hard, last) = (disk.hard, disk.last());
+        format!("{broken:?} was sent while the disk had only {hard:?} and a log up to {last}")
+    })
+}
+
+/// Checks that a replica votes at most once per term, even across restarts (Raft §5.2).
+pub(super) fn check_vote(
+    step: &Step<'_>,
+    before: HardState,
+    now: HardState,
+) -> Result<(), Violation> {
+    let is_first = before.vote.is_none() || now.vote == before.vote;
+    let holds = now.term > before.term || now.term == before.term && is_first;
+    ensure(holds, "one vote per term", || {
+        format!("hard state of {} changed from {before:?} to {now:?}", step.id)
+    })
+}
+
+fn is_kept(disk: &LogImage, message: &Message) -> bool {
+    let has_voted = |candidate| disk.hard.term == message.term && disk.hard.vote == Some(candidate);
+    match &message.body {
+        Body::RequestVote(vote) => vote.kind == VoteKind::PreVote || has_voted(message.from),
+        Body::RequestVoteReply(reply) => {
+            reply.kind == VoteKind::PreVote || !reply.granted || has_voted(message.to)
+        }
+        Body::AppendEntriesReply(reply) => match reply.outcome {
+            AppendOutcome::Matched(index) => {
+                disk.hard.term >= message.term && disk.last().index >= index
+            }
+            AppendOutcome::Heartbeat => disk.hard.term >= message.term,
+            AppendOutcome::Rejected { .. } => true,
+        },
+        _ => true,
+    }
+}

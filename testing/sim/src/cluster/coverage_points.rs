@@ -1,0 +1,108 @@
+//! The coverage points that runs must reach. A test checks that this list is complete.
+
+use std::collections::BTreeMap;
+
+use super::checks::SITUATIONS;
+use super::corruption::Corruption;
+use super::fault::Fault;
+use crate::coverage::Coverage;
+
+/// The coverage points other than the faults themselves.
+const REACHED: &[&str] = &[
+    "clock drift enabled",
+    "lease reads enabled",
+    "other partition committed during membership change",
+    "read on a deposed leader in joint membership",
+    "leader elected",
+    "follower returned without disrupting the leader",
+    "failover without failed requests",
+    "command applied in a later term than it was submitted",
+    "unknown outcome caused by a snapshot",
+    "command retried",
+    "replica stopped by a disk failure",
+    "progress despite a permanently hung disk",
+    "write blocked by a full disk",
+    "forged message delivered",
+    "fetched entries no longer in the log",
+    "clone requested votes",
+    "clone requested re-admission",
+    "read error while running",
+    "read error during startup",
+    "power failure during startup",
+    "replica removed",
+    "replica stopped by a forged removal notice",
+    "graceful shutdown completed",
+    "leadership transfer completed",
+    "cluster-wide timeouts set",
+    "member priority set",
+    "permanent learner present",
+    "member replaced",
+    "replica joined through a member",
+    "retried join already accepted",
+    "replica discovered at an unrecorded address",
+    "two replicas swapped addresses",
+    "all replicas but one moved at once",
+    "session expired",
+    "disk wiped",
+    "corruption detected",
+    "lost replica replaced",
+    "replica ID reused",
+    "corrupted data moved aside",
+    "disk wiped during repair",
+    "corrupted disk wiped before repair",
+    "disk corrupted during repair",
+    "member repaired",
+    "snapshot fetched before startup",
+    "quorum with a member re-admitted while a peer was offline",
+    "write issued during sync",
+    "quorum lost",
+    "quorum-loss recovery interrupted",
+    "snapshot transfer started",
+    "snapshot transfer resumed",
+    "snapshot transfer resumed after restart",
+    "snapshot transfer resumed from another sender",
+    "witness dropped replicated entries",
+    "witness log reset to snapshot metadata",
+    "witness transferred leadership",
+    "conditional command rejected",
+    "conditional command applied",
+    "conditional membership change applied",
+    "linearizable reads",
+    "leader deposed during read confirmation",
+    "data loss remembered under the next leader",
+    "leader queries",
+    "reads by token",
+    "stale reads",
+];
+
+/// Returns the count of every coverage point.
+pub(super) fn coverage(reached: &BTreeMap<&'static str, u64>) -> Coverage {
+    let faults = Fault::ALL.into_iter().map(Fault::name);
+    let damage = Corruption::ALL.into_iter().map(Corruption::name);
+    let others = [REACHED, SITUATIONS].concat();
+    let all = faults.chain(damage).chain(others);
+    let mut coverage = Coverage::of(all);
+    let counts = reached.iter();
+    counts.for_each(|(name, count)| coverage.count(name, *count));
+    coverage
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::{Histogram, Simulation};
+
+    /// `--coverage` only enforces the listed points.
+    #[test]
+    fn all_coverage_points_are_listed() {
+        let listed = coverage(&BTreeMap::new());
+        let listed: BTreeSet<&str> = listed.counts().map(|(name, _)| name).collect();
+        let command = |chance: &mut crate::Chance<'_>| vec![chance.below(200) as u8];
+        let passed = Simulation::new(Histogram::default, command).run_all(1..=20);
+        for name in passed.expect("simulation should pass").reached.keys() {
+            assert!(listed.contains(name), "{name:?} is not listed in REACHED");
+        }
+    }
+}

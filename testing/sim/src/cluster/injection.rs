@@ -1,0 +1,380 @@
+//! Fault injection and repair.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::time::Duration;
+
+use little_raft::cluster::ReplicaId;
+use little_raft::raw::RawStateMachine;
+use little_raft_core::message::{Body, RequestVote, VoteKind};
+use little_raft_core::{Change, Input, Position, Role};
+use little_raft_engine::{Answer, ChangeRequest, EngineInput};
+
+use super::conditions;
+use super::disk::Failure;
+use super::environment::draw_timing;
+use super::fault::Fault;
+use super::world::{SimEvent, World, address};
+use crate::clock::{HOUR, MILLI, SECOND};
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    pub(super) fn next_fault(&mut self) {
+        if !self.injects_faults {
+            return;
+        }
+        let fault = self.faults.draw(&mut self.random);
+        let fault = fault.filter(|fault| !self.must_wait(*fault));
+        let ids: Vec<u64> = self.running().collect();
+        if let (Some(fault), false) = (fault, ids.is_empty()) {
+            let id = self.random.pick(&ids);
+            self.log_event(format!("{fault:?} at {id}"));
+            self.reach(fault.name());
+            self.begin_fault(fault, id);
+        }
+        // Operators also change the membership while other faults are active.
+        let may_change = self.faults.allows(Fault::Members) && !self.must_wait(Fault::Members);
+        if may_change && self.random.chance(200) {
+            let ids: Vec<u64> = self.running().collect();
+            if !ids.is_empty() {
+                let id = self.random.pick(&ids);
+                self.change_members(id);
+            }
+        }
+        let after = self
+            .random
+            .between(50 * MILLI, self.environment.fault_every);
+        self.at(after, SimEvent::Fault);
+    }
+
+    /// Kills or isolates a replica that is receiving a snapshot, or requests a leadership transfer
+    /// on all replicas.
+    pub(super) fn interrupt(&mut self, id: u64) {
+        let kinds = [Fault::Kill, Fault::Isolated, Fault::Transfer];
+        let fault = self.random.pick(&kinds);
+        let runs = self.hosts[&id].running.is_some();
+        if !self.injects_faults || !runs || !self.faults.allows(fault) {
+            return;
+        }
+        self.log_event(format!("{fault:?} while {id} receives a snapshot"));
+        let ids: Vec<u64> = self.running().collect();
+        match fault {
+            Fault::Transfer => ids.into_iter().for_each(|id| self.begin_fault(fault, id)),
+            _ => self.begin_fault(fault, id),
+        }
+    }
+
+    fn begin_fault(&mut self, fault: Fault, id: u64) {
+        match fault {
+            Fault::Kill => self.kill(id),
+            Fault::PowerCut => self.cut_power(id),
+            Fault::AllLosePower => {
+                let ids: Vec<u64> = self.running().collect();
+                ids.into_iter().for_each(|id| self.cut_power(id));
+            }
+            Fault::Isolated => self.cut_off(id),
+            Fault::OneWay => {
+                let others: Vec<u64> = self.hosts.keys().copied().collect();
+                let other = self.random.pick(&others);
+                self.cut.insert((id, other));
+                self.repair_later(id);
+            }
+            Fault::SlowDisk => {
+                self.hosts.get_mut(&id).expect("replica should be running").is_slow = true;
+                self.repair_later(id);
+            }
+            Fault::HungDisk => {
+                let most = self.random.pick(&[100 * MILLI, SECOND, 20 * SECOND]);
+                self.standstill(id).disk_hangs = true;
+                self.repair_within(id, 10 * MILLI, most);
+            }
+            Fault::Pause => {
+                let most = self.random.pick(&[200 * MILLI, SECOND, 5 * SECOND]);
+                self.standstill(id).is_paused = true;
+                self.repair_within(id, 100 * MILLI, most);
+            }
+            Fault::FullDisk => {
+                self.hosts[&id]
+                    .disk
+                    .set_room(Some(self.random.below(20_000)));
+                self.repair_later(id);
+            }
+            Fault::FailedDisk => {
+                let after = self.random.below(10);
+                self.hosts[&id].disk.fail_after(after, Failure::Error);
+            }
+            Fault::FailedReads => {
+                let one_in = self.random.pick(&[1, 3, 20]);
+                self.hosts[&id].disk.fail_reads(Some(one_in));
+                self.repair_later(id);
+                // Restart the replica sometimes, because most reads happen at startup.
+                if self.random.chance(500) {
+                    self.kill(id);
+                }
+            }
+            Fault::Stranded => self.strand_leader(),
+            Fault::Transfer => self.hand_over(id),
+            Fault::Members => self.change_members(id),
+            Fault::Timing => self.change_timing(id),
+            Fault::Stop => self.begin_to_stop(id),
+            Fault::Wipe => self.wipe(id),
+            Fault::Rot => self.rot(id),
+            Fault::LostMajority => self.lose_majority(),
+            Fault::Split => self.split(id),
+            Fault::Bridge => self.leave_a_bridge(id),
+            Fault::WallClock => {
+                let offset = self.random.below(2 * HOUR);
+                self.hosts.get_mut(&id).expect("replica should be running").wall_offset = offset;
+            }
+            Fault::Forgery => self.forge(id),
+            Fault::Twin => self.start_twin(id),
+            Fault::Move => self.move_to_other_addresses(id),
+            Fault::Join => self.join_at(id),
+            // These faults have dedicated scenarios or are always active.
+            Fault::LateRead
+            | Fault::TornChange
+            | Fault::OlderCopy
+            | Fault::WipedMajority
+            | Fault::Loss => {}
+        }
+    }
+
+    /// Delivers a forged message to a replica: either a vote request with an arbitrary term, or a
+    /// removal notice.
+    fn forge(&mut self, id: u64) {
+        let honest = self.due.values().find_map(|due| match due {
+            SimEvent::Arrive(message) if message.to.0 == id => Some(message.clone()),
+            _ => None,
+        });
+        let Some(mut forged) = honest else {
+            return;
+        };
+        let highest = self
+            .random
+            .pick(&[forged.term + 3, 1 << 21, 1 << 40, u64::MAX]);
+        if self.random.chance(300) {
+            self.got_forged_removal.insert(id);
+            forged.body = Body::Removed(highest);
+        } else {
+            forged.term = highest;
+            forged.body = Body::RequestVote(RequestVote {
+                number: self.random.next(),
+                kind: self
+                    .random
+                    .pick(&[VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer]),
+                last: Position::new(highest, highest),
+            });
+        }
+        self.reach("forged message delivered");
+        self.log_event(format!("{id} receives a forged {:?}", forged.body));
+        // The message may be the first one from a new incarnation of its sender.
+        self.checks.arrives(self.now, &forged);
+        self.give(id, EngineInput::message(forged));
+    }
+
+    pub(super) fn kill(&mut self, id: u64) {
+        self.end(id);
+        self.hosts[&id].disk.survive_kill();
+        self.down(id);
+    }
+
+    pub(super) fn cut_off(&mut self, id: u64) {
+        let others = self.hosts.keys().copied();
+        let links = others.flat_map(|other| [(id, other), (other, id)]);
+        self.cut.extend(links);
+        self.repair_later(id);
+    }
+
+    /// Partitions the cluster into two random sides.
+    fn split(&mut self, id: u64) {
+        let ids: Vec<u64> = self.hosts.keys().copied().collect();
+        let sides: Vec<bool> = ids.iter().map(|_| self.random.chance(500)).collect();
+        let all = ids.iter().zip(&sides);
+        let (_, ours) = all.clone().find(|(other, _)| **other == id).expect("replica should be running");
+        let ours = all.filter(|(_, side)| *side == ours).map(|(id, _)| *id);
+        let ours = ours.collect();
+        let after = self.random.between(50 * MILLI, 3 * SECOND);
+        self.part(&ours, after);
+    }
+
+    /// Partitions `ours` from the other replicas, and schedules the repair.
+    pub(super) fn part(&mut self, ours: &BTreeSet<u64>, after: u64) {
+        let others = self.hosts.keys().filter(|id| !ours.contains(id));
+        for other in others {
+            let links = ours.iter().flat_map(|id| [(*id, *other), (*other, *id)]);
+            self.cut.extend(links);
+        }
+        ours.iter().for_each(|id| self.at(after, SimEvent::Repair(*id)));
+    }
+
+    /// Drops in-flight messages on partitioned links.
+    pub(super) fn drop_partitioned_messages(&mut self) {
+        let is_lost = |due: &SimEvent| match due {
+            SimEvent::Arrive(message) => self.cut.contains(&(message.from.0, message.to.0)),
+            _ => false,
+        };
+        self.due.retain(|_, due| !is_lost(due));
+    }
+
+    /// Cuts all links except those of `id`.
+    fn leave_a_bridge(&mut self, id: u64) {
+        let others: Vec<u64> = self.hosts.keys().copied().filter(|other| *other != id).collect();
+        let after = self.random.between(50 * MILLI, 3 * SECOND);
+        for from in &others {
+            self.cut.extend(others.iter().map(|to| (*from, *to)));
+            self.at(after, SimEvent::Repair(*from));
+        }
+    }
+
+    pub(super) fn cut_power(&mut self, id: u64) {
+        self.end(id);
+        self.hosts[&id].disk.cut_power(&mut self.random);
+        self.down(id);
+    }
+
+    pub(super) fn end(&mut self, id: u64) {
+        let seat = self.hosts.get_mut(&id).expect("replica should exist");
+        if let Some(running) = seat.running.take() {
+            running.end_in_the_middle(&seat.disk, &mut self.random);
+        }
+    }
+
+    fn repair_later(&mut self, id: u64) {
+        self.repair_within(id, 50 * MILLI, 3 * SECOND);
+    }
+
+    fn repair_within(&mut self, id: u64, least: u64, most: u64) {
+        let after = self.random.between(least, most);
+        self.at(after, SimEvent::Repair(id));
+    }
+
+    pub(super) fn repair(&mut self, id: u64) {
+        self.cut.retain(|(from, to)| *from != id && *to != id);
+        if let Some(seat) = self.hosts.get_mut(&id) {
+            seat.is_slow = false;
+            seat.is_far = false;
+            seat.disk.set_room(None);
+            seat.disk.fail_reads(None);
+            seat.running.iter_mut().for_each(|replica| replica.delay_reads(false));
+            self.note_failed_reads(id, "read error while running");
+            self.go_on(id);
+            self.schedule(id);
+        }
+    }
+
+    pub(super) fn repair_all(&mut self) {
+        self.log_event("all faults are repaired".into());
+        (self.environment, self.strand_until) = (self.environment.calm(), 0);
+        // Cancel scheduled repairs, because they would end faults that are injected later. Cancel
+        // scheduled faults too, because each is followed by a repair.
+        let is_off = |due: &SimEvent| {
+            let breaks = matches!(due, SimEvent::Strand(_) | SimEvent::CutOff(_) | SimEvent::Stop(..));
+            breaks || matches!(due, SimEvent::Repair(_) | SimEvent::Rush(_))
+        };
+        self.due.retain(|_, due| !is_off(due));
+        let ids: Vec<u64> = self.hosts.keys().copied().collect();
+        for id in ids {
+            self.repair(id);
+            // An idle replica writes so rarely that a scheduled failure would happen much later.
+            self.hosts[&id].disk.cancel_failure();
+            self.at(MILLI, SimEvent::Start(id));
+        }
+    }
+
+    /// Requests on replica `id` that a member is added, removed or replaced.
+    fn change_members(&mut self, id: u64) {
+        let running = self.hosts[&id].running.as_ref();
+        let Some(running) = running.filter(|_| self.data_loss.is_none()) else {
+            return;
+        };
+        let version = running.membership().version;
+        let members = running.membership().members.iter();
+        let members: Vec<u64> = members.map(|member| member.id.0).collect();
+        let mut changes = Vec::new();
+        if members.len() < 6 && self.random.chance(600) {
+            let is_witness = self.draws_witness();
+            let new = self.newcomer(is_witness);
+            changes.push(self.joining(new));
+        }
+        if members.len() > 1 && (changes.is_empty() || self.random.chance(300)) {
+            let old = ReplicaId(self.random.pick(&members));
+            match changes.first_mut() {
+                Some(Change::Add(new)) => new.replaces = Some(old),
+                _ => changes.push(Change::Remove(old)),
+            }
+        }
+        // With a wrong address, an offline member might never find the others again.
+        let may_be_wrong = !self.faults.allows(Fault::Move);
+        if may_be_wrong && !members.is_empty() && self.random.chance(200) {
+            let moved = ReplicaId(self.random.pick(&members));
+            // The address may collide with that of another replica.
+            let address = format!("near {}", address(self.random.pick(&members)));
+            changes.push(Change::SetAddress(moved, address));
+        }
+        changes.extend(self.other_part(&members));
+        let expects = self.random.chance(500);
+        let expecting = expects.then(|| version + self.random.below(2));
+        self.propose_change(id, changes, expecting);
+    }
+
+    /// Picks a random change to a member's role or priority.
+    fn other_part(&mut self, members: &[u64]) -> Option<Change> {
+        if members.is_empty() || !self.random.chance(300) {
+            return None;
+        }
+        let id = ReplicaId(self.random.pick(members));
+        Some(match self.random.below(5) {
+            // Simulates a request from a corrupted clone of the member.
+            4 => Change::Renew(id, Position::default()),
+            0 => Change::SetRole(id, Role::Learner),
+            1 => Change::SetRole(id, Role::Voter),
+            _ => Change::SetPriority(id, self.random.below(3) as u32),
+        })
+    }
+
+    /// Changes the timeouts of one replica or of the whole cluster.
+    fn change_timing(&mut self, id: u64) {
+        let mut timing = draw_timing(&mut self.random);
+        // Followers must catch up between two digest comparisons.
+        timing.heartbeat = timing.heartbeat.min(self.timing.heartbeat);
+        // Timing-dependent checks use the longest election timeout.
+        self.timing.election = self.timing.election.max(timing.election);
+        match self.random.chance(500) {
+            true => {
+                // A replica with its own timeouts must remain compatible with the others, both as
+                // leader and as follower.
+                timing.heartbeat = Duration::from_millis(20);
+                timing.election = self.timing.election;
+                self.give(id, EngineInput::Raft(Input::SetTiming(timing)));
+            }
+            false => self.propose_change(id, vec![Change::SetTiming(timing)], None),
+        }
+    }
+
+    /// Starts a new replica with an empty disk. It is not a member yet.
+    pub(super) fn newcomer(&mut self, is_witness: bool) -> u64 {
+        let new = self.hosts.keys().last().expect("at least one replica should exist") + 1;
+        self.seat(new, Vec::new(), is_witness);
+        self.start(new);
+        new
+    }
+
+    pub(super) fn propose_change(&mut self, by: u64, changes: Vec<Change>, expecting: Option<u64>) {
+        let (answer, pending) = Answer::new();
+        let replaces = changes
+            .iter()
+            .any(|change| matches!(change, Change::Add(new) if new.replaces.is_some()));
+        let request = ChangeRequest {
+            changes,
+            expecting,
+            within: Duration::from_secs(5),
+            awaits_voters: self.random.chance(700),
+            answer,
+        };
+        self.changes.push(conditions::Change {
+            expecting,
+            replaces,
+            pending,
+        });
+        self.give(by, EngineInput::ChangeMembers(Box::new(request)));
+    }
+}

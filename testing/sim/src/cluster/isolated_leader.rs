@@ -1,0 +1,55 @@
+//! Scenario: a leader is partitioned while its clients keep sending requests. Its responses must
+//! remain correct after another leader is elected, and its unreplicated entries must not disrupt
+//! the new leader.
+
+use std::fmt::Debug;
+
+use little_raft::raw::RawStateMachine;
+
+use super::world::{SimEvent, World};
+use crate::clock::{MICRO, MILLI, SECOND};
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    /// Delays messages to the leader and schedules the partition, so that replies sent before the
+    /// partition arrive after it.
+    pub(super) fn strand_leader(&mut self) {
+        let Some(id) = self.leader() else {
+            return;
+        };
+        if self.random.chance(300) {
+            self.strand_until = self.now + self.random.below(3 * SECOND);
+        }
+        self.hosts.get_mut(&id).expect("leader should exist").is_far = true;
+        let after = self.random.between(5 * MILLI, 50 * MILLI);
+        self.at(after, SimEvent::Strand(id));
+    }
+
+    /// Partitions the leader. In half of the cases it first transfers leadership, which is the
+    /// fastest way to elect a successor.
+    pub(super) fn strand(&mut self, id: u64) {
+        if self.random.chance(500) {
+            self.hand_over(id);
+        }
+        let after = self.random.below(5 * MILLI);
+        self.at(after, SimEvent::CutOff(id));
+        // Enough time for another leader to be elected and for this one to step down.
+        let until = self.now + after + 2 * self.election_nanos();
+        self.at(after, SimEvent::ReadOn(id, until));
+    }
+
+    /// Sends the next request to this replica, as long as it considers itself the leader.
+    pub(super) fn read_on(&mut self, id: u64, until: u64) {
+        if !self.injects_faults || self.now > until || !self.claims_leadership(id) {
+            return;
+        }
+        match self.random.chance(600) {
+            true => {
+                let event = self.clients.read_newest();
+                self.give(id, event);
+            }
+            false => self.ask_for_command(id),
+        }
+        let after = self.random.between(100 * MICRO, 5 * MILLI);
+        self.at(after, SimEvent::ReadOn(id, until));
+    }
+}

@@ -1,0 +1,157 @@
+//! Background tasks that run on the leader, such as expiring leases. If a leader's commands are
+//! rejected or it steps down, the next leader must complete the tasks.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use little_raft::Pending;
+use little_raft::error::{ProposeError, ReadError};
+use little_raft::raw::RawStateMachine;
+use little_raft::status::State;
+use little_raft_engine::{Answer, EngineInput, ReadTask, Submission, Wait};
+
+use super::probe::Probe;
+use super::world::{SimEvent, World};
+use crate::clock::{MILLI, SECOND};
+use crate::report::Violation;
+
+/// The interval at which due tasks are polled.
+const INTERVAL: u64 = 50 * MILLI;
+/// The time that a fault-free cluster has to complete its tasks.
+const REST: u64 = 15 * SECOND;
+
+/// The background tasks of one leader in one term. All times are cluster time, in nanoseconds since
+/// the Unix epoch.
+pub trait LeaderTasks: Send {
+    /// Called when this replica is the leader of `term` and its state machine has applied the
+    /// entries of all earlier terms.
+    fn lead(&mut self, term: u64, time: u64);
+    /// Returns the commands that are due, each with an identifying number. They are only applied in
+    /// this term.
+    fn due(&mut self, time: u64) -> Vec<(u64, Vec<u8>)>;
+    /// Reports the outcome of the command with this number.
+    fn ended(&mut self, number: u64, outcome: Result<(), ProposeError>);
+    /// Describes any unfinished work. Called after the cluster has run without faults for 15
+    /// seconds.
+    fn left(&self) -> Option<String>;
+}
+
+/// Creates a leader's background tasks from its state machine.
+pub(super) type TaskFactory<M> = Arc<dyn Fn(&M) -> Box<dyn LeaderTasks> + Send + Sync>;
+
+/// A leader's running tasks. They are dropped with the replica, because files that they hold open
+/// could otherwise modify the disk after a restart.
+pub(super) struct RunningTasks<M: RawStateMachine> {
+    term: u64,
+    found: Option<Pending<Box<dyn LeaderTasks>, ReadError>>,
+    duties: Option<Box<dyn LeaderTasks>>,
+    open: Vec<(u64, Pending<M::Response, ProposeError>)>,
+}
+
+struct Find<M>(TaskFactory<M>, Answer<Box<dyn LeaderTasks>, ReadError>);
+
+impl<M: RawStateMachine> ReadTask<Probe<M>> for Find<M> {
+    fn run(self: Box<Self>, machine: &Probe<M>, _: u64) {
+        self.1.send(Ok(self.0(machine.machine())));
+    }
+    fn fail(self: Box<Self>, error: ReadError) {
+        self.1.send(Err(error));
+    }
+    fn wait(&self) -> &dyn Wait<ReadError> {
+        &self.1
+    }
+}
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    /// Proposes the due commands on each leader.
+    pub(super) fn run_leader_tasks(&mut self) {
+        let Some(finder) = self.finder.clone() else {
+            return;
+        };
+        let running = self.running().filter(|id| !self.hosts[id].setup.is_witness);
+        for id in running.collect::<Vec<_>>() {
+            let seat = self.hosts.get_mut(&id).expect("replica should exist");
+            let running = seat.running.as_mut().expect("replica should be running");
+            let (progress, known) = (running.progress(), running.on_duty().take());
+            if progress.state != State::Leader {
+                continue;
+            }
+            let now = seat.clock.shows(self.now);
+            let (term, time) = (progress.term, now.wrapping_add(running.time_ahead()));
+            let on_duty = match known.filter(|on_duty| on_duty.term == term) {
+                Some(mut on_duty) => {
+                    on_duty.look(time);
+                    self.propose_what_is_due(id, &mut on_duty, time);
+                    on_duty
+                }
+                None => {
+                    let (answer, pending) = Answer::new();
+                    let find = Find(finder.clone(), answer);
+                    self.give(id, EngineInput::Read(Box::new(find)));
+                    RunningTasks {
+                        term,
+                        found: Some(pending),
+                        duties: None,
+                        open: Vec::new(),
+                    }
+                }
+            };
+            let running = self.hosts.get_mut(&id).and_then(|seat| seat.running.as_mut());
+            *running.expect("replica should be running").on_duty() = Some(on_duty);
+        }
+        self.at(INTERVAL, SimEvent::RunLeaderTasks);
+    }
+
+    fn propose_what_is_due(&mut self, id: u64, on_duty: &mut RunningTasks<Probe<M>>, time: u64) {
+        let duties = on_duty.duties.iter_mut();
+        for (number, command) in duties.flat_map(|duties| duties.due(time)) {
+            self.reach("background task proposed");
+            let (answer, pending) = Answer::new();
+            let mut submission = Submission::command(self.clients.tag_unchecked(&command), answer);
+            submission.term = Some(on_duty.term);
+            self.give(id, EngineInput::Propose(submission));
+            on_duty.open.push((number, pending));
+        }
+    }
+
+    /// Runs the cluster without faults, and then checks that no tasks remain.
+    pub(super) fn finish_leader_tasks(&mut self) -> Result<(), Violation> {
+        if self.finder.is_none() {
+            return Ok(());
+        }
+        self.pass(REST)?;
+        let leader = self.leader().and_then(|id| self.hosts.get_mut(&id));
+        let leader = leader.filter(|seat| !seat.setup.is_witness);
+        let leader = leader.and_then(|seat| seat.running.as_mut());
+        let on_duty = leader.and_then(|leader| leader.on_duty().as_ref());
+        let left = match on_duty.and_then(|on_duty| on_duty.duties.as_ref()) {
+            None => Some("no leader is running the background tasks".into()),
+            Some(duties) => duties.left(),
+        };
+        left.into_iter()
+            .for_each(|text| self.violate("duties", text));
+        self.check()
+    }
+}
+
+impl<M: RawStateMachine> RunningTasks<M> {
+    fn look(&mut self, time: u64) {
+        if let Some(found) = self.found.take_if(|found| found.is_ready()) {
+            self.duties = found.wait().ok();
+            let term = self.term;
+            self.duties.iter_mut().for_each(|duties| duties.lead(term, time));
+        }
+        if self.found.is_none() && self.duties.is_none() {
+            // The read failed. Retry at the next poll.
+            self.term = 0;
+        }
+        let all = std::mem::take(&mut self.open).into_iter();
+        let (ended, open): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
+        self.open = open;
+        for (number, pending) in ended {
+            let outcome = pending.wait().map(drop);
+            let duties = self.duties.iter_mut();
+            duties.for_each(|duties| duties.ended(number, outcome.clone()));
+        }
+    }
+}

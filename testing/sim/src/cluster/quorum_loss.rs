@@ -1,0 +1,97 @@
+//! Quorum-loss recovery. The operator recovers the cluster from the surviving replica with
+//! `recover_group`. That replica has all committed entries, so nothing may be lost. Some of the
+//! lost replicas return later and must not be able to rejoin.
+
+use std::fmt::Debug;
+use std::path::Path;
+use std::sync::Arc;
+
+use little_raft::raw::RawStateMachine;
+use little_raft_tools::recover::{RecoveryEnv, Recovery, recover_group_in};
+
+use super::disk::Failure;
+use super::world::World;
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    pub(super) fn lose_majority(&mut self) {
+        let Some(survivor) = self.survivor() else {
+            return;
+        };
+        self.reach("quorum lost");
+        let members = self.members();
+        let others = members.iter().copied().filter(|id| *id != survivor);
+        let running = self.hosts[&survivor].running.as_ref();
+        let voters = running.map_or(0, |replica| replica.membership().voters().count() as u64);
+        let back_max = self.random.below(voters / 2 + 1) as usize;
+        for (number, id) in others.enumerate() {
+            self.end(id);
+            self.hosts[&id].disk.survive_kill();
+            if number < back_max {
+                self.down(id);
+            } else {
+                self.hosts.get_mut(&id).expect("replica should exist").is_gone = true;
+            }
+        }
+        self.end(survivor);
+        self.hosts[&survivor].disk.cut_power(&mut self.random);
+        self.log_event(format!("{survivor} is the only survivor"));
+        self.checks.recovered(survivor);
+        self.recover(survivor);
+        self.down(survivor);
+    }
+
+    /// Returns the leader of a settled cluster, if it is a full replica and its whole log is
+    /// durable.
+    fn survivor(&self) -> Option<u64> {
+        let leader = self
+            .leader()
+            .filter(|id| !self.hosts[id].setup.is_witness)?;
+        let progress = self.hosts[&leader].running.as_ref()?.progress();
+        // A leader may be unaware of a higher term on a replica that has since crashed.
+        let is_newest = self
+            .members_running()
+            .all(|replica| replica.progress().term <= progress.term);
+        let is_full = !self.hosts[&leader].setup.is_witness;
+        let has_all = is_full && is_newest && progress.durable == progress.last;
+        (has_all && self.can_be_spared(leader)).then_some(leader)
+    }
+
+    /// Recovers the cluster, and retries if a power failure interrupts the recovery.
+    fn recover(&mut self, id: u64) {
+        self.hosts[&id].disk.set_room(None);
+        self.hosts[&id].disk.fail_reads(None);
+        let fails = self.random.chance(500);
+        if fails {
+            let after = self.random.below(20);
+            self.hosts[&id].disk.fail_after(after, Failure::Power);
+        }
+        let mut recovered = self.try_to_recover(id);
+        if recovered.is_err() && self.hosts[&id].disk.has_failed_operation() {
+            self.reach("quorum-loss recovery interrupted");
+            self.hosts[&id].disk.cut_power(&mut self.random);
+            recovered = self.try_to_recover(id);
+        }
+        self.hosts[&id].disk.survive_kill();
+        match recovered {
+            Ok(cluster) => {
+                self.cluster = cluster;
+                // Recovery has rewritten the membership on disk.
+                self.hosts[&id].durable.forget();
+            }
+            Err(error) => self.violate("recovery", format!("replica {id}: {error}")),
+        }
+    }
+
+    fn try_to_recover(&mut self, id: u64) -> Result<u64, String> {
+        let around = RecoveryEnv {
+            disk: Arc::new(self.hosts[&id].disk.clone()),
+            wall: self.now,
+            random: self.random.next(),
+        };
+        let recovery = Recovery::accept_data_loss();
+        let recovered = recover_group_in(around, Path::new("replica"), &recovery);
+        recovered
+            .map(|recovered| recovered.cluster)
+            .map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,172 @@
+//! Determines the current leader and members, and whether the cluster has settled.
+
+use std::fmt::Debug;
+
+use little_raft::cluster::ReplicaId;
+use little_raft::error::StopReason;
+use little_raft::raw::RawStateMachine;
+use little_raft::status::State;
+use little_raft_core::Config;
+
+use super::any_replica::AnyReplica;
+use super::lost_data::DataLoss;
+use super::world::{SimEvent, World};
+use crate::clock::MILLI;
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    /// Returns the leader with the highest term, unless one of its members has a later term.
+    /// Non-members are ignored: a forged message may have raised their term, and they are not
+    /// notified if their addition was lost.
+    pub(super) fn leader(&self) -> Option<u64> {
+        let running = self.hosts.values().filter_map(|replica| replica.running.as_ref());
+        // Replicas left over from before a quorum-loss recovery may have higher terms.
+        let ours = running.filter(|replica| replica.raft().config().cluster == self.cluster);
+        let ours: Vec<_> = ours.map(AnyReplica::raft).collect();
+        let leaders = ours.iter().filter(|replica| replica.state() == State::Leader);
+        let newest = leaders.max_by_key(|replica| replica.term())?;
+        // The leader ignores a member whose data directory was wiped, regardless of its term.
+        let is_member = |config: &Config| {
+            let member = newest.membership().member(config.id);
+            member.is_some_and(|member| member.may_be(config.directory_id))
+        };
+        let mut members = ours.iter().filter(|replica| is_member(replica.config()));
+        let is_deposed = members.any(|replica| replica.term() > newest.term());
+        (!is_deposed).then_some(newest.config().id.0)
+    }
+
+    /// Returns whether this replica considers itself the leader.
+    pub(super) fn claims_leadership(&self, id: u64) -> bool {
+        let running = self.hosts[&id].running.as_ref();
+        running.is_some_and(|running| running.progress().state == State::Leader)
+    }
+
+    /// Returns whether this replica considers itself the leader although a newer leader has a
+    /// higher commit index.
+    pub(super) fn is_replaced(&self, id: u64) -> bool {
+        let running = self.hosts[&id].running.as_ref();
+        let is_behind = running.is_some_and(|replica| replica.raft().committed() < self.checks.committed());
+        is_behind && self.claims_leadership(id) && self.leader().is_some_and(|newest| newest != id)
+    }
+
+    /// Returns the current leader's committed members, or an empty list if there is no leader.
+    pub(super) fn members(&self) -> Vec<u64> {
+        let leader = self
+            .leader()
+            .and_then(|id| self.hosts[&id].running.as_ref());
+        let settled = leader.and_then(|leader| leader.raft().settled_membership());
+        let members = settled.map(|settled| settled.members.iter());
+        members.into_iter().flatten().map(|member| member.id.0).collect()
+    }
+
+    pub(super) fn members_running(&self) -> impl Iterator<Item = &AnyReplica<M>> {
+        let members = self.members();
+        let hosts = self.hosts.iter();
+        let hosts = hosts.filter(move |(id, _)| members.contains(id));
+        hosts.filter_map(|(_, seat)| seat.running.as_ref())
+    }
+
+    /// Stops non-members, as an operator would, because a replica is not notified if its addition
+    /// was lost.
+    pub(super) fn stop_unknown_peers(&mut self) {
+        let members = self.members();
+        if members.is_empty() || !self.is_unchanging() {
+            return;
+        }
+        let mut to_start = Vec::new();
+        for (id, seat) in &mut self.hosts {
+            let is_joining = self.data_loss == Some(DataLoss::Replaced(*id));
+            if !members.contains(id) && !is_joining {
+                seat.running = None;
+                seat.is_gone = true;
+            }
+            // The replica was added again before it processed its removal. Restart it, as the error
+            // message advises.
+            let was_removed = seat.last_error == StopReason::Removed.to_string();
+            if members.contains(id) && seat.is_gone && was_removed {
+                seat.is_gone = false;
+                to_start.push(*id);
+            }
+        }
+        for id in to_start {
+            self.at(MILLI, SimEvent::Start(id));
+        }
+    }
+
+    /// Checks that all members have the same state.
+    pub(super) fn check_digests(&self) {
+        let digests: Vec<_> = self.members_running().filter_map(AnyReplica::digest).collect();
+        if digests.iter().any(|digest| *digest != digests[0]) {
+            let text = format!("all members applied the same entries, but their digests differ: {digests:x?}");
+            self.violate("state machine safety", text);
+        }
+    }
+
+    /// Returns a voter with a higher priority than the leader's.
+    fn preferred(&self) -> Option<ReplicaId> {
+        let leader = self.hosts[&self.leader()?].running.as_ref()?.raft();
+        let members = leader.membership();
+        let ours = members.member(leader.config().id)?.priority;
+        let mut others = members.members.iter();
+        let better = others.find(|member| member.priority > ours && members.may_lead(member.id));
+        better.map(|member| member.id)
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.unsettled().is_empty()
+    }
+
+    pub(super) fn unsettled(&self) -> String {
+        if let Some(DataLoss::Lost(id) | DataLoss::Replaced(id)) = self.data_loss {
+            return format!("replica {id} has not been removed or promoted yet");
+        }
+        if let Some(DataLoss::Damaged(id, _) | DataLoss::Stateless(id, _) | DataLoss::Healing(id)) =
+            self.data_loss
+        {
+            return format!("replica {id} has not been repaired");
+        }
+        if !self.clients.open.is_empty() || !self.changes.is_empty() {
+            let (operations, changes) = (self.clients.open.len(), self.changes.len());
+            return format!("{operations} operations and {changes} membership changes are still pending");
+        }
+        if !self.joins.is_empty() {
+            return "a new replica is still waiting to join".into();
+        }
+        if let Some(id) = self.misplaced() {
+            return format!("the address of replica {id} has not been updated");
+        }
+        if !self.handovers.is_empty() {
+            return "a leadership transfer is still pending".into();
+        }
+        let is_down = |id: &u64| self.hosts[id].running.is_none();
+        if let Some(id) = self.members().into_iter().find(is_down) {
+            return format!("replica {id} is not running");
+        }
+        let all: Vec<_> = self
+            .members_running()
+            .map(|replica| (replica.progress(), replica.applied()))
+            .collect();
+        let Some((leader, _)) = all
+            .iter()
+            .find(|(progress, _)| progress.state == State::Leader)
+        else {
+            return "there is no leader".into();
+        };
+        let is_witness = |id| self.hosts[&id].setup.is_witness;
+        if self.leader().is_some_and(is_witness) {
+            return "a witness has not transferred leadership yet".into();
+        }
+        if let Some(id) = self.preferred() {
+            return format!("replica {id} has a higher priority than the leader");
+        }
+        let (last, term) = (leader.last, leader.term);
+        let lags = all
+            .iter()
+            .find(|(progress, applied)| *applied != last || progress.term != term);
+        match lags {
+            Some((progress, applied)) => {
+                format!("a replica has applied only {applied} of {last} entries: {progress:?}")
+            }
+            None => String::new(),
+        }
+    }
+}

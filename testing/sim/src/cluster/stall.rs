@@ -1,0 +1,69 @@
+//! Stalled replicas, whose process is paused or whose disk hangs. Their events are deferred.
+
+use std::fmt::Debug;
+use std::mem;
+
+use little_raft::raw::RawStateMachine;
+
+use super::replica::Part;
+use super::world::{SimEvent, World};
+use crate::clock::MILLI;
+
+/// The reason why a replica is stalled, and its deferred events.
+#[derive(Default)]
+pub(super) struct Stall {
+    pub(super) is_paused: bool,
+    pub(super) disk_hangs: bool,
+    waiting: Vec<SimEvent>,
+}
+
+impl Stall {
+    fn holds_up(&self, due: &SimEvent) -> bool {
+        let needs_disk = match due {
+            SimEvent::Run(_, _, part) => !matches!(part, Part::Core | Part::Sender),
+            SimEvent::Stop(..) => true,
+            _ => false,
+        };
+        self.is_paused || self.disk_hangs && needs_disk
+    }
+}
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    pub(super) fn standstill(&mut self, id: u64) -> &mut Stall {
+        &mut self.hosts.get_mut(&id).expect("replica should exist").standstill
+    }
+
+    /// Returns the event if it can run now, and defers it otherwise.
+    pub(super) fn unless_held_up(&mut self, due: SimEvent) -> Option<SimEvent> {
+        let id = match &due {
+            SimEvent::Run(id, ..) | SimEvent::Wake(id, _) | SimEvent::Stop(id, _) => *id,
+            SimEvent::Unreachable(id, _) => *id,
+            SimEvent::Arrive(message) => message.to.0,
+            _ => return Some(due),
+        };
+        let Some(seat) = self.hosts.get_mut(&id) else {
+            return Some(due);
+        };
+        if !seat.standstill.holds_up(&due) {
+            return Some(due);
+        }
+        seat.standstill.waiting.push(due);
+        None
+    }
+
+    /// Resumes a stalled replica. Deferred events run in random order, because in production they
+    /// are handled by different threads.
+    pub(super) fn go_on(&mut self, id: u64) {
+        let Some(seat) = self.hosts.get_mut(&id) else {
+            return;
+        };
+        let standstill = mem::take(&mut seat.standstill);
+        if standstill.is_paused {
+            self.checks.goes_on(id, self.now);
+        }
+        for due in standstill.waiting {
+            let after = self.random.below(2 * MILLI);
+            self.at(after, due);
+        }
+    }
+}
