@@ -49,10 +49,11 @@ impl TestCluster {
     /// that a killed member's port is closed.
     pub async fn start(product: &Product, fault: Fault, parent: &Path) -> Self {
         let has_relays = fault == Fault::CutOff;
-        let group = [(); 3].map(|()| match has_relays {
-            true => Addresses::behind_relay(),
-            false => Addresses::free(),
-        });
+        let group = [(); 3].map(|()| if has_relays {
+Addresses::behind_relay()
+} else {
+Addresses::free()
+});
         let servers = group.map(|own| Server::start(product, own, &group, parent));
         let mut relays = Relays::default();
         if has_relays {

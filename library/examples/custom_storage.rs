@@ -166,10 +166,11 @@ impl LogReader for RedbStorage {
             return Err(StorageError::Compacted("the entries have been compacted".into()));
         }
         let entries = self.read_entries(first, last, bytes_max)?;
-        match entries.is_empty() {
-            true => Err(StorageError::fatal(format!("entry {first} is missing"))),
-            false => Ok(entries),
-        }
+        if entries.is_empty() {
+Err(StorageError::fatal(format!("entry {first} is missing")))
+} else {
+Ok(entries)
+}
     }
 }
 

@@ -86,13 +86,14 @@ fn check_room(listener: &TcpListener) -> io::Result<()> {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let reserve = RESERVE.min(files / 2);
     let next = listener.as_fd().try_clone_to_owned();
-    match next.is_ok_and(|next| (next.as_raw_fd() as u64) < files - reserve) {
-        true => Ok(()),
-        false => Err(io::Error::other(format!(
+    if next.is_ok_and(|next| (next.as_raw_fd() as u64) < files - reserve) {
+Ok(())
+} else {
+Err(io::Error::other(format!(
             "open file limit reached (limit: {files}, reserved for the replica: {reserve}); raise \
              it with `ulimit -n`, or with `LimitNOFILE` in the systemd unit"
-        ))),
-    }
+        )))
+}
 }
 
 fn keep_alive(stream: &TcpStream) {

@@ -116,16 +116,17 @@ impl RestoreOptions {
     fn print_next_steps(&self, moment: &str, timeline: TimelineId) {
         println!("restored replica {} to {moment}", self.id);
         if self.timeline.is_none() && self.members.len() > 1 {
-            match self.access.read_only {
-                true => println!(
+            if self.access.read_only {
+println!(
                     "Restore the other replicas with --read-only and the same point in time. Each \
                      must print the cluster ID {timeline}."
-                ),
-                false => println!(
+                )
+} else {
+println!(
                     "Restore the other replicas with --timeline {timeline} instead of a point in \
                      time."
-                ),
-            }
+                )
+}
         }
         println!("Start it with `serve` and the same --id, --members and --data-dir.");
     }

@@ -24,14 +24,15 @@ pub struct StagingDir {
 
 /// Fails if the data directory contains an incomplete restore.
 pub fn refuse(data_dir: &Path) -> Result<(), String> {
-    match data_dir.join(FOLDER).exists() {
-        true => Err(format!(
+    if data_dir.join(FOLDER).exists() {
+Err(format!(
             "the restore into {} is incomplete; if it is no longer running, empty the directory \
              and restore again",
             data_dir.display()
-        )),
-        false => Ok(()),
-    }
+        ))
+} else {
+Ok(())
+}
 }
 
 /// Checks that a restore may use this data directory, without changing it.

@@ -66,12 +66,13 @@ impl WebOptions {
         };
         // Some WebSocket libraries send the server's own address as the origin.
         let is_own = is_fixed(name) && origin.strip_prefix("http://") == Some(&*host);
-        match is_own || contains(&self.allow_origin, &origin) {
-            true => Ok(()),
-            false => Err(format!(
+        if is_own || contains(&self.allow_origin, &origin) {
+Ok(())
+} else {
+Err(format!(
                 "origin {origin:?} is not allowed; add it with --allow-origin"
-            )),
-        }
+            ))
+}
     }
 }
 

@@ -98,10 +98,11 @@ pub async fn read(
         return Err(io::Error::other("client sent HTTP or TLS"));
     }
     if line.pop() != Some(b'\n') {
-        return match line.len() + 1 == LINE_BYTES_MAX as usize {
-            true => Ok(skip_line(input).await?.then_some(Err(Malformed::BadFormat))),
-            false => Ok(None),
-        };
+        return if line.len() + 1 == LINE_BYTES_MAX as usize {
+Ok(skip_line(input).await?.then_some(Err(Malformed::BadFormat)))
+} else {
+Ok(None)
+};
     }
     if line.last() == Some(&b'\r') {
         line.pop();

@@ -16,10 +16,11 @@ const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
 fn ask(jobs: &Program, request: &str) -> String {
     eventually(|| {
         let answer = jobs.exchange(&format!("{request}\r\nquit\r\n"));
-        match answer.contains("INTERNAL_ERROR") {
-            true => Err(answer),
-            false => Ok(answer),
-        }
+        if answer.contains("INTERNAL_ERROR") {
+Err(answer)
+} else {
+Ok(answer)
+}
     })
 }
 

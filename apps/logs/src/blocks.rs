@@ -151,13 +151,12 @@ impl OpenFile {
         read.map_err(|error| self.of.unreadable(&error))?;
         let checksums = &self.of.checksums[(start / block) as usize..];
         let mut blocks = bytes.chunks(BLOCK_BYTES).zip(checksums);
-        match blocks.all(|(block, checksum)| crc32c::crc32c(block) == *checksum) {
-            true => {
-                let part = (part.start - start) as usize..(part.end - start) as usize;
+        if blocks.all(|(block, checksum)| crc32c::crc32c(block) == *checksum) {
+let part = (part.start - start) as usize..(part.end - start) as usize;
                 Ok(Bytes::from(bytes).slice(part))
-            }
-            false => Err(damaged()),
-        }
+} else {
+Err(damaged())
+}
     }
 }
 

@@ -59,10 +59,11 @@ impl Expr {
     /// # Errors
     /// If the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
-        match text.trim_start().starts_with('{') {
-            true => Query::parse(text).map(Self::Lines),
-            false => Metric::parse(text).map(Self::Numbers),
-        }
+        if text.trim_start().starts_with('{') {
+Query::parse(text).map(Self::Lines)
+} else {
+Metric::parse(text).map(Self::Numbers)
+}
     }
 }
 
@@ -185,10 +186,11 @@ impl Stage {
         ]);
         if let Some((is_negated, is_regex)) = operator {
             let value = rest.string()?;
-            let pattern = match is_regex {
-                true => Pattern::regex(&value)?,
-                false => Pattern::Text(value),
-            };
+            let pattern = if is_regex {
+Pattern::regex(&value)?
+} else {
+Pattern::Text(value)
+};
             let matcher = Matcher {
                 is_negated,
                 pattern,
@@ -247,11 +249,12 @@ impl Matcher {
         ]);
         let (is_negated, is_regex) = operator.ok_or_else(|| rest.expected("=, !=, =~ or !~"))?;
         let value = rest.string()?;
-        let pattern = match is_regex {
-            // The whole value must match.
-            true => Pattern::regex(&format!("^(?:{value})$"))?,
-            false => Pattern::Text(value),
-        };
+        let pattern = if is_regex {
+// The whole value must match.
+Pattern::regex(&format!("^(?:{value})$"))?
+} else {
+Pattern::Text(value)
+};
         let matcher = Self {
             is_negated,
             pattern,

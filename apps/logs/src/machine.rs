@@ -177,10 +177,11 @@ impl DurableStateMachine for Machine {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         if self.logs.has_new_chunk() {
             let Self { logs, files, .. } = self;
-            logs.set_contents(|number, chunk| match chunk.is_new() {
-                true => files.write(number, &chunk.to_bytes()?),
-                false => Ok(chunk.content.clone()),
-            })?;
+            logs.set_contents(|number, chunk| if chunk.is_new() {
+files.write(number, &chunk.to_bytes()?)
+} else {
+Ok(chunk.content.clone())
+})?;
         }
         let is_due = upto.index >= self.saved.0.index + SAVE_EVERY
             || self.files.unsaved() >= SAVE_EVERY_CHUNKS
@@ -228,8 +229,9 @@ fn read(from: &mut dyn Read) -> io::Result<Vec<u8>> {
     let length = u64::from_le_bytes(length);
     let mut bytes = Vec::new();
     from.take(length).read_to_end(&mut bytes)?;
-    match bytes.len() as u64 == length {
-        true => Ok(bytes),
-        false => Err(io::ErrorKind::UnexpectedEof.into()),
-    }
+    if bytes.len() as u64 == length {
+Ok(bytes)
+} else {
+Err(io::ErrorKind::UnexpectedEof.into())
+}
 }

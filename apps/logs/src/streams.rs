@@ -25,10 +25,11 @@ impl Encoding {
     pub fn of(headers: &HeaderMap) -> Self {
         let flags = headers.get(FLAGS).and_then(|flags| flags.to_str().ok());
         let mut flags = flags.unwrap_or_default().split(',');
-        match flags.any(|flag| flag.trim() == APART) {
-            true => Self::Apart,
-            false => Self::Together,
-        }
+        if flags.any(|flag| flag.trim() == APART) {
+Self::Apart
+} else {
+Self::Together
+}
     }
 
     /// Returns the `encodingFlags` of the response.

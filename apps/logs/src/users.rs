@@ -57,10 +57,11 @@ impl Users {
                 users.first = login;
             }
         }
-        match users.hashes.is_empty() {
-            true => Err("no users found; expected one NAME:PASSWORD per line".to_owned()),
-            false => Ok(users),
-        }
+        if users.hashes.is_empty() {
+Err("no users found; expected one NAME:PASSWORD per line".to_owned())
+} else {
+Ok(users)
+}
     }
 
     /// Returns the `Authorization` header of the first user.

@@ -180,10 +180,11 @@ impl WallClock {
         let is_certain = !exact.is_empty() && uncertain.is_empty();
         // A time that one jump skipped is still unique if the clock was later set back and passed
         // through it.
-        let mut all = match exact.is_empty() && uncertain.is_empty() {
-            true => skipped,
-            false => [exact, uncertain].concat(),
-        };
+        let mut all = if exact.is_empty() && uncertain.is_empty() {
+skipped
+} else {
+[exact, uncertain].concat()
+};
         all.sort();
         all.dedup_by(|later, earlier| *later - *earlier < STEP / 2);
         match all[..] {

@@ -64,9 +64,10 @@ impl ChainEnd {
 
     /// Returns the latest time that can be restored from the segments up to this one.
     pub fn restorable_until(&self) -> u64 {
-        match self.is_gap() {
-            true => self.name.from,
-            false => self.until,
-        }
+        if self.is_gap() {
+self.name.from
+} else {
+self.until
+}
     }
 }

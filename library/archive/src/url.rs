@@ -164,10 +164,11 @@ fn is_name(text: &str) -> bool {
 fn s3() -> AmazonS3Builder {
     let names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
     let endpoint = names.into_iter().find_map(|name| env::var(name).ok());
-    match endpoint.is_some_and(|url| url.starts_with("http://")) {
-        true => AmazonS3Builder::from_env().with_allow_http(true),
-        false => AmazonS3Builder::from_env(),
-    }
+    if endpoint.is_some_and(|url| url.starts_with("http://")) {
+AmazonS3Builder::from_env().with_allow_http(true)
+} else {
+AmazonS3Builder::from_env()
+}
 }
 
 #[cfg(test)]

@@ -37,13 +37,12 @@ impl Raft {
         if !leads || question.term != self.common.term {
             return;
         }
-        match question.from == self.common.config.id {
-            true => self.common.out.answers.push((question.number, answer)),
-            false => {
-                let answer = Body::Answer(question.number, answer);
+        if question.from == self.common.config.id {
+self.common.out.answers.push((question.number, answer))
+} else {
+let answer = Body::Answer(question.number, answer);
                 self.common.send(question.from, answer);
-            }
-        }
+}
     }
 }
 

@@ -266,13 +266,14 @@ impl Any {
         InstallSnapshot {
             number: self.number(),
             base: self.base(),
-            content: match self.truth() {
-                true => Content::Streamed(self.number()),
-                false => Content::Stored {
+            content: if self.truth() {
+Content::Streamed(self.number())
+} else {
+Content::Stored {
                     length: self.number(),
                     checksum: self.number() as u32,
-                },
-            },
+                }
+},
             offset: self.number(),
             data: self.payload(),
             done: self.truth(),

@@ -18,10 +18,11 @@ const NOW: Now = Now {
 
 /// Returns replica 1 of three, which follows 2 and has entries 1@5 to 3@5.
 fn replica(witness: bool) -> Raft {
-    let member = |id| match id == 1 && witness {
-        true => Member::witness(id, ""),
-        false => Member::voter(id, ""),
-    };
+    let member = |id| if id == 1 && witness {
+Member::witness(id, "")
+} else {
+Member::voter(id, "")
+};
     let initial_members: Vec<Member> = (1..=3).map(member).collect();
     let identity = identity(1, &initial_members);
     let mut config = Config::new(&identity);

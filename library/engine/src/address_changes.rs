@@ -62,10 +62,11 @@ impl AddressChanges {
             return Vec::new();
         };
         let is_alone = members.members.len() == 1;
-        let is_ours = |id: ReplicaId| match raft.state() == State::Leader {
-            true => id != us || is_alone,
-            false => id == leader,
-        };
+        let is_ours = |id: ReplicaId| if raft.state() == State::Leader {
+id != us || is_alone
+} else {
+id == leader
+};
         let is_proven = |found: &Found| found.since.saturating_add(proof(raft)) <= now.monotonic;
         let moved = self.moved(members);
         let moved = moved.filter(|(id, found)| is_ours(*id) && is_proven(found));

@@ -33,10 +33,11 @@ pub fn check_expected(members: &[Member], newcomer: &Member) -> Option<Result<()
              been used, or remove that member first"
         ))
     } else if member.witness != newcomer.witness {
-        let kind = match member.witness {
-            true => "witness",
-            false => "full replica",
-        };
+        let kind = if member.witness {
+"witness"
+} else {
+"full replica"
+};
         Err(format!(
             "member {id} was added as a {kind}; start it as one"
         ))

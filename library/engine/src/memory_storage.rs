@@ -149,10 +149,11 @@ impl LogReader for MemoryStorage {
         if first < begin || last > end {
             let text =
                 format!("entries {first} to {last} are out of range: the log contains {begin} to {end}");
-            return Err(match first < begin {
-                true => StorageError::Compacted(text.into()),
-                false => StorageError::fatal(text),
-            });
+            return Err(if first < begin {
+StorageError::Compacted(text.into())
+} else {
+StorageError::fatal(text)
+});
         }
         Ok(disk.entries.get(first, last, bytes_max).to_vec())
     }

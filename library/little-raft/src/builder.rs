@@ -423,10 +423,11 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Returns the cluster id and the initial members according to the settings.
     fn configured_cluster(&self, storage: &dyn Storage) -> Result<(u64, Vec<Member>), StartError> {
-        Ok(match self.joins {
-            true => (self.cluster_to_join(storage)?, Vec::new()),
-            false => self.cluster_to_bootstrap(storage),
-        })
+        Ok(if self.joins {
+(self.cluster_to_join(storage)?, Vec::new())
+} else {
+self.cluster_to_bootstrap(storage)
+})
     }
 
     /// Returns the id and initial members of the cluster to bootstrap. If the stored identity is
@@ -494,10 +495,11 @@ impl<M: RawStateMachine> Builder<M> {
         let dir = self.chosen_data_dir();
         #[cfg(feature = "wal")]
         {
-            Ok(Box::new(match M::Kind::IS_WITNESS {
-                true => crate::builtin::WalStorage::for_witness(dir),
-                false => crate::builtin::WalStorage::new(dir),
-            }))
+            Ok(Box::new(if M::Kind::IS_WITNESS {
+crate::builtin::WalStorage::for_witness(dir)
+} else {
+crate::builtin::WalStorage::new(dir)
+}))
         }
         #[cfg(not(feature = "wal"))]
         {

@@ -334,10 +334,11 @@ impl<M: RawStateMachine> Replica<M> {
         let (answer, pending) = Answer::new();
         let question = question.into();
         let (bytes, bytes_max) = (question.len(), QUESTION_BYTES_MAX);
-        match bytes > bytes_max {
-            true => answer.send(Err(ReadError::TooLong { bytes, bytes_max })),
-            false => self.runtime().input(EngineInput::Ask(question, answer)),
-        }
+        if bytes > bytes_max {
+answer.send(Err(ReadError::TooLong { bytes, bytes_max }))
+} else {
+self.runtime().input(EngineInput::Ask(question, answer))
+}
         pending
     }
 

@@ -69,12 +69,13 @@ fn serve<M: RawStateMachine>(
                 let response = (codec.encode)(&response).map_err(|error| {
                     Failure::NoReply(format!("cannot encode the response: {error}"))
                 })?;
-                match response.len() > bytes_max {
-                    true => Err(Failure::NoReply(
+                if response.len() > bytes_max {
+Err(Failure::NoReply(
                         "the response is too large to send".into(),
-                    )),
-                    false => Ok(response),
-                }
+                    ))
+} else {
+Ok(response)
+}
             })
         }
         Request::Ask(question) => {
@@ -131,12 +132,13 @@ fn check_directory(
     directory_ids: &[u64],
 ) -> Result<u64, Failure> {
     let bound_to = members.member(id).and_then(|member| member.directory_id);
-    match bound_to.is_some_and(|bound| directory_ids.contains(&bound)) {
-        true => Ok(members.version),
-        false => Err(Failure::Refused(format!(
+    if bound_to.is_some_and(|bound| directory_ids.contains(&bound)) {
+Ok(members.version)
+} else {
+Err(Failure::Refused(format!(
             "the cluster has no replica {id} with this data directory"
-        ))),
-    }
+        )))
+}
 }
 
 /// Returns the next snapshot chunk. Only members may download, which bounds the number of

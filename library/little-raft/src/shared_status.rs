@@ -418,10 +418,11 @@ impl SharedStatus {
     }
 
     fn since(&self, contact: u64) -> Duration {
-        match contact > self.began {
-            true => Duration::from_nanos(clock::monotonic().saturating_sub(contact)),
-            false => Duration::MAX,
-        }
+        if contact > self.began {
+Duration::from_nanos(clock::monotonic().saturating_sub(contact))
+} else {
+Duration::MAX
+}
     }
 
     /// Publishes the reason why the runtime has ended, or the repair that follows. Only the first

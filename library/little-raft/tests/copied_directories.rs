@@ -21,10 +21,11 @@ fn copy(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).expect("directory should be readable") {
         let entry = entry.expect("directory should be readable");
         let (from, to) = (entry.path(), to.join(entry.file_name()));
-        match from.is_dir() {
-            true => copy(&from, &to),
-            false => drop(fs::copy(&from, &to).expect("temp dir should be writable")),
-        }
+        if from.is_dir() {
+copy(&from, &to)
+} else {
+drop(fs::copy(&from, &to).expect("temp dir should be writable"))
+}
     }
 }
 

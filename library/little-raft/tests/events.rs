@@ -242,10 +242,11 @@ impl Storage for FillableStorage {
         Storage::open(&mut self.0, bootstrap)
     }
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
-        match self.1.load(Ordering::SeqCst) {
-            true => Err(StorageError::no_space("not a byte is left")),
-            false => self.0.append(writes),
-        }
+        if self.1.load(Ordering::SeqCst) {
+Err(StorageError::no_space("not a byte is left"))
+} else {
+self.0.append(writes)
+}
     }
     fn reader(&self) -> Arc<dyn LogReader> {
         self.0.reader()

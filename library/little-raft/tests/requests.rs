@@ -266,10 +266,11 @@ fn error_kind_decides_whether_the_outcome_is_unknown() {
     let fail_with = |kind: ErrorKind| {
         let link = intercept(
             hub.link(0),
-            move |link, address, request, timeout| match request.ends_with(b"query") {
-                true => Err(kind.into()),
-                false => link.request(address, request, timeout),
-            },
+            move |link, address, request, timeout| if request.ends_with(b"query") {
+Err(kind.into())
+} else {
+link.request(address, request, timeout)
+},
         );
         let client = Client::<Counter>::with_cluster(["one"], link);
         // This also selects the replica, so that no probe runs under the short timeout.

@@ -70,10 +70,11 @@ impl Tally {
         );
         assert!(dir.is_dir());
         let file = dir.join("tally");
-        let bytes = match file.exists() {
-            true => fs::read(&file)?,
-            false => vec![0; 24],
-        };
+        let bytes = if file.exists() {
+fs::read(&file)?
+} else {
+vec![0; 24]
+};
         let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("8 bytes"));
         let position = Position {
             term: number(8),

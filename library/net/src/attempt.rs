@@ -99,10 +99,11 @@ impl Attempt {
 
     /// Returns the event after which [`advance`](Self::advance) can go on.
     pub(crate) fn awaits(&self) -> (BorrowedFd<'_>, PollFlags) {
-        let flags = match self.is_connected() {
-            true => PollFlags::IN,
-            false => PollFlags::OUT,
-        };
+        let flags = if self.is_connected() {
+PollFlags::IN
+} else {
+PollFlags::OUT
+};
         (self.dialed.stream.as_fd(), flags)
     }
 }

@@ -123,10 +123,11 @@ impl Handshake {
 
     fn begin_to_read(&self) {
         let mut progress = lock(&self.progress);
-        let time = match progress.is_answered {
-            true => self.round_trip,
-            false => FIRST_BYTES,
-        };
+        let time = if progress.is_answered {
+self.round_trip
+} else {
+FIRST_BYTES
+};
         progress.is_reading = true;
         progress.late_at = progress
             .late_at

@@ -97,10 +97,11 @@ struct Verifier<V: ?Sized> {
 
 impl<V: ?Sized> Verifier<V> {
     fn check_condition(&self, certificate: &[u8]) -> Result<(), Error> {
-        match self.condition.as_ref().is_none_or(|it| it(certificate)) {
-            true => Ok(()),
-            false => Err(CertificateError::ApplicationVerificationFailure.into()),
-        }
+        if self.condition.as_ref().is_none_or(|it| it(certificate)) {
+Ok(())
+} else {
+Err(CertificateError::ApplicationVerificationFailure.into())
+}
     }
 }
 

@@ -205,13 +205,14 @@ pub fn recover_group_in(
     }
     let own = found.own()?;
     if found.is_alone() {
-        return match found.log.is_recovered() {
-            true => Ok(found.recovered(own)),
-            false => Err(RecoverError::Alone {
+        return if found.log.is_recovered() {
+Ok(found.recovered(own))
+} else {
+Err(RecoverError::Alone {
                 replica: own.id,
                 dir: found.dir,
-            }),
-        };
+            })
+};
     }
     found.check_machine(recovery)?;
     found.rewrite(own, recovery)

@@ -138,10 +138,11 @@ pub enum OpenError {
 }
 
 fn remedy(refused: &io::Error) -> &'static str {
-    match crate::disk::is_out_of_files(refused) {
-        true => "raise the limit on open files (`ulimit -n`)",
-        false => "check the disk",
-    }
+    if crate::disk::is_out_of_files(refused) {
+"raise the limit on open files (`ulimit -n`)"
+} else {
+"check the disk"
+}
 }
 
 impl OpenError {

@@ -275,13 +275,14 @@ impl Shared {
         let failed = |path: &Path, error| PrepareError::Failed(path.to_path_buf(), error);
         let is_new = number > listed.last;
         let synced = self.disk.sync_dir(&self.dir);
-        synced.map_err(|error| match is_new && is_out_of_files(&error) {
-            // Nothing was synced and the manifest does not list the new segment yet, so a later
+        synced.map_err(|error| if is_new && is_out_of_files(&error) {
+// Nothing was synced and the manifest does not list the new segment yet, so a later
             // call can retry. Replacing a smaller spare with the same number cannot be retried,
             // because the rename has removed the listed file.
-            true => PrepareError::Full,
-            false => failed(&self.dir, error),
-        })?;
+PrepareError::Full
+} else {
+failed(&self.dir, error)
+})?;
         let change = upkeep.manifest.change(SegmentList {
             last: number,
             last_bytes: bytes,

@@ -50,10 +50,11 @@ impl SmallFile {
 
     /// Returns the content if the checksum and the format version match.
     pub(crate) fn content(self, path: &Path) -> Result<Bytes, OpenError> {
-        match self.version == FORMAT_VERSION && self.is_valid {
-            true => Ok(self.content),
-            false => Err(Damage::new(path, 0, "checksum mismatch").into()),
-        }
+        if self.version == FORMAT_VERSION && self.is_valid {
+Ok(self.content)
+} else {
+Err(Damage::new(path, 0, "checksum mismatch").into())
+}
     }
 }
 

@@ -110,10 +110,11 @@ pub fn same_origin_only(answers: Router, own: SocketAddr) -> Router {
 }
 
 async fn refuse_others(State(own): State<SocketAddr>, request: Request, next: Next) -> Response {
-    match is_own(own, request.headers()) {
-        true => next.run(request).await,
-        false => (StatusCode::FORBIDDEN, "requests from other hosts or origins are not allowed\n").into_response(),
-    }
+    if is_own(own, request.headers()) {
+next.run(request).await
+} else {
+(StatusCode::FORBIDDEN, "requests from other hosts or origins are not allowed\n").into_response()
+}
 }
 
 fn is_own(own: SocketAddr, headers: &HeaderMap) -> bool {

@@ -402,12 +402,11 @@ impl Config {
             data_dir,
             healing: args.healing.options(),
             scrub_interval: args.healing.scrub_interval(),
-            archive: match args.witness {
-                true => None,
-                false => {
-                    (args.archive.open()).map_err(|error| ConfigError::Archive(error.to_string()))?
-                }
-            },
+            archive: if args.witness {
+None
+} else {
+(args.archive.open()).map_err(|error| ConfigError::Archive(error.to_string()))?
+},
             waits_for_all: args.healing.wait_for_all_initial_members,
             token: args.member.initial_cluster_token.clone(),
             certificates_in_use: certificates_in_use::of(&client_ports, of_peers),

@@ -91,10 +91,11 @@ impl Node {
     /// Fails like [`propose`](Self::propose), and also if the caller lacks permission.
     pub async fn propose_for(&self, caller: Caller, command: Kind) -> Result<Answer, Status> {
         let may_nest = matches!(command, Kind::Txn(_));
-        let patience = match frees_space(&command) {
-            true => ROOM_TIMEOUT,
-            false => Duration::ZERO,
-        };
+        let patience = if frees_space(&command) {
+ROOM_TIMEOUT
+} else {
+Duration::ZERO
+};
         // An anonymous caller is omitted from the log entry.
         let caller = Some(caller).filter(|caller| !caller.user.is_empty());
         let command = encode_for(caller, command);
@@ -122,10 +123,11 @@ impl Node {
         let applied = applied.map_err(not_proposed)?;
         self.views.answered(begun.elapsed());
         let applied = applied.map_err(refused)?;
-        match applied.is_long() {
-            true => offload(|| applied.answer()).await,
-            false => applied.answer().map_err(refused),
-        }
+        if applied.is_long() {
+offload(|| applied.answer()).await
+} else {
+applied.answer().map_err(refused)
+}
     }
 
     /// Proposes a command that takes effect only in `term`.

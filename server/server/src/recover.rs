@@ -132,14 +132,16 @@ fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {
     } = survivor;
     let snapshot = survivor.snapshot.map(place);
     let snapshot = snapshot.unwrap_or_else(|| "none".into());
-    let torn = match survivor.is_torn {
-        true => ", followed by a torn write that was never acknowledged",
-        false => "",
-    };
-    let unfinished = match survivor.is_unfinished {
-        true => "  recovery:   interrupted by a crash; it completes on the next start\n",
-        false => "",
-    };
+    let torn = if survivor.is_torn {
+", followed by a torn write that was never acknowledged"
+} else {
+""
+};
+    let unfinished = if survivor.is_unfinished {
+"  recovery:   interrupted by a crash; it completes on the next start\n"
+} else {
+""
+};
     let members = survivor.membership.members.iter();
     let members: Vec<String> = members.map(|entry| member(entry, survivor)).collect();
     format!(

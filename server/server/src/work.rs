@@ -55,10 +55,11 @@ impl Work {
         is_long: bool,
         read: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Status> {
-        match is_long {
-            true => self.long_reads.run(origin, read).await?.map_err(refused),
-            false => offload(read).await,
-        }
+        if is_long {
+self.long_reads.run(origin, read).await?.map_err(refused)
+} else {
+offload(read).await
+}
     }
 
     /// Runs `decode` for a large request of `bytes` bytes.

@@ -147,10 +147,11 @@ fn change(u: &mut Unstructured<'_>) -> Result<Change> {
 fn content(u: &mut Unstructured<'_>, kind: EntryKind, proposed: bool) -> Result<Bytes> {
     match kind {
         EntryKind::Noop => Ok(Bytes::new()),
-        EntryKind::Membership if u.ratio(3, 4)? => Ok(match proposed {
-            true => list(u, change)?.to_bytes(),
-            false => membership(u)?.to_bytes(),
-        }),
+        EntryKind::Membership if u.ratio(3, 4)? => Ok(if proposed {
+list(u, change)?.to_bytes()
+} else {
+membership(u)?.to_bytes()
+}),
         _ => payload(u),
     }
 }
@@ -170,10 +171,11 @@ fn kind(u: &mut Unstructured<'_>) -> Result<EntryKind> {
 
 /// Returns a checksum for the payload, usually the correct one.
 fn checksum(u: &mut Unstructured<'_>, payload: &Bytes) -> Result<u32> {
-    match u.ratio(9, 10)? {
-        true => Ok(crc32c::crc32c(payload)),
-        false => u.arbitrary(),
-    }
+    if u.ratio(9, 10)? {
+Ok(crc32c::crc32c(payload))
+} else {
+u.arbitrary()
+}
 }
 
 pub fn entry(u: &mut Unstructured<'_>) -> Result<Entry> {
@@ -283,13 +285,14 @@ fn piece(u: &mut Unstructured<'_>) -> Result<InstallSnapshot> {
 }
 
 fn snapshot_content(u: &mut Unstructured<'_>) -> Result<Content> {
-    Ok(match u.arbitrary()? {
-        true => Content::Streamed(number(u)?),
-        false => Content::Stored {
+    Ok(if u.arbitrary()? {
+Content::Streamed(number(u)?)
+} else {
+Content::Stored {
             length: number(u)?,
             checksum: u.arbitrary()?,
-        },
-    })
+        }
+})
 }
 
 fn snapshot_outcome(u: &mut Unstructured<'_>) -> Result<SnapshotOutcome> {

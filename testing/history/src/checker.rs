@@ -56,10 +56,11 @@ pub fn check_each(history: Vec<Operation>) -> Result<(), Vec<Violation>> {
         .into_values()
         .filter_map(|of_key| check(of_key).err());
     let violations: Vec<Violation> = violations.map(|violation| *violation).collect();
-    match violations.is_empty() {
-        true => Ok(()),
-        false => Err(violations),
-    }
+    if violations.is_empty() {
+Ok(())
+} else {
+Err(violations)
+}
 }
 
 #[derive(Clone, Copy)]

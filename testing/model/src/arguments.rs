@@ -73,10 +73,11 @@ impl Arguments {
     }
 
     fn bounds_of(&self, setting: Setting) -> Vec<Bounds> {
-        match self.quick {
-            true => setting.small(),
-            false => setting.large(),
-        }
+        if self.quick {
+setting.small()
+} else {
+setting.large()
+}
     }
 
     fn narrowed(&self, bounds: Bounds) -> Bounds {

@@ -39,10 +39,11 @@ impl Disk {
     /// Compacts the log up to `base`. The entries after it are kept only if the log contains the base's entry.
     fn begin_at(&mut self, base: &SnapshotMeta) {
         let dropped = base.position.index - self.base.position.index;
-        match self.holds(base.position) {
-            true => drop(self.entries.drain(..dropped as usize)),
-            false => self.entries.clear(),
-        }
+        if self.holds(base.position) {
+drop(self.entries.drain(..dropped as usize))
+} else {
+self.entries.clear()
+}
         self.base = base.clone();
     }
 

@@ -60,10 +60,11 @@ impl Arguments {
     /// order.
     pub(crate) fn jobs(&self) -> usize {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        match self.trace {
-            true => 1,
-            false => self.jobs.unwrap_or(cores).max(1),
-        }
+        if self.trace {
+1
+} else {
+self.jobs.unwrap_or(cores).max(1)
+}
     }
 
     pub(crate) fn range(&self) -> Range<u64> {

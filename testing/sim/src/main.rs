@@ -27,10 +27,11 @@ fn main() -> ExitCode {
         records.clone_from(&report.records);
         print::report(report, &arguments);
         let has_failed = report.violation.is_some() && !arguments.keep_going;
-        match has_failed || arguments.is_over(began.elapsed()) {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        }
+        if has_failed || arguments.is_over(began.elapsed()) {
+ControlFlow::Break(())
+} else {
+ControlFlow::Continue(())
+}
     };
     let options = arguments.options();
     let run = |seed| simulation(&options).run(seed);

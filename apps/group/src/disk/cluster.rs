@@ -29,10 +29,11 @@ pub(super) type Reports = HashMap<ReplicaId, Instant>;
 impl DiskSpace {
     /// Answers another replica's query. Call this from [`RawStateMachine::answer`].
     pub fn answer(&self, question: &Question) -> Bytes {
-        match question.question == FULL {
-            true => self.reports().insert(question.from, Instant::now()),
-            false => self.reports().remove(&question.from),
-        };
+        if question.question == FULL {
+self.reports().insert(question.from, Instant::now())
+} else {
+self.reports().remove(&question.from)
+};
         encode(self.0.is_cluster_full.load(Relaxed))
     }
 

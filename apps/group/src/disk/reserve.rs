@@ -59,10 +59,11 @@ impl Reserve {
         let mut options = File::options();
         options.write(true).create(true).truncate(false);
         let file = options.mode(0o600).open(&self.path)?;
-        match bytes > file.metadata()?.len() {
-            true => allocate(&file, bytes),
-            false => file.set_len(bytes),
-        }
+        if bytes > file.metadata()?.len() {
+allocate(&file, bytes)
+} else {
+file.set_len(bytes)
+}
     }
 }
 
@@ -70,20 +71,22 @@ impl Usage {
     /// Returns whether the disk has no room for new data in addition to a complete reserve.
     pub(super) fn is_full(self, was_full: bool) -> bool {
         // Two thresholds keep the result from flapping.
-        let margin = match was_full {
-            true => FREE_BYTES_TARGET,
-            false => FREE_BYTES_MIN,
-        };
+        let margin = if was_full {
+FREE_BYTES_TARGET
+} else {
+FREE_BYTES_MIN
+};
         self.free < FREE_BYTES_MIN || self.free + self.reserved < self.complete + margin
     }
 
     /// Returns the size that the reserve should have in a running replica.
     pub(super) fn target(self) -> u64 {
         let available = (self.free + self.reserved).saturating_sub(FREE_BYTES_TARGET);
-        match available >= self.complete || self.free < FREE_BYTES_MIN {
-            true => available.min(self.complete).max(self.minimum()),
-            false => self.reserved,
-        }
+        if available >= self.complete || self.free < FREE_BYTES_MIN {
+available.min(self.complete).max(self.minimum())
+} else {
+self.reserved
+}
     }
 
     /// Returns the size below which a running replica does not shrink the reserve.

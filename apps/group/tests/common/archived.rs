@@ -115,10 +115,11 @@ impl Archived {
 fn outcome(command: &mut Command) -> Result<String, String> {
     let output = command.output().expect("process should start");
     let text = |bytes| String::from_utf8(bytes).expect("output should be UTF-8");
-    match output.status.success() {
-        true => Ok(text(output.stdout)),
-        false => Err(text(output.stderr)),
-    }
+    if output.status.success() {
+Ok(text(output.stdout))
+} else {
+Err(text(output.stderr))
+}
 }
 
 /// Returns the current time in the format of `--at`.

@@ -49,10 +49,11 @@ impl<'a> Cursor<'a> {
     /// # Errors
     /// If it does not come next.
     pub fn expect(&mut self, text: &'static str) -> Result<(), QueryError> {
-        match self.skip(text) {
-            true => Ok(()),
-            false => Err(self.expected(text)),
-        }
+        if self.skip(text) {
+Ok(())
+} else {
+Err(self.expected(text))
+}
     }
 
     /// Parses a range such as `[5m]`.

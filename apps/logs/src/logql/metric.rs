@@ -131,10 +131,11 @@ impl Grouping {
     /// Returns the grouping key for a line's stream labels and metadata.
     pub fn of_line(&self, line: &Line) -> Labels {
         let labels = self.of(&line.labels);
-        match line.record.metadata.is_empty() {
-            true => labels,
-            false => labels.with(self.of(&line.record.metadata)),
-        }
+        if line.record.metadata.is_empty() {
+labels
+} else {
+labels.with(self.of(&line.record.metadata))
+}
     }
 }
 

@@ -114,10 +114,11 @@ impl Logs {
         let mut parts: Vec<_> = parts
             .filter(|part| part.first < times.end && part.last >= times.start)
             .collect();
-        match is_backward {
-            true => parts.sort_by_key(|part| Reverse(part.last)),
-            false => parts.sort_by_key(|part| part.first),
-        }
+        if is_backward {
+parts.sort_by_key(|part| Reverse(part.last))
+} else {
+parts.sort_by_key(|part| part.first)
+}
         parts
     }
 
@@ -140,10 +141,11 @@ impl Logs {
         let (mut found, mut rest, mut at_once) = (Vec::<Line>::new(), &parts[..], 1);
         while let Some(part) = rest.first() {
             let last = found.last().filter(|_| found.len() >= limit);
-            let is_complete = last.is_some_and(|last| match is_backward {
-                true => part.last < last.record.time,
-                false => part.first > last.record.time,
-            });
+            let is_complete = last.is_some_and(|last| if is_backward {
+part.last < last.record.time
+} else {
+part.first > last.record.time
+});
             if is_complete || limit == 0 || is_canceled() {
                 break;
             }
@@ -161,10 +163,11 @@ impl Logs {
             // ramps up.
             (rest, at_once) = (later, AT_ONCE_MAX.min(2 * at_once));
         }
-        match is_canceled() {
-            true => Err(SelectError::Canceled),
-            false => Ok(found),
-        }
+        if is_canceled() {
+Err(SelectError::Canceled)
+} else {
+Ok(found)
+}
     }
 
     /// Returns the labels of all streams that have lines.
@@ -214,10 +217,11 @@ impl Part<'_> {
             Source::Chunk(chunk) if chunk.has_no_metadata(is_needed) => chunk,
             _ => return Ok(None),
         };
-        match are_alike(self.first, self.last) {
-            true => Ok(Some(chunk.first_times(&self.wanted))),
-            false => chunk.read_times(&self.times, &self.wanted).map(Some),
-        }
+        if are_alike(self.first, self.last) {
+Ok(Some(chunk.first_times(&self.wanted)))
+} else {
+chunk.read_times(&self.times, &self.wanted).map(Some)
+}
     }
 
     /// Returns the wanted lines in unspecified order.

@@ -43,10 +43,11 @@ impl Budget {
     fn spend(&mut self, bytes: usize) -> Result<(), HttpError> {
         self.0 += bytes;
         let reason = "lines are too large with their attributes expanded; send smaller batches";
-        match self.0 <= BYTES_MAX {
-            true => Ok(()),
-            false => Err(HttpError::too_large(reason)),
-        }
+        if self.0 <= BYTES_MAX {
+Ok(())
+} else {
+Err(HttpError::too_large(reason))
+}
     }
 }
 
@@ -169,8 +170,9 @@ fn number(number: impl Into<u64>) -> String {
 
 /// Formats a trace or span ID. All zeros means unset in OTLP, and yields an empty string.
 fn id(id: &[u8]) -> String {
-    match id.iter().all(|byte| *byte == 0) {
-        true => String::new(),
-        false => hex::encode(id),
-    }
+    if id.iter().all(|byte| *byte == 0) {
+String::new()
+} else {
+hex::encode(id)
+}
 }

@@ -163,10 +163,11 @@ impl Database {
         }
         let file = OpenFile::open(Arc::clone(stored))?;
         let found = file.stamp();
-        match found == expected || found.index > expected.index {
-            true => Ok(file),
-            false => Err(is_behind()),
-        }
+        if found == expected || found.index > expected.index {
+Ok(file)
+} else {
+Err(is_behind())
+}
     }
 
     /// Closes the database, unless it is in use or was used since the last attempt. Returns whether

@@ -40,10 +40,11 @@ impl Gate {
     /// # Errors
     /// If it is closed.
     pub fn check(&self) -> Result<(), PagesError> {
-        match self.is_closed.load(Ordering::SeqCst) {
-            true => Err(PagesError::Closed),
-            false => Ok(()),
-        }
+        if self.is_closed.load(Ordering::SeqCst) {
+Err(PagesError::Closed)
+} else {
+Ok(())
+}
     }
 
     /// Stops issuing permits, permanently.

@@ -57,10 +57,11 @@ impl NewFile {
             checksum = checksum.wrapping_add(page.hash());
             new.write(&page)?;
         }
-        match checksum == new.stamp.checksum {
-            true => Ok(new),
-            false => Err(io::Error::other("checksum mismatch in the received database")),
-        }
+        if checksum == new.stamp.checksum {
+Ok(new)
+} else {
+Err(io::Error::other("checksum mismatch in the received database"))
+}
     }
 
     /// Writes one page.

@@ -55,10 +55,11 @@ pub async fn cursor(
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     let unreadable = |error| Failure::invalid(format!("invalid request body: {error}"));
     // `libsql_hrana` borrows base64 strings from the input, which fails if they contain escapes.
-    let retry = |error| match body.contains(&b'\\') {
-        true => serde_json::from_slice(&unescape_base64(body)),
-        false => Err(error),
-    };
+    let retry = |error| if body.contains(&b'\\') {
+serde_json::from_slice(&unescape_base64(body))
+} else {
+Err(error)
+};
     serde_json::from_slice(body)
         .or_else(retry)
         .map_err(unreadable)

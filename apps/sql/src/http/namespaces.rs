@@ -196,10 +196,11 @@ fn dispatch(service: &Service, action: Action, origin: Origin) -> Result<(), Fai
 }
 
 fn config(body: &[u8]) -> Result<Config, Failure> {
-    match body.is_empty() {
-        true => Ok(Config::default()),
-        false => parse(body),
-    }
+    if body.is_empty() {
+Ok(Config::default())
+} else {
+parse(body)
+}
 }
 
 fn settings(api: &Api, config: Config) -> Result<NewSettings, Failure> {

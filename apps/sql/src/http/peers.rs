@@ -98,10 +98,11 @@ impl Peers {
         self.client
             .request(request)
             .await
-            .map_err(|error| match error.is_connect() {
-                true => PeerError::Refused,
-                false => PeerError::Lost(error.to_string()),
-            })
+            .map_err(|error| if error.is_connect() {
+PeerError::Refused
+} else {
+PeerError::Lost(error.to_string())
+})
     }
 
     /// Fetches an internal endpoint. The path includes the cluster ID, so that a replica of another
@@ -121,9 +122,10 @@ impl Peers {
             .headers_mut()
             .extend(self.token.clone().map(|token| (AUTHORIZATION, token)));
         let answer = self.send(from, request).await?;
-        match answer.status().is_success() {
-            true => Ok(Body::new(answer.into_body())),
-            false => Err(PeerError::Lost(format!("unexpected status {}", answer.status()))),
-        }
+        if answer.status().is_success() {
+Ok(Body::new(answer.into_body()))
+} else {
+Err(PeerError::Lost(format!("unexpected status {}", answer.status())))
+}
     }
 }

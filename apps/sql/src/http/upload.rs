@@ -72,10 +72,11 @@ pub fn replace(
             let begun = Instant::now();
             while service.catch_up().is_err() && begun.elapsed() < TIMEOUT {}
             let record = service.record(database);
-            match record.is_ok_and(|current| current.stamp.checksum == checksum) {
-                true => Ok(()),
-                false => Err(failure),
-            }
+            if record.is_ok_and(|current| current.stamp.checksum == checksum) {
+Ok(())
+} else {
+Err(failure)
+}
         }
         result => result,
     }
@@ -115,10 +116,11 @@ fn open(path: &Path, caller: Caller) -> rusqlite::Result<Connection> {
     // innocuous ones there.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
     connection.authorizer(Some(|context: AuthContext<'_>| {
-        match is_refused_call(&context) {
-            true => Authorization::Deny,
-            false => Authorization::Allow,
-        }
+        if is_refused_call(&context) {
+Authorization::Deny
+} else {
+Authorization::Allow
+}
     }))?;
     connection.progress_handler(STEPS, Some(move || caller.strong_count() == 0))?;
     Ok(connection)

@@ -83,19 +83,21 @@ impl Restorable for Machine {
                 checked => checked?,
             }
         }
-        match damage.is_empty() {
-            true => Ok(()),
-            false => Err(io::Error::new(InvalidData, damage.join(", and "))),
-        }
+        if damage.is_empty() {
+Ok(())
+} else {
+Err(io::Error::new(InvalidData, damage.join(", and ")))
+}
     }
 }
 
 impl From<ReplayError> for Failure {
     fn from(error: ReplayError) -> Self {
-        match error.is_target_unavailable() {
-            true => Self::new("MOMENT_NOT_FOUND", error.to_string()),
-            false => Self::new("ARCHIVE_FAILED", error.to_string()),
-        }
+        if error.is_target_unavailable() {
+Self::new("MOMENT_NOT_FOUND", error.to_string())
+} else {
+Self::new("ARCHIVE_FAILED", error.to_string())
+}
     }
 }
 
@@ -117,10 +119,11 @@ fn check(machine: &Machine, name: &str, record: &Record) -> io::Result<()> {
 fn view(machine: &Machine, name: &str, record: &Record) -> Result<View, PagesError> {
     let database = machine.shared.databases.get_or_add(record.id, name);
     let view = View::open(database.open_verified()?)?;
-    match view.stamp == record.stamp {
-        true => Ok(view),
-        false => Err(PagesError::damaged("the file is ahead of the catalog")),
-    }
+    if view.stamp == record.stamp {
+Ok(view)
+} else {
+Err(PagesError::damaged("the file is ahead of the catalog"))
+}
 }
 
 fn copy(view: &View, file: &NamedTempFile) -> io::Result<()> {

@@ -29,10 +29,11 @@ impl Factory {
         if let Some(previous) = previous {
             previous.databases.close();
         }
-        let mut machine = Machine::open(directory).map_err(|error| match error.is_damage() {
-            true => StorageError::Damaged(error.to_string().into()),
-            false => io::Error::from(error).into(),
-        })?;
+        let mut machine = Machine::open(directory).map_err(|error| if error.is_damage() {
+StorageError::Damaged(error.to_string().into())
+} else {
+io::Error::from(error).into()
+})?;
         machine.local = Arc::clone(&self.local);
         machine.shared.databases.start_maintenance()?;
         self.current.send_replace(Some(Arc::clone(&machine.shared)));

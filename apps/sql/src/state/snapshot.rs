@@ -52,10 +52,11 @@ impl Head {
         let length = u64::from_le_bytes(length);
         from.take(length).read_to_end(&mut bytes)?;
         let head: Self = postcard::from_bytes(&bytes).map_err(io::Error::other)?;
-        match head.catalog.databases.keys().all(|name| is_name(name)) {
-            true => Ok(head),
-            false => Err(io::Error::other("invalid database name in snapshot")),
-        }
+        if head.catalog.databases.keys().all(|name| is_name(name)) {
+Ok(head)
+} else {
+Err(io::Error::other("invalid database name in snapshot"))
+}
     }
 
     fn to_bytes(&self) -> Vec<u8> {
@@ -146,9 +147,10 @@ impl Receiver {
             _ => return Err(io::Error::other("snapshot is corrupt")),
         }
         // This replica may have lost files since it reported its inventory.
-        match is_enough(database.index(), record) {
-            true => Ok(()),
-            false => Err(io::Error::other(format!("database {} is missing from the snapshot", database.name))),
-        }
+        if is_enough(database.index(), record) {
+Ok(())
+} else {
+Err(io::Error::other(format!("database {} is missing from the snapshot", database.name)))
+}
     }
 }

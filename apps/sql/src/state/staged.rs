@@ -147,8 +147,9 @@ fn page(record: &[u8]) -> Result<Page, PagesError> {
     let (hash, content) = rest.split_at(8);
     let number = u32::from_le_bytes(number.try_into().expect("slice should have four bytes"));
     let page = Page::new(number, content.to_vec());
-    match page.hash().to_le_bytes() == hash {
-        true => Ok(page),
-        false => Err(PagesError::damaged("staged pages are corrupt")),
-    }
+    if page.hash().to_le_bytes() == hash {
+Ok(page)
+} else {
+Err(PagesError::damaged("staged pages are corrupt"))
+}
 }

@@ -108,12 +108,11 @@ fn prove_that_changes_are_listed(
 ) -> Result<(), PagesError> {
     limit(connection, u32::MAX - 1)?;
     connection.execute_batch("CREATE TABLE little_raft_never_committed (x)")?;
-    match listed(connection, frames)?.is_empty() {
-        true => {
-            let text = "cannot determine which pages have changed; nothing was committed, and this \
+    if listed(connection, frames)?.is_empty() {
+let text = "cannot determine which pages have changed; nothing was committed, and this \
                  replica must be restarted";
             Err(io::Error::other(text).into())
-        }
-        false => Ok(()),
-    }
+} else {
+Ok(())
+}
 }

@@ -427,10 +427,11 @@ impl Watch {
 
     fn authorize(&mut self, context: AuthContext<'_>) -> Authorization {
         if !self.is_client || self.refuses_all {
-            return match self.refuses_all || is_refused_call(&context) {
-                true => Authorization::Deny,
-                false => Authorization::Allow,
-            };
+            return if self.refuses_all || is_refused_call(&context) {
+Authorization::Deny
+} else {
+Authorization::Allow
+};
         }
         let seen = &mut self.seen;
         let is_direct = context.accessor.is_none();

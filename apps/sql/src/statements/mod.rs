@@ -87,10 +87,11 @@ impl ClientQueues {
     /// # Errors
     /// If too many backups of this database are running.
     pub fn start_backup(&self, is_operator: bool) -> Result<OwnedSemaphorePermit, Failure> {
-        let backups = match is_operator {
-            true => &self.operator_backups,
-            false => &self.backups,
-        };
+        let backups = if is_operator {
+&self.operator_backups
+} else {
+&self.backups
+};
         Arc::clone(backups).try_acquire_owned().map_err(|_| {
             let text = format!("too many concurrent backups of this database (limit: {BACKUPS}); retry later");
             Failure::new("SQLITE_BUSY", text)

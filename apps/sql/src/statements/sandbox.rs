@@ -111,10 +111,11 @@ pub fn refusal(context: &AuthContext<'_>) -> Option<String> {
         AuthAction::Pragma {
             pragma_name,
             pragma_value,
-        } => match is_allowed_pragma(pragma_name, pragma_value) {
-            true => return None,
-            false => format!("PRAGMA {}", pragma_name.to_ascii_lowercase()),
-        },
+        } => if is_allowed_pragma(pragma_name, pragma_value) {
+return None
+} else {
+format!("PRAGMA {}", pragma_name.to_ascii_lowercase())
+},
         AuthAction::AlterTable { .. }
         | AuthAction::Analyze { .. }
         | AuthAction::CreateIndex { .. }

@@ -285,10 +285,11 @@ impl Session {
         run: &mut dyn FnMut() -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let Some(transaction) = &mut self.transaction else {
-            return match writes {
-                true => self.write_alone(connection, run),
-                false => run(),
-            };
+            return if writes {
+self.write_alone(connection, run)
+} else {
+run()
+};
         };
         if writes && transaction.is_read_only {
             let text = "cannot write in a READONLY transaction";

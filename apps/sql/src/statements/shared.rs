@@ -75,10 +75,11 @@ impl SharedTransaction<'_> {
     pub fn run(self, call: &Call) -> Result<Answer, Exit> {
         // An interrupt rolls back every call in the group, so a disconnect interrupts only a call
         // that runs alone.
-        let (caller, time) = match self.is_alone {
-            true => (Some(call.caller.clone()), self.statement_max),
-            false => (None, self.statement_max.min(BUDGET)),
-        };
+        let (caller, time) = if self.is_alone {
+(Some(call.caller.clone()), self.statement_max)
+} else {
+(None, self.statement_max.min(BUDGET))
+};
         self.watched.work_for(caller, time);
         let mut guest = GroupMember {
             shared: self,
@@ -167,10 +168,11 @@ impl GroupMember<'_> {
             self.leave(Exit::Session);
         } else if !self.in_transaction {
             // `OR FAIL` keeps the rows before the failing one.
-            match failure.is_none_or(|failure| failure.is_constraint) {
-                true => self.commit(),
-                false => self.roll_back(),
-            }
+            if failure.is_none_or(|failure| failure.is_constraint) {
+self.commit()
+} else {
+self.roll_back()
+}
         }
     }
 

@@ -53,10 +53,11 @@ fn encode(value: &Value) -> String {
 
 /// Returns the response as text, so that the test does not depend on a JSON parser.
 fn execute(database: &Database, endpoint: &str, statement: &str) -> String {
-    let body = match endpoint.ends_with("cursor") {
-        true => format!(r#"{{"batch":{{"steps":[{{"stmt":{statement}}}]}}}}"#),
-        false => format!(r#"{{"requests":[{{"type":"execute","stmt":{statement}}}]}}"#),
-    };
+    let body = if endpoint.ends_with("cursor") {
+format!(r#"{{"batch":{{"steps":[{{"stmt":{statement}}}]}}}}"#)
+} else {
+format!(r#"{{"requests":[{{"type":"execute","stmt":{statement}}}]}}"#)
+};
     let (status, response) = database.send("POST", endpoint, body);
     let response = String::from_utf8(response.into()).unwrap();
     assert!(status == 200 && !response.contains("error"), "{response}");
@@ -67,10 +68,11 @@ fn insert_statement(values: &[Value], is_named: bool) -> String {
     let (mut rows, mut args) = (Vec::new(), Vec::new());
     for (index, value) in values.iter().map(encode).enumerate() {
         rows.push(format!("(:p{index})"));
-        args.push(match is_named {
-            true => format!(r#"{{"name":"p{index}","value":{value}}}"#),
-            false => value,
-        });
+        args.push(if is_named {
+format!(r#"{{"name":"p{index}","value":{value}}}"#)
+} else {
+value
+});
     }
     let field = if is_named { "named_args" } else { "args" };
     let (rows, args) = (rows.join(","), args.join(","));

@@ -166,10 +166,11 @@ impl Writer {
         let ending = self.run_group(&file, &client, &turn, &mut group);
         roll_back(&lock(&client.connection));
         // If the state machine has taken the turn, any statement may have been interrupted.
-        let ending = match turn.end_writing() {
-            true => ending?,
-            false => Ending::Failed(Failure::outdated()),
-        };
+        let ending = if turn.end_writing() {
+ending?
+} else {
+Ending::Failed(Failure::outdated())
+};
         file.pool.put(client, Role::Writer);
         self.reroute(group.left);
         self.end(&file, ending, group.stayed);
@@ -258,10 +259,11 @@ impl Writer {
         // Without an entry, nothing proves that the calls saw the latest state, so a read barrier
         // is needed.
         self.service.catch_up()?;
-        match self.service.record(&self.database)?.stamp.index <= base {
-            true => Ok(()),
-            false => Err(PagesError::Outdated.into()),
-        }
+        if self.service.record(&self.database)?.stamp.index <= base {
+Ok(())
+} else {
+Err(PagesError::Outdated.into())
+}
     }
 
     fn answer(&self, calls: Vec<(Waiting, Answer)>, outcome: &Result<(), Failure>) {

@@ -138,10 +138,11 @@ impl Archive {
     /// Returns an error that explains why no timeline contains the target.
     fn target_not_found<M>(&self, all: &[Candidate], wanted: &RecoveryTarget<M>) -> ArchiveError {
         let in_cluster_time = matches!(wanted, RecoveryTarget::ClusterTime(_));
-        let shown = |of: &Candidate, time| match in_cluster_time {
-            true => system_time(time),
-            false => of.clock.at(time),
-        };
+        let shown = |of: &Candidate, time| if in_cluster_time {
+system_time(time)
+} else {
+of.clock.at(time)
+};
         let spans = all.iter().filter_map(|candidate| {
             let first = candidate.snapshots.first()?.time;
             Some((shown(candidate, first), shown(candidate, candidate.end.until)))

@@ -106,10 +106,11 @@ impl<M: RawStateMachine> PastState<M> {
                     members,
                     first: member.replica(),
                 };
-                match self.bucket.is_read_only {
-                    true => self.bucket.derive_branch(&origin, revision, headroom),
-                    false => self.bucket.create_timeline(Some(origin), revision, headroom),
-                }
+                if self.bucket.is_read_only {
+self.bucket.derive_branch(&origin, revision, headroom)
+} else {
+self.bucket.create_timeline(Some(origin), revision, headroom)
+}
             }
         }
     }

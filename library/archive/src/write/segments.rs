@@ -36,13 +36,12 @@ impl<M: RawStateMachine> Job<M> {
     /// Writes the first segment of a timeline, after checking that the store supports conditional
     /// writes.
     pub(super) fn begin(&self, timeline: &Timeline) -> Result<ChainEnd> {
-        match self.bucket.create(&timeline.path(), timeline)? {
-            true => Err(ArchiveError::Unconditional(self.bucket.url.to_string())),
-            false => {
-                let clock = ClockSample::in_sync(cluster_time(&self.replica));
+        if self.bucket.create(&timeline.path(), timeline)? {
+Err(ArchiveError::Unconditional(self.bucket.url.to_string()))
+} else {
+let clock = ClockSample::in_sync(cluster_time(&self.replica));
                 self.mark_gap(timeline, SegmentName::BEGIN, clock)
-            }
-        }
+}
     }
 
     /// Writes an empty segment, which indicates that the chain resumes at the current applied
@@ -101,13 +100,13 @@ impl<M: RawStateMachine> Job<M> {
     }
 
     pub(super) fn create(&self, timeline: &Timeline, segment: Segment) -> Result<ChainEnd> {
-        match self
+        if self
             .bucket
-            .create(&segment.end.name.path(timeline.id), &segment)?
-        {
-            true => Ok(segment.end),
-            false => Err(ArchiveError::Interrupted("another writer created the segment first")),
-        }
+            .create(&segment.end.name.path(timeline.id), &segment)? {
+Ok(segment.end)
+} else {
+Err(ArchiveError::Interrupted("another writer created the segment first"))
+}
     }
 
     pub(super) fn read_revision(&self) -> Result<u64> {

@@ -117,9 +117,10 @@ impl<M: RawStateMachine> Job<M> {
     pub(super) fn directories(&self) -> Result<Vec<u64>> {
         let members = self.replica.status().members;
         let ids: Vec<u64> = members.iter().filter_map(|member| member.directory_id).collect();
-        match ids.is_empty() {
-            true => Err(ArchiveError::Interrupted("no member is bound to a data directory yet")),
-            false => Ok(ids),
-        }
+        if ids.is_empty() {
+Err(ArchiveError::Interrupted("no member is bound to a data directory yet"))
+} else {
+Ok(ids)
+}
     }
 }

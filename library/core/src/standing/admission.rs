@@ -95,10 +95,11 @@ impl Common {
     pub(crate) fn bound_in(&self) -> u64 {
         let membership = self.log.membership();
         let is_successor = self.config.has_joined || self.replaced_in.is_some();
-        match is_successor && self.is_bound_by(membership) {
-            true => membership.version,
-            false => 0,
-        }
+        if is_successor && self.is_bound_by(membership) {
+membership.version
+} else {
+0
+}
     }
 
     pub(crate) fn is_bound_by(&self, membership: &Membership) -> bool {

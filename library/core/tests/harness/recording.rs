@@ -79,10 +79,11 @@ fn play(path: &Path, active: Option<&str>, before: Option<Recording>) -> Option<
 fn film<'a>(lines: impl Iterator<Item = &'a str>, has_bug: bool, begins: f64) -> Vec<Frame> {
     let mut world = World::default();
     world.skips_safety_checks = has_bug;
-    let (ours, others) = match has_bug {
-        true => ("bug: ", "rule: "),
-        false => ("rule: ", "bug: "),
-    };
+    let (ours, others) = if has_bug {
+("bug: ", "rule: ")
+} else {
+("rule: ", "bug: ")
+};
     for line in lines.filter(|line| !line.starts_with(others)) {
         let line = line.strip_prefix(ours).unwrap_or(line);
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));

@@ -19,10 +19,11 @@ pub fn positions(positions: impl Iterator<Item = Position>) -> String {
             _ => runs.push((position, position)),
         }
     }
-    let parts = runs.iter().map(|(first, last)| match first == last {
-        true => first.to_string(),
-        false => format!("{first}-{last}"),
-    });
+    let parts = runs.iter().map(|(first, last)| if first == last {
+first.to_string()
+} else {
+format!("{first}-{last}")
+});
     parts.collect::<Vec<_>>().join(",")
 }
 
@@ -76,10 +77,11 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
             format!("{kind} {granted}, term {term}")
         }
         Body::AppendEntries(append) => {
-            let entries = match append.entries.is_empty() {
-                true => "(empty)".into(),
-                false => entries(&append.entries),
-            };
+            let entries = if append.entries.is_empty() {
+"(empty)".into()
+} else {
+entries(&append.entries)
+};
             let compact_to = match append.compact_to {
                 0 => String::new(),
                 index => format!(", compact to {index}"),

@@ -219,10 +219,11 @@ impl World {
             self.say_detail(format!("{id} fetches {first}-{last} for {to}"));
             let machine = self.machine(id);
             if !machine.is_disk_hung {
-                let entries = match machine.is_log_unreadable {
-                    true => Vec::new(),
-                    false => machine.disk_after_writes().read(first, last),
-                };
+                let entries = if machine.is_log_unreadable {
+Vec::new()
+} else {
+machine.disk_after_writes().read(first, last)
+};
                 inputs.push(Input::Fetched(to, entries));
             }
         }

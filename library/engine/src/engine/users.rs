@@ -156,13 +156,14 @@ impl<M: RawStateMachine> Engine<M> {
             return;
         };
         for request in mem::take(&mut self.transfers) {
-            match request.to.map_or(leader != us, |to| to == leader) {
-                true => self
+            if request.to.map_or(leader != us, |to| to == leader) {
+self
                     .outputs
                     .ended
-                    .add(move || request.answer.send(Ok(leader))),
-                false => self.transfers.push(request),
-            }
+                    .add(move || request.answer.send(Ok(leader)))
+} else {
+self.transfers.push(request)
+}
         }
     }
 
@@ -201,18 +202,19 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     fn end(&mut self, is_removed: bool, is_repairing: bool) -> Completions {
-        let (propose, read, members) = match is_repairing {
-            true => (
+        let (propose, read, members) = if is_repairing {
+(
                 ProposeError::Repairing,
                 ReadError::Repairing,
                 MembersError::Repairing,
-            ),
-            false => (
+            )
+} else {
+(
                 ProposeError::Stopped,
                 ReadError::Stopped,
                 MembersError::Stopped,
-            ),
-        };
+            )
+};
         let mut ended = mem::take(&mut self.outputs.ended);
         self.proposals.stop(&propose, &mut ended);
         self.reads.stop(&read, &mut ended);

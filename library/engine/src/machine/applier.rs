@@ -198,10 +198,11 @@ impl<M: RawStateMachine> Applier<M> {
         snapshots: Arc<dyn SnapshotFiles>,
         newest: Option<SnapshotMeta>,
     ) -> Self {
-        let (newest, received) = match state.is_durable() {
-            true => (None, newest.map(|base| base.position.index)),
-            false => (newest, None),
-        };
+        let (newest, received) = if state.is_durable() {
+(None, newest.map(|base| base.position.index))
+} else {
+(newest, None)
+};
         let mut applier = Self {
             covered: newest.as_ref().map_or(0, |base| base.position.index),
             newest,
@@ -385,12 +386,13 @@ impl<M: RawStateMachine> Applier<M> {
     /// Reads at least one entry of `first..=last`, starting at `first`.
     pub fn stored(&self, first: u64, last: u64) -> Result<Vec<LogEntry>, StorageError> {
         let entries = self.reader.entries(first, last, READ_BYTES_MAX)?;
-        match entries.is_empty() {
-            true => Err(StorageError::fatal(
+        if entries.is_empty() {
+Err(StorageError::fatal(
                 "the log returned no entries for a non-empty range",
-            )),
-            false => Ok(entries),
-        }
+            ))
+} else {
+Ok(entries)
+}
     }
 
     /// Reads applied entries of `first..=last`, starting at `first`. The result may be empty.
@@ -528,10 +530,11 @@ impl<M: RawStateMachine> Applier<M> {
     fn install(&mut self, base: &SnapshotMeta) -> Result<Applied, StopReason> {
         let open = || self.snapshots.open(base.position);
         self.state.install(base, open)?;
-        match self.state.is_durable() {
-            true => self.received = Some(base.position.index),
-            false => self.newest = Some(base.clone()),
-        }
+        if self.state.is_durable() {
+self.received = Some(base.position.index)
+} else {
+self.newest = Some(base.clone())
+}
         self.plan_next();
         self.show();
         (self.since_count, self.since_bytes) = (0, 0);

@@ -317,12 +317,13 @@ impl<M: RawStateMachine> Replicated<M> {
             }
             DigestCommand::Report(by, report) => {
                 let voters = &self.at.membership;
-                match self.digests.has_differed(by, report, voters) {
-                    true => Err(StopReason::Diverged {
+                if self.digests.has_differed(by, report, voters) {
+Err(StopReason::Diverged {
                         index: report.index,
-                    }),
-                    false => Ok(()),
-                }
+                    })
+} else {
+Ok(())
+}
             }
         }
     }
@@ -407,10 +408,11 @@ fn unreadable(what: &str, position: Position) -> StopReason {
 
 /// Returns the stop reason for an error from `apply` or `commit`.
 fn write_failed(error: io::Error) -> StopReason {
-    match is_not_corruption(&error) {
-        true => machine_failed(error),
-        false => StopReason::DamagedState(error.to_string().into()),
-    }
+    if is_not_corruption(&error) {
+machine_failed(error)
+} else {
+StopReason::DamagedState(error.to_string().into())
+}
 }
 
 fn machine_failed(error: io::Error) -> StopReason {

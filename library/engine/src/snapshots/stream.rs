@@ -85,10 +85,11 @@ pub fn read_with<T>(
 pub fn copy_whole(stream: &mut dyn Read, out: &mut dyn Write) -> io::Result<()> {
     let mut out = ChecksumWriter { out, checksum: 0 };
     io::copy(&mut BufReader::with_capacity(COPY_BYTES, stream), &mut out)?;
-    match is_whole(out.checksum) {
-        true => Ok(()),
-        false => Err(invalid(CHECKSUM_DIFFERS)),
-    }
+    if is_whole(out.checksum) {
+Ok(())
+} else {
+Err(invalid(CHECKSUM_DIFFERS))
+}
 }
 
 fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {

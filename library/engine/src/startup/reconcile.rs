@@ -52,10 +52,11 @@ pub fn recover<M: RawStateMachine>(
     }
     let own = own_base(machine, &restored.base)?;
     version::check(own.1.versions.cluster(), M::Kind::version(machine))?;
-    let (at, sessions) = match snapshot_needed(machine, &own.0, opened) {
-        true => restore_newest(machine, opened, files)?.unwrap_or(own),
-        false => own,
-    };
+    let (at, sessions) = if snapshot_needed(machine, &own.0, opened) {
+restore_newest(machine, opened, files)?.unwrap_or(own)
+} else {
+own
+};
     if at.position.index < restored.base.position.index {
         let stored = opened.snapshots.last().map(|snapshot| snapshot.position);
         let (begins, ends) = (

@@ -127,10 +127,11 @@ impl<M: RawStateMachine> Builder<M> {
         if let Some(recorded) = storage.identity()? {
             // An earlier start has rejoined the cluster, which overrides the settings.
             let has_healed = !mark.repairs.is_empty() && recorded.initial_members.is_empty();
-            return match has_healed && recorded.cluster == cluster {
-                true => joins_again,
-                false => self.configured_cluster(storage),
-            };
+            return if has_healed && recorded.cluster == cluster {
+joins_again
+} else {
+self.configured_cluster(storage)
+};
         }
         if !mark.is_healing() {
             mark.begin_repair("its data directory was empty".into(), now(), None);

@@ -89,10 +89,11 @@ impl BlockingClient {
             };
             may_be_done |= matches!(failure, Failure::Unknown(_));
             if !failure.is_transient() || Instant::now() >= end {
-                return Err(match may_be_done {
-                    true => Failure::Unknown(failure.to_string()),
-                    false => failure,
-                });
+                return Err(if may_be_done {
+Failure::Unknown(failure.to_string())
+} else {
+failure
+});
             }
             thread::sleep(PAUSE);
         }

@@ -184,10 +184,11 @@ impl<M: RawStateMachine> Client<M> {
         let (answer, pending) = Answer::new();
         let (client, deadline) = (self.blocking.clone(), after(timeout));
         let job = move || {
-            answer.send(match Instant::now() < deadline {
-                true => operation(&client, deadline),
-                false => Err(ClientError::Unavailable("request timed out in the client's queue".into())),
-            });
+            answer.send(if Instant::now() < deadline {
+operation(&client, deadline)
+} else {
+Err(ClientError::Unavailable("request timed out in the client's queue".into()))
+});
         };
         match self.pool.submit(bytes, Box::new(job)) {
             Ok(()) => pending,

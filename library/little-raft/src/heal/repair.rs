@@ -127,10 +127,11 @@ impl Healing {
 
     fn await_other_state(&self, mark: &Mark, old: &DamagedDirectory) -> Result<(), HealError> {
         let text = format!("none answers that has applied entry {}", old.base.index);
-        self.patiently(mark, || match self.has_other_state(mark, old.base.index) {
-            true => Ok(()),
-            false => Err(HealError::NoState(text.clone())),
-        })
+        self.patiently(mark, || if self.has_other_state(mark, old.base.index) {
+Ok(())
+} else {
+Err(HealError::NoState(text.clone()))
+})
     }
 
     fn ask_for_renewal(&self, mark: &Mark, old: &DamagedDirectory) -> Result<(), HealError> {

@@ -29,14 +29,15 @@ impl Cancellation {
     }
 
     fn check(&self) -> io::Result<()> {
-        match self.is_cancelled() {
-            // `Interrupted` would make `write_all` retry.
-            true => Err(io::Error::new(
+        if self.is_cancelled() {
+// `Interrupted` would make `write_all` retry.
+Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
                 "the replica is stopping",
-            )),
-            false => Ok(()),
-        }
+            ))
+} else {
+Ok(())
+}
     }
 }
 

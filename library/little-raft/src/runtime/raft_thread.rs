@@ -131,10 +131,11 @@ impl<M: RawStateMachine> RaftThread<M> {
         self.runtime.refuse_inputs();
         let is_removed = reason == Some(StopReason::Removed);
         // Complete the requests first, because a worker may still be writing a large snapshot.
-        match self.runtime.status.is_repairing() {
-            true => self.engine.stop_for_repair().wake_all(),
-            false => self.engine.stop(is_removed).wake_all(),
-        }
+        if self.runtime.status.is_repairing() {
+self.engine.stop_for_repair().wake_all()
+} else {
+self.engine.stop(is_removed).wake_all()
+}
         self.runtime.end_workers();
     }
 }

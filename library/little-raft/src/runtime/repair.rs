@@ -58,10 +58,11 @@ impl<M: RawStateMachine> Runtime<M> {
 
 /// Returns the error for a read that an ended runtime cannot serve.
 pub(super) fn closed(status: &SharedStatus) -> ReadError {
-    match status.is_repairing() {
-        true => ReadError::Repairing,
-        false => ReadError::Stopped,
-    }
+    if status.is_repairing() {
+ReadError::Repairing
+} else {
+ReadError::Stopped
+}
 }
 
 /// A reply handle that reports why the runtime has ended if it is dropped without a result.

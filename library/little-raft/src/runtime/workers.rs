@@ -44,10 +44,11 @@ pub(super) fn write_log<M: RawStateMachine>(
             log.maintain()?;
             maintained = Instant::now();
         }
-        let timeout = match is_full {
-            true => RETRY_FULL,
-            false => MAINTENANCE_INTERVAL.saturating_sub(maintained.elapsed()),
-        };
+        let timeout = if is_full {
+RETRY_FULL
+} else {
+MAINTENANCE_INTERVAL.saturating_sub(maintained.elapsed())
+};
         let Some(writes) = runtime.log.take(timeout) else {
             break;
         };

@@ -40,10 +40,11 @@ fn ensure(
     requirement: &'static str,
     found: impl FnOnce() -> String,
 ) -> Result<(), Violation> {
-    match holds {
-        true => Ok(()),
-        false => Err(violation(requirement, found())),
-    }
+    if holds {
+Ok(())
+} else {
+Err(violation(requirement, found()))
+}
 }
 
 fn violation(requirement: &'static str, found: impl ToString) -> Violation {

@@ -271,8 +271,9 @@ fn save(files: &Arc<dyn SnapshotFiles>, index: u64, is_finished: bool) -> Result
     let mut sink = sink.map_err(|error| violation(WHOLE, error))?;
     let written = sink.write_all(text(index).as_bytes());
     written.map_err(|error| violation(WHOLE, error))?;
-    match is_finished {
-        true => sink.finish().map_err(|error| violation(WHOLE, error)),
-        false => Ok(()),
-    }
+    if is_finished {
+sink.finish().map_err(|error| violation(WHOLE, error))
+} else {
+Ok(())
+}
 }

@@ -106,9 +106,10 @@ pub fn split<T>(
             Err(reason) => failed.push(format!("{endpoint}: {reason}")),
         }
     }
-    let all = match failed.is_empty() {
-        true => Ok(()),
-        false => Err(ClientError::Unreachable(failed.join("; "))),
-    };
+    let all = if failed.is_empty() {
+Ok(())
+} else {
+Err(ClientError::Unreachable(failed.join("; ")))
+};
     (answered, all)
 }

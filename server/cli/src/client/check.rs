@@ -114,10 +114,11 @@ pub async fn perf(
     }
     let verdicts = evaluate(&taken?, args.load.limits().0, args.duration);
     printer.verdicts(&verdicts)?;
-    match verdicts.iter().all(|(is_good, _)| *is_good) {
-        true => Ok(()),
-        false => Err(ClientError::TooSlow),
-    }
+    if verdicts.iter().all(|(is_good, _)| *is_good) {
+Ok(())
+} else {
+Err(ClientError::TooSlow)
+}
 }
 
 /// Writes at the target rate, or as fast as the cluster allows, and returns the latency of each

@@ -47,10 +47,11 @@ pub enum Kind {
 impl Endpoints {
     pub fn new(connection: &Connection) -> Result<Self, ClientError> {
         let endpoint = |text: &String| {
-            let url = match text.contains("://") {
-                true => text.clone(),
-                false => format!("{}://{text}", connection.tls.scheme()),
-            };
+            let url = if text.contains("://") {
+text.clone()
+} else {
+format!("{}://{text}", connection.tls.scheme())
+};
             let bad = |error| ClientError::Usage(format!("--endpoints: {text:?}: {error}"));
             let endpoint = Endpoint::from_shared(url).map_err(bad)?;
             let endpoint = endpoint
@@ -111,10 +112,11 @@ impl Endpoints {
             }
         }
         let failures = failures.join("; ");
-        Err(match has_answer {
-            true => ClientError::Unable(failures),
-            false => ClientError::Unreachable(failures),
-        })
+        Err(if has_answer {
+ClientError::Unable(failures)
+} else {
+ClientError::Unreachable(failures)
+})
     }
 
     /// Connects to the first reachable endpoint and returns a reusable channel.
@@ -231,14 +233,15 @@ pub async fn until_answered<T>(
 }
 
 fn text_of(status: &Status) -> String {
-    match is_transport_error(status) {
-        true => format!(
+    if is_transport_error(status) {
+format!(
             "the endpoint is not serving client requests: {}{}",
             innermost(status),
             tls_hint(status)
-        ),
-        false => status.message().to_owned(),
-    }
+        )
+} else {
+status.message().to_owned()
+}
 }
 
 /// Returns the message of the root cause, followed by a hint if there is one. tonic's own message

@@ -157,10 +157,11 @@ fn positive(text: &str) -> Result<Duration, String> {
         return Err("missing unit (for example, 50ms)".into());
     }
     let time = seconds(text)?;
-    match time.is_zero() {
-        true => Err("must be greater than zero".into()),
-        false => Ok(time),
-    }
+    if time.is_zero() {
+Err("must be greater than zero".into())
+} else {
+Ok(time)
+}
 }
 
 fn id(text: &str) -> Result<u64, ClientError> {

@@ -58,18 +58,19 @@ async fn add(
     args: &AddArgs,
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
-    let answer = match args.witness {
-        true => ask!(
+    let answer = if args.witness {
+ask!(
             endpoints,
             Kind::Write,
             WitnessesClient.add(args.witness_request())
-        )?,
-        false => ask!(
+        )?
+} else {
+ask!(
             endpoints,
             Kind::Write,
             ClusterClient.member_add(args.request())
-        )?,
-    };
+        )?
+};
     printer.member_added(&args.name, &answer)
 }
 

@@ -133,10 +133,11 @@ impl ClientError {
 
 /// Returns a hint about TLS if the connection failed, or else an empty string.
 fn tls_hint(status: &tonic::Status) -> &'static str {
-    match endpoints::is_transport_error(status) {
-        true => "; if the server uses TLS, the endpoint must start with https://",
-        false => "",
-    }
+    if endpoints::is_transport_error(status) {
+"; if the server uses TLS, the endpoint must start with https://"
+} else {
+""
+}
 }
 
 const UNKNOWN_OUTCOME_HINT: &str = "; the outcome is unknown; check with `member list`";

@@ -257,10 +257,11 @@ impl Printer {
     pub fn timing(&mut self, answer: &TimingResponse) -> Result<(), ClientError> {
         let of = |nanos: u64| Duration::from_nanos(nanos);
         let (heartbeat, election) = (of(answer.heartbeat_ns), of(answer.election_ns));
-        let whose = match answer.agreed {
-            true => "all replicas",
-            false => "from this replica's flags; no cluster-wide setting",
-        };
+        let whose = if answer.agreed {
+"all replicas"
+} else {
+"from this replica's flags; no cluster-wide setting"
+};
         match self.format {
             OutputFormat::Simple => Ok(writeln!(
                 self.out,
@@ -284,10 +285,11 @@ impl Printer {
             "Member {:16x} added{part} to cluster {cluster:16x}",
             added.id
         )?;
-        let called = |member: &Member| match member.id == added.id {
-            true => name.to_owned(),
-            false => member.name.clone(),
-        };
+        let called = |member: &Member| if member.id == added.id {
+name.to_owned()
+} else {
+member.name.clone()
+};
         let urls = |member: &Member| {
             let named = member
                 .peer_ur_ls
@@ -301,10 +303,11 @@ impl Printer {
         let own = added.peer_ur_ls.join(",");
         writeln!(self.out, "ETCD_INITIAL_ADVERTISE_PEER_URLS={own:?}")?;
         writeln!(self.out, "ETCD_INITIAL_CLUSTER_STATE=\"existing\"")?;
-        match added.is_witness {
-            true => writeln!(self.out, "LITTLE_RAFT_WITNESS=\"true\""),
-            false => Ok(()),
-        }
+        if added.is_witness {
+writeln!(self.out, "LITTLE_RAFT_WITNESS=\"true\"")
+} else {
+Ok(())
+}
     }
 
     /// Prints rows as etcdctl does, with an extra column if any member is a witness.
@@ -422,10 +425,11 @@ impl Printer {
     }
 
     fn line(&mut self, bytes: &[u8]) -> io::Result<()> {
-        match self.hex {
-            true => write!(self.out, "{}", hexadecimal(bytes))?,
-            false => self.out.write_all(bytes)?,
-        }
+        if self.hex {
+write!(self.out, "{}", hexadecimal(bytes))?
+} else {
+self.out.write_all(bytes)?
+}
         self.out.write_all(b"\n")
     }
 }

@@ -20,10 +20,11 @@ pub fn new_password(user: &str) -> Result<String, ClientError> {
         return Err(ClientError::Usage("empty password".into()));
     }
     let again = format!("Type password of {user} again for confirmation: ");
-    match password(&again)? == first {
-        true => Ok(first),
-        false => Err(ClientError::Usage("given passwords are different".into())),
-    }
+    if password(&again)? == first {
+Ok(first)
+} else {
+Err(ClientError::Usage("given passwords are different".into()))
+}
 }
 
 /// Reads a line of standard input.

@@ -88,10 +88,11 @@ pub struct PasswordSource {
 
 impl PasswordSource {
     fn read(self, user: &str) -> Result<String, ClientError> {
-        match self.interactive {
-            true => terminal::new_password(user),
-            false => terminal::line(),
-        }
+        if self.interactive {
+terminal::new_password(user)
+} else {
+terminal::line()
+}
     }
 }
 

@@ -90,10 +90,11 @@ impl Writer {
     /// Enables or disables writes through a replica.
     pub fn set_enabled(&self, which: usize, used: bool) {
         let bit = 1 << which;
-        match used {
-            true => self.shared.used.fetch_or(bit, Ordering::Relaxed),
-            false => self.shared.used.fetch_and(!bit, Ordering::Relaxed),
-        };
+        if used {
+self.shared.used.fetch_or(bit, Ordering::Relaxed)
+} else {
+self.shared.used.fetch_and(!bit, Ordering::Relaxed)
+};
     }
 
     /// Returns a receiver for the acknowledgment time of the first write that started at or after

@@ -64,10 +64,11 @@ impl ClusterState {
             let id = id(member.id);
             let replica = &mut self.replicas.entry(id.clone()).or_default().replica;
             replica.id = id.clone();
-            replica.name = match member.name.is_empty() {
-                true => id,
-                false => member.name.clone(),
-            };
+            replica.name = if member.name.is_empty() {
+id
+} else {
+member.name.clone()
+};
             replica.part = match (member.is_witness, member.is_learner) {
                 (true, _) => Part::Witness,
                 (false, true) => Part::Learner,

@@ -63,13 +63,14 @@ impl Auth for Api {
         if !auth.enabled {
             return Err(refused(AuthRefusal::NotEnabled.into()));
         }
-        match self.log_in(&connection, &auth, &name, password).await? {
-            true => Ok(Response::new(AuthenticateResponse {
+        if self.log_in(&connection, &auth, &name, password).await? {
+Ok(Response::new(AuthenticateResponse {
                 header,
                 token: self.token(&auth, &name).await?,
-            })),
-            false => Err(refused(AuthRefusal::Failed.into())),
-        }
+            }))
+} else {
+Err(refused(AuthRefusal::Failed.into()))
+}
     }
 
     async fn user_add(
@@ -94,10 +95,11 @@ impl Auth for Api {
         let origin = Connection::of(request.extensions()).origin;
         let changed = request.get_mut();
         let password = std::mem::take(&mut changed.password);
-        changed.hashed_password = match password.is_empty() {
-            true => given_hash(&changed.hashed_password)?,
-            false => self.hashed(origin, password).await?,
-        };
+        changed.hashed_password = if password.is_empty() {
+given_hash(&changed.hashed_password)?
+} else {
+self.hashed(origin, password).await?
+};
         let header = self.manage(request, Kind::ChangePassword).await?;
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
     }

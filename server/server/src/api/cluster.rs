@@ -27,10 +27,11 @@ impl Cluster for Api {
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
         let request = self.admit(request)?;
-        let part = match request.is_learner {
-            true => NewMemberRole::Learner,
-            false => NewMemberRole::Voter,
-        };
+        let part = if request.is_learner {
+NewMemberRole::Learner
+} else {
+NewMemberRole::Voter
+};
         let added = self.add(&request.peer_ur_ls, part).await?;
         Ok(Response::new(added))
     }
@@ -213,10 +214,11 @@ fn refuse_used(
         .members
         .iter()
         .filter(|member| Some(member.id) != by_others_than);
-    match others.any(|member| config::is_same(&member.address, address)) {
-        true => Err(status::peer_urls_exist()),
-        false => Ok(()),
-    }
+    if others.any(|member| config::is_same(&member.address, address)) {
+Err(status::peer_urls_exist())
+} else {
+Ok(())
+}
 }
 
 /// Returns whether a member is a learner that will not be promoted automatically.

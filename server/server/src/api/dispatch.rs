@@ -79,10 +79,11 @@ async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> 
     if matches!(dispatcher.content, Content::All | Content::Grpc) && is_grpc(&request) {
         // `*` is not sufficient here, because a browser's client certificate may authenticate a
         // user.
-        return match page.is_none_or(|page| dispatcher.access.origins.names(page)) {
-            true => call(&dispatcher.grpc, request).await,
-            false => foreign_page(),
-        };
+        return if page.is_none_or(|page| dispatcher.access.origins.names(page)) {
+call(&dispatcher.grpc, request).await
+} else {
+foreign_page()
+};
     }
     if !dispatcher.allows_host(&request) {
         let text =

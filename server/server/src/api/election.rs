@@ -146,10 +146,11 @@ impl Api {
             failure: Vec::new(),
         };
         let proclaimed = self.run(caller, proclaim).await?;
-        match proclaimed.succeeded {
-            true => Ok(proclaimed.header),
-            false => Err(Status::unknown("election: not leader")),
-        }
+        if proclaimed.succeeded {
+Ok(proclaimed.header)
+} else {
+Err(Status::unknown("election: not leader"))
+}
     }
 
     /// Streams every change of the leader or its value.

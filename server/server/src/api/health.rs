@@ -183,10 +183,11 @@ async fn read_failure(api: &Api) -> Option<String> {
 /// Builds the `/health` response. An empty `reason` means healthy.
 fn health_page(reason: &str) -> Response {
     let healthy = reason.is_empty();
-    let code = match healthy {
-        true => StatusCode::OK,
-        false => StatusCode::SERVICE_UNAVAILABLE,
-    };
+    let code = if healthy {
+StatusCode::OK
+} else {
+StatusCode::SERVICE_UNAVAILABLE
+};
     let page = json!({"health": healthy.to_string(), "reason": reason});
     json_page(code, &page)
 }
@@ -198,10 +199,11 @@ pub struct Serving(pub Arc<Api>);
 
 impl Serving {
     fn status(api: &Api) -> ServingStatus {
-        match api.node.has_caught_up() {
-            true => ServingStatus::Serving,
-            false => ServingStatus::NotServing,
-        }
+        if api.node.has_caught_up() {
+ServingStatus::Serving
+} else {
+ServingStatus::NotServing
+}
     }
 }
 
@@ -234,10 +236,11 @@ impl Health for Serving {
         let begin = (Arc::clone(&self.0), None);
         let changes = stream::unfold(begin, move |(api, told)| async move {
             loop {
-                let now = match is_known {
-                    true => Self::status(&api),
-                    false => ServingStatus::ServiceUnknown,
-                };
+                let now = if is_known {
+Self::status(&api)
+} else {
+ServingStatus::ServiceUnknown
+};
                 if told != Some(now) {
                     return Some((Ok(answer(now)), (api, Some(now))));
                 }

@@ -214,10 +214,11 @@ fn check_downgrade(version: &str) -> Result<(), Status> {
     let wanted = numbers(version).filter(|parts| (2..=3).contains(&parts.len()));
     let wanted = wanted.ok_or_else(status::bad_downgrade_format)?;
     let ours = numbers(ETCD_VERSION).expect("ETCD_VERSION should be numeric");
-    match wanted[0] == ours[0] && wanted[1] + 1 == ours[1] {
-        true => Ok(()),
-        false => Err(status::bad_downgrade_version()),
-    }
+    if wanted[0] == ours[0] && wanted[1] + 1 == ours[1] {
+Ok(())
+} else {
+Err(status::bad_downgrade_version())
+}
 }
 
 /// Returns the status fields that full members and witnesses have in common.

@@ -250,10 +250,11 @@ impl Api {
 
     /// Rejects a request immediately if the client requires a leader and there is none.
     fn check_leader(&self, headers: &HeaderMap) -> Result<(), Status> {
-        match requires_leader(headers) && self.node.status().leader.is_none() {
-            true => Err(status::no_leader()),
-            false => Ok(()),
-        }
+        if requires_leader(headers) && self.node.status().leader.is_none() {
+Err(status::no_leader())
+} else {
+Ok(())
+}
     }
 }
 

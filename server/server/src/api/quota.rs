@@ -25,10 +25,11 @@ impl Api {
                 "storage quota exceeded; delete keys and compact, or raise --quota-backend-bytes"
             );
         }
-        match exceeded {
-            true => Err(refused(Refusal::NoSpace)),
-            false => Ok(()),
-        }
+        if exceeded {
+Err(refused(Refusal::NoSpace))
+} else {
+Ok(())
+}
     }
 
     /// Rejects a request if there is no space for even the smallest write.

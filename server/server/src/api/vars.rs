@@ -34,10 +34,11 @@ pub(super) fn vars(status: &Status) -> Value {
 }
 
 fn progress(follower: &Follower) -> Value {
-    let state = match follower.needs_snapshot {
-        true => "StateSnapshot",
-        false => "StateReplicate",
-    };
+    let state = if follower.needs_snapshot {
+"StateSnapshot"
+} else {
+"StateReplicate"
+};
     json!({ "match": follower.durable, "state": state })
 }
 

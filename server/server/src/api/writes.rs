@@ -42,10 +42,11 @@ impl Api {
                 self.read(connection, is_long, weigh, |_| Ok(())).await?.0
             }
         };
-        let answer = match is_long {
-            true => self.propose_long(connection.origin, caller, command).await,
-            false => self.node.propose_for(caller, command).await,
-        };
+        let answer = if is_long {
+self.propose_long(connection.origin, caller, command).await
+} else {
+self.node.propose_for(caller, command).await
+};
         Ok((permit, answer?))
     }
 

@@ -153,10 +153,11 @@ fn check_hash(file: &mut File, bytes: u64) -> io::Result<()> {
     io::copy(&mut whole, &mut hash)?;
     let mut expected = Vec::new();
     whole.into_inner().read_to_end(&mut expected)?;
-    match hash.finalize()[..] == expected[..] {
-        true => Ok(()),
-        false => Err(damaged("SHA-256 checksum mismatch")),
-    }
+    if hash.finalize()[..] == expected[..] {
+Ok(())
+} else {
+Err(damaged("SHA-256 checksum mismatch"))
+}
 }
 
 fn damaged(what: &str) -> io::Error {

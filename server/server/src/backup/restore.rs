@@ -299,15 +299,14 @@ fn make(
 
 /// Creates the temporary directory, removing leftovers from an earlier attempt.
 fn begin(data_dir: &Path) -> io::Result<WorkDir> {
-    let unfinished = match data_dir.exists() {
-        true => data_dir.join(RESTORING),
-        false => {
-            let mut name = data_dir.as_os_str().to_owned();
+    let unfinished = if data_dir.exists() {
+data_dir.join(RESTORING)
+} else {
+let mut name = data_dir.as_os_str().to_owned();
             name.push(".");
             name.push(RESTORING);
             name.into()
-        }
-    };
+};
     WorkDir::create(|| match fs::remove_dir_all(&unfinished) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => data_dir::make(&unfinished).map(|()| unfinished),
@@ -329,10 +328,11 @@ fn holds_something(dir: &Path) -> bool {
 /// directory entries are not.
 fn finish(unfinished: &Path, data_dir: &Path) -> Result<(), RestoreError> {
     let flushed = File::open(unfinished).and_then(|dir| dir.sync_all());
-    let renamed = flushed.and_then(|()| match unfinished.parent() == Some(data_dir) {
-        true => move_up(unfinished, data_dir),
-        false => data_dir::rename(unfinished, data_dir),
-    });
+    let renamed = flushed.and_then(|()| if unfinished.parent() == Some(data_dir) {
+move_up(unfinished, data_dir)
+} else {
+data_dir::rename(unfinished, data_dir)
+});
     renamed.map_err(|source| RestoreError::DataDir {
         path: data_dir.into(),
         source,

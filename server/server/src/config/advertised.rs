@@ -15,10 +15,11 @@ pub(super) fn url(listens: Url<'_>, own: &InitialMember) -> String {
         return format!("{scheme}://{host}:{port}");
     }
     let (peer_host, _) = halves(&own.peer_address);
-    let host = match is_loopback(peer_host) {
-        true => sender().unwrap_or_else(|| peer_host.into()),
-        false => peer_host.into(),
-    };
+    let host = if is_loopback(peer_host) {
+sender().unwrap_or_else(|| peer_host.into())
+} else {
+peer_host.into()
+};
     format!("{scheme}://{host}:{port}")
 }
 

@@ -39,10 +39,11 @@ pub(super) fn of(
     let client = ports.iter().find_map(|port| port.certificates.as_ref());
     let mut sources = Vec::new();
     if let Some(client) = client {
-        let flag = match client.is_self_signed {
-            true => "--auto-tls",
-            false => "--cert-file",
-        };
+        let flag = if client.is_self_signed {
+"--auto-tls"
+} else {
+"--cert-file"
+};
         sources.extend(in_file(flag, Some(&client.own)));
         sources.extend(in_file("--trusted-ca-file", client.trusted.as_ref()));
     }

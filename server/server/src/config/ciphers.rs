@@ -45,10 +45,11 @@ impl CipherArgs {
             Some(_) => self.tls_max_version == TlsVersion::Tls13,
             None => self.tls_min_version == TlsVersion::Tls12,
         });
-        match suites.is_empty() {
-            true => Err(ConfigError::NoTlsVersion),
-            false => Ok(suites.iter().map(|suite| suite.suite().into()).collect()),
-        }
+        if suites.is_empty() {
+Err(ConfigError::NoTlsVersion)
+} else {
+Ok(suites.iter().map(|suite| suite.suite().into()).collect())
+}
     }
 }
 

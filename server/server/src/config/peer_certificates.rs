@@ -63,10 +63,11 @@ impl PeerCertificateArgs {
     /// Rejects a CA that would have no effect because peers are not authenticated.
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         let is_for_everybody = self.peer_auto_tls && self.peer_cert_file.is_none();
-        match is_for_everybody && self.peer_trusted_ca_file.is_some() {
-            true => Err(ConfigError::UnusedAuthority),
-            false => Ok(()),
-        }
+        if is_for_everybody && self.peer_trusted_ca_file.is_some() {
+Err(ConfigError::UnusedAuthority)
+} else {
+Ok(())
+}
     }
 
     /// Returns the TLS configuration, or `None` if the flags do not enable TLS.

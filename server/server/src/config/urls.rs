@@ -25,13 +25,14 @@ pub(crate) fn single<'a>(flag: &'static str, urls: &'a str) -> Result<&'a str, C
 /// Returns the URLs in a flag, which must contain at least one.
 pub(super) fn several<'a>(flag: &'static str, text: &'a str) -> Result<Vec<&'a str>, ConfigError> {
     let urls: Vec<&str> = listed(text).collect();
-    match urls.is_empty() {
-        true => Err(ConfigError::BadUrl {
+    if urls.is_empty() {
+Err(ConfigError::BadUrl {
             flag,
             url: text.into(),
-        }),
-        false => Ok(urls),
-    }
+        })
+} else {
+Ok(urls)
+}
 }
 
 /// An address on which the server listens.

@@ -125,10 +125,11 @@ impl Served {
             login, unfinished, ..
         } = &self.connection;
         let anonymous = login.count_call().map(Arc::new);
-        let framing = match is_grpc(&request) {
-            true => Framing::Grpc,
-            false => Framing::Json(Json::default()),
-        };
+        let framing = if is_grpc(&request) {
+Framing::Grpc
+} else {
+Framing::Json(Json::default())
+};
         let (mut head, body) = request.into_parts();
         head.extensions.insert(self.connection.clone());
         let (messages, reader) = unfinished.split(Body::new(body), framing, login);

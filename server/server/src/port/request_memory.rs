@@ -218,10 +218,11 @@ impl Messages {
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         consume_budget().await;
         loop {
-            let bytes_max = match self.login.is_anonymous() {
-                true => ANONYMOUS_MESSAGE_BYTES_MAX,
-                false => self.bytes_max,
-            };
+            let bytes_max = if self.login.is_anonymous() {
+ANONYMOUS_MESSAGE_BYTES_MAX
+} else {
+self.bytes_max
+};
             {
                 let mut buffer = lock(&self.call.buffer);
                 if let Some(length) = self.framing.find_end(&buffer.bytes, bytes_max)? {

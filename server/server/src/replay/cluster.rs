@@ -115,10 +115,11 @@ impl ReplayedCluster {
     }
 
     fn least_interval(&self) -> u64 {
-        match self.details.include(self.time) {
-            true => messages::BUSY,
-            false => IDLE_FRAME_INTERVAL,
-        }
+        if self.details.include(self.time) {
+messages::BUSY
+} else {
+IDLE_FRAME_INTERVAL
+}
     }
 
     /// Records the message that a replica is about to receive.
@@ -148,10 +149,11 @@ impl ReplayedCluster {
                 self.votes.sent(raft, message);
             }
             if is_shown && self.messages.sent(self.time, message, is_prepared) {
-                change = change.max(match messages::is_rare(&message.body) {
-                    true => Change::Election,
-                    false => Change::Log,
-                });
+                change = change.max(if messages::is_rare(&message.body) {
+Change::Election
+} else {
+Change::Log
+});
             }
         }
         change
@@ -254,10 +256,11 @@ impl Replica {
 
     /// Returns the replica's dashboard state at `time`, or `None` before its first step.
     fn show(&self, time: u64) -> Option<little_raft_page::frame::Replica> {
-        let condition = match self.restarts() {
-            true => Condition::Down,
-            false => Condition::Runs,
-        };
+        let condition = if self.restarts() {
+Condition::Down
+} else {
+Condition::Runs
+};
         let now = Now {
             monotonic: (self.last.monotonic).saturating_add(time.saturating_sub(self.last.wall)),
             wall: time,

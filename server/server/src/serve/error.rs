@@ -136,10 +136,11 @@ impl ServeError {
 
 /// Returns a hint if the process has run out of file descriptors, or an empty string otherwise.
 fn open_files_hint(error: &io::Error) -> String {
-    match data_dir::is_out_of_files(error) {
-        true => format!("; {}", data_dir::remedy(error)),
-        false => String::new(),
-    }
+    if data_dir::is_out_of_files(error) {
+format!("; {}", data_dir::remedy(error))
+} else {
+String::new()
+}
 }
 
 fn start_hint(error: &StartError) -> String {
@@ -151,8 +152,9 @@ fn start_hint(error: &StartError) -> String {
 
 /// Returns a hint for a port that cannot be bound.
 fn listen_hint(refused: &io::Error, flag: &str) -> String {
-    match data_dir::is_out_of_files(refused) {
-        true => data_dir::remedy(refused).into(),
-        false => format!("choose another address with {flag}"),
-    }
+    if data_dir::is_out_of_files(refused) {
+data_dir::remedy(refused).into()
+} else {
+format!("choose another address with {flag}")
+}
 }

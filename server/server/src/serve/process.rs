@@ -26,10 +26,11 @@ pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
     log_settings(&config);
     let monitoring = Monitoring::new(&config);
     outer.block_on(async { certificate_expiry::watch(&config, &monitoring.metrics) });
-    let ended = match config.is_witness {
-        true => api_runtime()?.block_on(witness(&config, &monitoring, stopping))?,
-        false => full_member::serve(&config, &monitoring, full_member::opener(&config), &stopping)?,
-    };
+    let ended = if config.is_witness {
+api_runtime()?.block_on(witness(&config, &monitoring, stopping))?
+} else {
+full_member::serve(&config, &monitoring, full_member::opener(&config), &stopping)?
+};
     conclude(&config, ended)
 }
 

@@ -115,10 +115,11 @@ impl Auth {
 
     /// Prevents removing the root user or its root role while authentication is enabled.
     fn guard_root(&self, user: &str, role: &str) -> Result<(), AuthRefusal> {
-        match self.enabled && user == ROOT && role == ROOT {
-            true => Err(AuthRefusal::InvalidManagement),
-            false => Ok(()),
-        }
+        if self.enabled && user == ROOT && role == ROOT {
+Err(AuthRefusal::InvalidManagement)
+} else {
+Ok(())
+}
     }
 
     fn find_user(&mut self, name: &str) -> Result<&mut User, AuthRefusal> {

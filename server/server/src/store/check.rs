@@ -52,10 +52,11 @@ pub fn range_stream(request: &RangeRequest) -> Result<(), Refusal> {
         request.min_create_revision,
         request.max_create_revision,
     ];
-    match filters == [0; 4] {
-        true => Ok(()),
-        false => Err(Refusal::StreamFilter),
-    }
+    if filters == [0; 4] {
+Ok(())
+} else {
+Err(Refusal::StreamFilter)
+}
 }
 
 /// Validates a put.

@@ -34,10 +34,11 @@ impl Reader {
         let selected = keys.filter(|(_, version)| passes(request, version));
         let (mut sum, mut largest) = (0, 0);
         for (key, version) in selected.take(wanted(request)) {
-            let bytes = match request.keys_only {
-                true => (HEADER_BYTES + key.len()) as u64,
-                false => version.bytes.into(),
-            };
+            let bytes = if request.keys_only {
+(HEADER_BYTES + key.len()) as u64
+} else {
+version.bytes.into()
+};
             sum += bytes;
             largest = bytes.max(largest);
         }

@@ -68,10 +68,11 @@ impl EventFilter {
     }
 
     fn has(&self, record: &Record) -> bool {
-        let is_kind = match record.is_tombstone() {
-            true => self.deletions,
-            false => self.puts,
-        };
+        let is_kind = if record.is_tombstone() {
+self.deletions
+} else {
+self.puts
+};
         is_kind && self.range().contains(&record.key)
     }
 }
@@ -142,10 +143,11 @@ impl Reader {
         may_be_large: bool,
     ) -> Result<Events, Refusal> {
         let (mut written, upto) = self.written(wanted, from)?;
-        let view = match wanted.prev_kv {
-            true => self.find_previous(&mut written)?,
-            false => None,
-        };
+        let view = if wanted.prev_kv {
+self.find_previous(&mut written)?
+} else {
+None
+};
         let (count, bytes) = fitting(&written);
         let is_left_out = bytes > PAGE_BYTES && !may_be_large;
         let rest = written.split_off(if is_left_out { 0 } else { count });

@@ -60,10 +60,11 @@ impl Execution<'_> {
     /// Revokes an expired lease if it still exists.
     pub(super) fn expire(&mut self, ended: ExpireLease) -> Result<(), Refusal> {
         let lease = self.state.leases.all().get(&ended.id);
-        match lease.is_some_and(|lease| lease.granted == ended.granted) {
-            true => self.revoke(ended.id).map(drop),
-            false => Ok(()),
-        }
+        if lease.is_some_and(|lease| lease.granted == ended.granted) {
+self.revoke(ended.id).map(drop)
+} else {
+Ok(())
+}
     }
 
     /// Mixes `numbers` into the store's digest.

@@ -140,10 +140,11 @@ impl RequestView<'_> {
         let mut exists = false;
         for (_, version) in self.state.index.range(range, self.horizon.revision) {
             exists = true;
-            let kv = match is_in_record {
-                true => self.read(&version)?,
-                false => version.without_value(Bytes::new()),
-            };
+            let kv = if is_in_record {
+self.read(&version)?
+} else {
+version.without_value(Bytes::new())
+};
             if !holds_for(compare, &kv) {
                 return Ok(false);
             }

@@ -181,10 +181,11 @@ fn work(shared: &Shared, signal: &Signal, mut shrinking: Shrinking) {
         if !has_space(shared, signal) {
             break;
         }
-        let done = match shrinking.is_under_way() {
-            true => flush(shared).map(|()| false),
-            false => round(shared),
-        };
+        let done = if shrinking.is_under_way() {
+flush(shared).map(|()| false)
+} else {
+round(shared)
+};
         match done {
             Ok(more) => is_more = more || shrinking.step(shared),
             // The error has been recorded in `Health`, which stops the replica.

@@ -178,10 +178,11 @@ impl Permissions<'_> {
             }
             covered = &span.end;
         }
-        match *covered < wanted.end && matters(covered..&wanted.end) {
-            true => Err(AuthRefusal::Denied.into()),
-            false => Ok(()),
-        }
+        if *covered < wanted.end && matters(covered..&wanted.end) {
+Err(AuthRefusal::Denied.into())
+} else {
+Ok(())
+}
     }
 
     /// Checks the permission to manage the cluster, users and roles.
@@ -233,10 +234,11 @@ impl Permissions<'_> {
 
     fn delete(&self, request: &DeleteRangeRequest) -> Result<(), Refusal> {
         self.write(&request.key, &request.range_end)?;
-        match request.prev_kv {
-            true => self.read(&request.key, &request.range_end),
-            false => Ok(()),
-        }
+        if request.prev_kv {
+self.read(&request.key, &request.range_end)
+} else {
+Ok(())
+}
     }
 }
 

@@ -114,10 +114,11 @@ impl Selection {
         for (key, version) in state.index.range(range, revision) {
             selection.count += 1;
             if selection.found.len() < wanted && passes(request, &version) {
-                selection.found.push(match needs_value {
-                    true => Found::new(state, version),
-                    false => Found::without_value(key, version),
-                });
+                selection.found.push(if needs_value {
+Found::new(state, version)
+} else {
+Found::without_value(key, version)
+});
             }
         }
         Ok(selection)

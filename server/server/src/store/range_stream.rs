@@ -125,10 +125,11 @@ impl RangeStream {
             if found.len() == self.left || bytes >= CHUNK_BYTES {
                 break Some(Bytes::copy_from_slice(key));
             }
-            let one = match self.rest.keys_only {
-                true => Found::without_value(key, version),
-                false => Found::new(&state, version),
-            };
+            let one = if self.rest.keys_only {
+Found::without_value(key, version)
+} else {
+Found::new(&state, version)
+};
             bytes += one.bytes();
             found.push(one);
         };

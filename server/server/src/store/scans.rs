@@ -88,10 +88,11 @@ impl Shared {
     fn walks_through(&self, ranges: &[KeyRange<'_>], keys: u64) -> bool {
         let mut left = keys;
         for range in ranges {
-            let own = match range.end.is_empty() {
-                true => 1,
-                false => self.read().index.count(*range, NEVER_COMPACTED, left),
-            };
+            let own = if range.end.is_empty() {
+1
+} else {
+self.read().index.count(*range, NEVER_COMPACTED, left)
+};
             left = left.saturating_sub(own + SEARCH_KEYS);
             if left == 0 {
                 return true;

@@ -22,10 +22,11 @@ impl Reader {
                 .path
                 .parent()
                 .is_some_and(|dir| log_dir(dir).join("manifest").exists());
-        match is_deleted {
-            true => Err(health.damaged("it was deleted or renamed while in use".into())),
-            false => Ok(()),
-        }
+        if is_deleted {
+Err(health.damaged("it was deleted or renamed while in use".into()))
+} else {
+Ok(())
+}
     }
 
     /// Verifies about `bytes` bytes of records, starting at `from`. Returns the revision to resume

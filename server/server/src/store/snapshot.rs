@@ -222,10 +222,11 @@ impl<'a> SnapshotReader<'a> {
             let stored = u32::from_le_bytes(self.snapshot.array()?);
             // The snapshot's checksum excludes the checksum field itself.
             self.snapshot.crc = expected;
-            return match stored == expected {
-                true => Ok(None),
-                false => Err(invalid("checksum mismatch")),
-            };
+            return if stored == expected {
+Ok(None)
+} else {
+Err(invalid("checksum mismatch"))
+};
         };
         if revision <= self.newest || revision.main > self.point.revision {
             return Err(invalid("records are out of order"));

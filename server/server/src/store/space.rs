@@ -148,14 +148,15 @@ impl Space {
         let full = lacks || reserve.is_some_and(Reserve::is_cut);
         if self.full.swap(full, Ordering::Relaxed) != full {
             let dir = self.dir.display();
-            match full {
-                true => tracing::error!(
+            if full {
+tracing::error!(
                     %dir,
                     "the disk is full, so puts are rejected; free up space, or delete keys and \
                      compact"
-                ),
-                false => tracing::info!(%dir, "disk space is available again"),
-            }
+                )
+} else {
+tracing::info!(%dir, "disk space is available again")
+}
         }
     }
 }

@@ -113,10 +113,11 @@ impl Views {
         loop {
             let is_watched = self.moments.watchers() > 0;
             self.is_watched.store(is_watched, Ordering::Relaxed);
-            match is_watched {
-                false => self.has_events.notified().await,
-                true => drop(tokio::time::timeout(INTERVAL, self.has_events.notified()).await),
-            }
+            if is_watched {
+drop(tokio::time::timeout(INTERVAL, self.has_events.notified()).await)
+} else {
+self.has_events.notified().await
+}
             let (status, behind_since) = status();
             let behind_since =
                 behind_since.and_then(|since| since.duration_since(SystemTime::UNIX_EPOCH).ok());

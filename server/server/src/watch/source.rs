@@ -88,10 +88,11 @@ impl Source {
             _ => &self.far,
         };
         let is_short = self.reader.is_short(wanted, from);
-        let _turn = match is_short {
-            true => None,
-            false => Some(turns.acquire().await.expect("semaphore should never be closed")),
-        };
+        let _turn = if is_short {
+None
+} else {
+Some(turns.acquire().await.expect("semaphore should never be closed"))
+};
         self.page(wanted, from, may_be_large, is_short).await
     }
 
@@ -124,9 +125,10 @@ impl Source {
             Err(Refusal::Compacted) => Ok(None),
             Err(refusal) => Err(refusal),
         };
-        match is_short {
-            true => read().map_err(refused),
-            false => offload(read).await,
-        }
+        if is_short {
+read().map_err(refused)
+} else {
+offload(read).await
+}
     }
 }

@@ -269,10 +269,11 @@ impl Stream {
         }
         watch.is_idle = false;
         self.memory = memory;
-        let parts = match watch.may_split {
-            true => split(events),
-            false => vec![events],
-        };
+        let parts = if watch.may_split {
+split(events)
+} else {
+vec![events]
+};
         let last = parts.len() - 1;
         for (number, events) in parts.into_iter().enumerate() {
             self.answers.push_back(WatchResponse {
@@ -356,10 +357,11 @@ fn reason(status: &Status) -> String {
 
 fn wanted(request: &WatchCreateRequest) -> EventFilter {
     let leaves_out = |filter: FilterType| request.filters.contains(&(filter as i32));
-    let key = match request.key.is_empty() {
-        true => Bytes::from_static(&[0]),
-        false => request.key.clone(),
-    };
+    let key = if request.key.is_empty() {
+Bytes::from_static(&[0])
+} else {
+request.key.clone()
+};
     EventFilter {
         key,
         range_end: request.range_end.clone(),

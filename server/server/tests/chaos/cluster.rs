@@ -102,10 +102,11 @@ impl Cluster {
     /// Returns a client that can list members: that of `place`, or another member's if `place` is a
     /// witness.
     fn speaker(&self, place: usize) -> Client {
-        match self.members[place].is_witness {
-            true => self.readers().swap_remove(0),
-            false => self.client(place),
-        }
+        if self.members[place].is_witness {
+self.readers().swap_remove(0)
+} else {
+self.client(place)
+}
     }
 
     pub fn name(&self, place: usize) -> &str {
@@ -211,10 +212,11 @@ impl Cluster {
 
     async fn serves(&self, place: usize) -> Result<(), Status> {
         let client = self.client(place);
-        match self.members[place].is_witness {
-            true => client.status(STATUS_TIMEOUT).await.map(drop),
-            false => client.get("any", STATUS_TIMEOUT).await.map(drop),
-        }
+        if self.members[place].is_witness {
+client.status(STATUS_TIMEOUT).await.map(drop)
+} else {
+client.get("any", STATUS_TIMEOUT).await.map(drop)
+}
     }
 
     /// Replaces the server in slot `place` with one that has a new name and an empty disk.
@@ -233,10 +235,11 @@ impl Cluster {
         let added = self.asked(place, |client| {
             let (name, peer) = (address.name.clone(), peer.clone());
             async move {
-                match by_witness {
-                    true => client.add_witness(&name, &peer).await,
-                    false => client.add_member(&peer).await,
-                }
+                if by_witness {
+client.add_witness(&name, &peer).await
+} else {
+client.add_member(&peer).await
+}
             }
         });
         added.await?;

@@ -231,12 +231,13 @@ fn fill(cluster: &mut Cluster) -> String {
 
 fn limit_files(cluster: &mut Cluster, place: usize, random: &mut Random) -> String {
     let member = &mut cluster.members[place];
-    let bytes = match random.chance(500) {
-        // Either the store can't grow, or no new log segment can be created.
-        true => member.largest_file(),
-        // Most writes exceed this limit.
-        false => random.between(4, 64) << 10,
-    };
+    let bytes = if random.chance(500) {
+// Either the store can't grow, or no new log segment can be created.
+member.largest_file()
+} else {
+// Most writes exceed this limit.
+random.between(4, 64) << 10
+};
     member.limit_files(bytes);
     format!(
         "{} cannot write files beyond {bytes} bytes",

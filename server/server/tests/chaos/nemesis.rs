@@ -72,10 +72,11 @@ impl Nemesis {
         let hard = self.random.pick(HARD);
         self.begin(hard).await;
         if self.random.chance(400) {
-            let other = match self.random.chance(500) {
-                true => self.random.pick(HARD),
-                false => self.random.pick(SOFT),
-            };
+            let other = if self.random.chance(500) {
+self.random.pick(HARD)
+} else {
+self.random.pick(SOFT)
+};
             self.wait((0, 1_000)).await;
             self.begin(other).await;
         }
@@ -128,10 +129,11 @@ impl Nemesis {
     async fn rolling_restart(&mut self) -> Result<(), String> {
         let orderly = self.random.chance(500);
         for place in 0..COUNT {
-            match orderly {
-                true => self.cluster.members[place].stop().await?,
-                false => self.cluster.members[place].kill(),
-            }
+            if orderly {
+self.cluster.members[place].stop().await?
+} else {
+self.cluster.members[place].kill()
+}
             let how = if orderly { "stopped" } else { "killed" };
             self.wait((0, 300)).await;
             self.cluster.members[place].start();

@@ -73,11 +73,12 @@ fn twenty_kills_during_reconfiguration_lose_no_writes() {
             let change = three.ask_for(change, leader);
             // The kill happens at a different moment of the step each time.
             tokio::time::sleep(lasts * times * (cycle as u32 % 5) / 4).await;
-            match change.is_finished() {
-                // The step finished before the kill, so do not count it, and kill sooner next time.
-                true => lasts /= 2,
-                false => kills += 1,
-            }
+            if change.is_finished() {
+// The step finished before the kill, so do not count it, and kill sooner next time.
+lasts /= 2
+} else {
+kills += 1
+}
             match cycle % 3 {
                 0 => kill_one(&mut three, leader, &writer).await,
                 1 => kill_one(&mut three, follower, &writer).await,

@@ -122,10 +122,11 @@ fn permission_error_includes_path_and_hint() {
 
 /// Runs the program without privileges, since root could ignore file permissions.
 fn run_unprivileged(args: &[String]) -> Ended {
-    let around: &[&str] = match rustix::process::geteuid().is_root() {
-        true => &["setpriv", "--bounding-set=-all", "--inh-caps=-all"],
-        false => &["env"],
-    };
+    let around: &[&str] = if rustix::process::geteuid().is_root() {
+&["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
+} else {
+&["env"]
+};
     let mut command = Command::new(around[0]);
     command.args(&around[1..]).arg(PROGRAM).args(args);
     let refused = output(command.stdin(Stdio::null()));

@@ -100,10 +100,11 @@ fn member_with_corrupt_or_lost_store_keeps_its_vote() {
     for (round, is_lost) in [false, true].into_iter().enumerate() {
         soon(&three[2].client_url, &["put", "newest", &round.to_string()]);
         three[2].stop();
-        match is_lost {
-            true => fs::remove_file(&store).expect("path should exist"),
-            false => assert!(rot(&store)),
-        }
+        if is_lost {
+fs::remove_file(&store).expect("path should exist")
+} else {
+assert!(rot(&store))
+}
         three[2].restart();
         let newest = soon(
             &three[2].client_url,

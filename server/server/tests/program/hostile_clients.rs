@@ -353,10 +353,11 @@ fn lagging_member_enforces_newly_enabled_authentication() {
         let status = three[0].client().status(BOUND).await.expect("server should respond");
         let leads = status.leader == status.header.expect("response should have a header").member_id;
         // At least one of the two members is a follower.
-        let (lagging, at_lagging, other) = match leads {
-            true => (&three[1], far, near),
-            false => (&three[0], near, far),
-        };
+        let (lagging, at_lagging, other) = if leads {
+(&three[1], far, near)
+} else {
+(&three[0], near, far)
+};
         fill(&at_lagging, 1).await;
         let signal = |signal| kill_process(Pid::from_child(&lagging.child), signal);
         signal(Signal::STOP).expect("process should be running");

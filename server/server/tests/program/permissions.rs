@@ -104,10 +104,11 @@ impl Call {
             ("Watch.Watch", Ok(Some(answer))) => {
                 let created = WatchResponse::decode(answer).expect("response should decode");
                 let reason = created.cancel_reason.rsplit(" desc = ").next();
-                match created.canceled {
-                    true => Err(reason.unwrap_or_default().into()),
-                    false => Ok(()),
-                }
+                if created.canceled {
+Err(reason.unwrap_or_default().into())
+} else {
+Ok(())
+}
             }
             // Compare only the message, because etcd rejects a watch within its stream and has no
             // status codes for locks and elections.
@@ -128,10 +129,11 @@ impl Call {
         let rest = pending().take(if goes_on { usize::MAX } else { 0 });
         let mut request = Request::new(iter([self.request.clone()]).chain(rest));
         if let Some(token) = token {
-            let key = match token.starts_with("Bearer ") {
-                true => "authorization",
-                false => "token",
-            };
+            let key = if token.starts_with("Bearer ") {
+"authorization"
+} else {
+"token"
+};
             let token = token.parse().expect("value should be valid metadata");
             request.metadata_mut().insert(key, token);
         }

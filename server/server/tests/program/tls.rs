@@ -39,10 +39,11 @@ fn put(server: &Server, authority: &Authority, own: Option<&Issued>) -> Result<S
         flags.extend(["--cert", name(&own.certificate), "--key", name(&own.key)]);
     }
     let output = ctl(&[&flags[..], &["put", "key", "x"]].concat());
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(text(&output.stderr)),
-    }
+    if output.status.success() {
+Ok(text(&output.stdout))
+} else {
+Err(text(&output.stderr))
+}
 }
 
 /// Waits until the server has a leader.
@@ -286,10 +287,11 @@ fn certificate_common_name_identifies_the_user() {
         let connection = ["--endpoints", &server.client_url, "--cacert", name(&ca)];
         let own = ["--cert", name(&own.certificate), "--key", name(&own.key)];
         let output = ctl(&[&connection, &own, args].concat());
-        match output.status.success() {
-            true => Ok(()),
-            false => Err(text(&output.stderr)),
-        }
+        if output.status.success() {
+Ok(())
+} else {
+Err(text(&output.stderr))
+}
     };
     for args in [
         &["user", "add", "root", "--no-password"][..],

@@ -27,10 +27,11 @@ fn run(server: &Server, user: &str, command: &str, input: &str) -> String {
     stdin.write_all(input.as_bytes()).expect("input should be written");
     drop(stdin);
     let output = ended(child, BOUND);
-    match output.status.success() {
-        true => text(&output.stdout),
-        false => text(&output.stderr),
-    }
+    if output.status.success() {
+text(&output.stdout)
+} else {
+text(&output.stderr)
+}
 }
 
 #[test]

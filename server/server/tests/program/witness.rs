@@ -78,10 +78,11 @@ fn bytes_in(dir: &Path) -> u64 {
     let bytes = entries.map(|entry| {
         let entry = entry.expect("path should be readable");
         let about = entry.metadata().expect("path should exist");
-        match about.is_dir() {
-            true => bytes_in(&entry.path()),
-            false => about.len(),
-        }
+        if about.is_dir() {
+bytes_in(&entry.path())
+} else {
+about.len()
+}
     });
     bytes.sum()
 }

@@ -45,10 +45,11 @@ impl ReceivedEvents {
     /// Returns `true` if the watch must receive `event`.
     fn wants(&self, event: &Event) -> bool {
         let kv = event.kv.as_ref().expect("event should have a key");
-        let begin = match self.request.key.is_empty() {
-            true => &[0],
-            false => &self.request.key[..],
-        };
+        let begin = if self.request.key.is_empty() {
+&[0]
+} else {
+&self.request.key[..]
+};
         let end = &self.request.range_end[..];
         let has_key = match end {
             [] => kv.key == begin,
@@ -98,10 +99,11 @@ impl Listener {
         self.watches.ask(create).await;
         let created = loop {
             let answer = next(&mut self.watches).await?;
-            match answer.created {
-                true => break answer,
-                false => self.hear(answer),
-            }
+            if answer.created {
+break answer
+} else {
+self.hear(answer)
+}
         };
         let revision = created.header.as_ref()?.revision;
         let start = match request.start_revision {

@@ -10,10 +10,11 @@ pub fn shorten<T: Clone>(story: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> 
         while from < story.len() {
             let to = (from + length).min(story.len());
             let without = [&story[..from], &story[to..]].concat();
-            match fails(&without) {
-                true => story = without,
-                false => from = to,
-            }
+            if fails(&without) {
+story = without
+} else {
+from = to
+}
         }
         if length <= 1 {
             return story;

@@ -78,10 +78,11 @@ impl redb::StorageBackend for File {
         self.file.length()
     }
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
-        match self.file.read_at(out, offset)? == out.len() {
-            true => Ok(()),
-            false => Err(io::ErrorKind::UnexpectedEof.into()),
-        }
+        if self.file.read_at(out, offset)? == out.len() {
+Ok(())
+} else {
+Err(io::ErrorKind::UnexpectedEof.into())
+}
     }
     fn set_len(&self, bytes: u64) -> Result<(), io::Error> {
         self.disk.set_length(Path::new(self.path), bytes)

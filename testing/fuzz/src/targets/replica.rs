@@ -42,10 +42,11 @@ fn input(u: &mut Unstructured<'_>, replica: &Replica) -> Result<Input> {
                 bound_in: 0,
                 to_directory_id: optional(u, |_| Ok(DIRECTORY_IDS + 1))?,
                 boot: u.int_in_range(1..=2)?,
-                term: match u.ratio(1, 20)? {
-                    true => number(u)?,
-                    false => replica.raft.term() + u.int_in_range(0..=1)?,
-                },
+                term: if u.ratio(1, 20)? {
+number(u)?
+} else {
+replica.raft.term() + u.int_in_range(0..=1)?
+},
                 body: body(u)?,
             }))
         }

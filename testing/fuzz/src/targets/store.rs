@@ -196,10 +196,11 @@ impl File {
     fn new() -> Self {
         let name = format!("little-raft-fuzz-{}.redb", std::process::id());
         let memory = Path::new("/dev/shm");
-        let folder = match memory.is_dir() {
-            true => memory.into(),
-            false => std::env::temp_dir(),
-        };
+        let folder = if memory.is_dir() {
+memory.into()
+} else {
+std::env::temp_dir()
+};
         let path = folder.join(name);
         drop(std::fs::remove_file(&path));
         Self(path)

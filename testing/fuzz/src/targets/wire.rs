@@ -98,10 +98,11 @@ pub fn run_handshake(u: &mut Unstructured<'_>) -> Result<()> {
     let mut greeting = greeting(who, wanted, address).to_vec();
     assert_eq!(read_greeting(&greeting), Ok(who));
     let text = u.arbitrary::<String>()?;
-    let said = match u.arbitrary()? {
-        true => Ok(who),
-        false => Err(text),
-    };
+    let said = if u.arbitrary()? {
+Ok(who)
+} else {
+Err(text)
+};
     let mut answer = answer(said.clone()).to_vec();
     let read = read_answer(&answer).expect("valid handshake should decode");
     assert_eq!(read.is_ok(), said.is_ok());

@@ -25,10 +25,11 @@ const SMALL_SESSION_LIMIT: usize = 3;
 
 /// Picks the cluster's session limit, which is either large or very small.
 pub(super) fn sessions_max(random: &mut Random) -> usize {
-    match random.chance(500) {
-        true => 4_096,
-        false => random.between(1, SMALL_SESSION_LIMIT as u64) as usize,
-    }
+    if random.chance(500) {
+4_096
+} else {
+random.between(1, SMALL_SESSION_LIMIT as u64) as usize
+}
 }
 
 /// A pending client operation.

@@ -154,10 +154,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// sometimes re-admitted anyway, as if its state had diverged.
     pub(super) fn found_damage(&mut self, id: u64, has_log: bool, has_state: bool) {
         let fetches = has_log && !self.hosts[&id].setup.is_witness && self.random.chance(800);
-        self.data_loss = Some(match fetches {
-            true => DataLoss::Stateless(id, has_state),
-            false => DataLoss::Damaged(id, has_state),
-        });
+        self.data_loss = Some(if fetches {
+DataLoss::Stateless(id, has_state)
+} else {
+DataLoss::Damaged(id, has_state)
+});
         self.at(MILLI, SimEvent::Operate);
     }
 }

@@ -338,16 +338,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         timing.heartbeat = timing.heartbeat.min(self.timing.heartbeat);
         // Timing-dependent checks use the longest election timeout.
         self.timing.election = self.timing.election.max(timing.election);
-        match self.random.chance(500) {
-            true => {
-                // A replica with its own timeouts must remain compatible with the others, both as
+        if self.random.chance(500) {
+// A replica with its own timeouts must remain compatible with the others, both as
                 // leader and as follower.
                 timing.heartbeat = Duration::from_millis(20);
                 timing.election = self.timing.election;
                 self.give(id, EngineInput::Raft(Input::SetTiming(timing)));
-            }
-            false => self.propose_change(id, vec![Change::SetTiming(timing)], None),
-        }
+} else {
+self.propose_change(id, vec![Change::SetTiming(timing)], None)
+}
     }
 
     /// Starts a new replica with an empty disk. It is not a member yet.

@@ -42,13 +42,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if !self.injects_faults || self.now > until || !self.claims_leadership(id) {
             return;
         }
-        match self.random.chance(600) {
-            true => {
-                let event = self.clients.read_newest();
+        if self.random.chance(600) {
+let event = self.clients.read_newest();
                 self.give(id, event);
-            }
-            false => self.ask_for_command(id),
-        }
+} else {
+self.ask_for_command(id)
+}
         let after = self.random.between(100 * MICRO, 5 * MILLI);
         self.at(after, SimEvent::ReadOn(id, until));
     }

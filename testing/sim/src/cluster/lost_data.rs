@@ -136,10 +136,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         let path = self.random.pick(&seat.disk.paths());
-        let damage = match path.starts_with(LOG_DIR) {
-            true => self.random.pick(&Corruption::ALL),
-            false => Corruption::Bit,
-        };
+        let damage = if path.starts_with(LOG_DIR) {
+self.random.pick(&Corruption::ALL)
+} else {
+Corruption::Bit
+};
         if let Some(at) = damage.inject(&seat.disk, &path, &mut self.random) {
             self.reach(damage.name());
             let file = path.display();
@@ -181,10 +182,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let seat = self.hosts.get_mut(&id).expect("replica should exist");
         seat.running = None;
         seat.is_gone = true;
-        match seat.setup.heals {
-            true => self.found_damage(id, has_log, has_state),
-            false => self.at(MILLI, SimEvent::Operate),
-        }
+        if seat.setup.heals {
+self.found_damage(id, has_log, has_state)
+} else {
+self.at(MILLI, SimEvent::Operate)
+}
     }
 
     /// Returns the path that the error must contain. A missing snapshot can only be reported by its
@@ -217,10 +219,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let is_witness = seat.setup.is_witness;
                 // A replica is added at the original address of its ID, which another replica may
                 // have taken after a move.
-                let new = match self.random.chance(500) && !self.faults.allows(Fault::Move) {
-                    true => self.return_under_old_id(id),
-                    false => self.newcomer(is_witness),
-                };
+                let new = if self.random.chance(500) && !self.faults.allows(Fault::Move) {
+self.return_under_old_id(id)
+} else {
+self.newcomer(is_witness)
+};
                 self.data_loss = Some(DataLoss::Replaced(new));
             }
             Some(DataLoss::Replaced(new)) if members.contains(&new) => {

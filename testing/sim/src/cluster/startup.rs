@@ -69,10 +69,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Returns an error if the power failed during startup, even if the replica did not detect it.
     fn survived(&self, id: u64, running: AnyReplica<M>) -> Result<AnyReplica<M>, String> {
-        match self.hosts[&id].disk.cancel_power_failure() {
-            true => Ok(running),
-            false => Err("simulated power failure".into()),
-        }
+        if self.hosts[&id].disk.cancel_power_failure() {
+Ok(running)
+} else {
+Err("simulated power failure".into())
+}
     }
 
     /// Opens this replica on its own disk or on a clone.

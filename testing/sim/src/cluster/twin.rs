@@ -98,9 +98,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.reach("clone requested votes");
         }
         messages.into_iter().for_each(|message| self.send(message));
-        match is_over {
-            true => self.twin = None,
-            false => self.at(wake.saturating_sub(self.now).max(MILLI), SimEvent::Twin),
-        }
+        if is_over {
+self.twin = None
+} else {
+self.at(wake.saturating_sub(self.now).max(MILLI), SimEvent::Twin)
+}
     }
 }

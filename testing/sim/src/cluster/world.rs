@@ -546,10 +546,11 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         } else {
             MILLI
         };
-        let store_max = match running.is_reading() {
-            true => environment.read_max,
-            false => slow * MILLI,
-        };
+        let store_max = if running.is_reading() {
+environment.read_max
+} else {
+slow * MILLI
+};
         let mut todo = Vec::new();
         for (part, most) in [
             (Part::Core, 30 * MICRO),
@@ -701,10 +702,11 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         if !self.finds(from, to) {
             return;
         }
-        let environment = match self.faults.allows(Fault::Loss) {
-            true => self.environment,
-            false => self.environment.without_loss(),
-        };
+        let environment = if self.faults.allows(Fault::Loss) {
+self.environment
+} else {
+self.environment.without_loss()
+};
         let is_cut = self.cut.contains(&(from, to));
         // The sender cannot tell which direction of a link has failed.
         let is_doubted = is_cut || self.cut.contains(&(to, from));
@@ -796,10 +798,11 @@ fn initial_members(replicas: u64, witnesses: Option<&mut Random>) -> Vec<Member>
     let count = witnesses.map_or(0, |random| {
         random.between(replicas.min(2) - 1, replicas / 2)
     });
-    let one = |id| match id > replicas - count {
-        true => Member::witness(id, address(id)),
-        false => Member::voter(id, address(id)),
-    };
+    let one = |id| if id > replicas - count {
+Member::witness(id, address(id))
+} else {
+Member::voter(id, address(id))
+};
     (1..=replicas).map(one).collect()
 }
 

@@ -127,10 +127,11 @@ impl Open {
         self.try_again(now);
         let (reason, may_pass) = self.why(refusal);
         self.reason = reason;
-        match may_pass {
-            true => Ok(()),
-            false => Err(self.ending(members)),
-        }
+        if may_pass {
+Ok(())
+} else {
+Err(self.ending(members))
+}
     }
 
     /// Returns the outcome, if it is known.

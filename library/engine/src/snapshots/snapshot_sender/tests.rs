@@ -73,10 +73,11 @@ impl Leader {
             },
             SenderAction::Send(_, piece) => {
                 self.number = piece.number;
-                match piece.data.is_empty() {
-                    true => "probe".into(),
-                    false => format!("chunk at {}", piece.offset),
-                }
+                if piece.data.is_empty() {
+"probe".into()
+} else {
+format!("chunk at {}", piece.offset)
+}
             }
         });
         words.collect::<Vec<_>>().join(", ")

@@ -49,10 +49,11 @@ impl Messages {
             return read().map(Some);
         };
         let message = api.work.decode(self.origin, bytes, read).await??;
-        match message.len() > api.message_bytes_max {
-            true => Err(message_too_large(message.len(), api.message_bytes_max)),
-            false => Ok(Some(message)),
-        }
+        if message.len() > api.message_bytes_max {
+Err(message_too_large(message.len(), api.message_bytes_max))
+} else {
+Ok(Some(message))
+}
     }
 }
 

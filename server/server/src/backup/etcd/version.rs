@@ -70,15 +70,16 @@ pub fn decode(key: &[u8], value: &[u8]) -> io::Result<(Revision, Option<Record>)
     if !is_sound {
         return Err(wrong());
     }
-    let record = match is_deletion {
-        true => Record::tombstone(version.key),
-        false => Record {
+    let record = if is_deletion {
+Record::tombstone(version.key)
+} else {
+Record {
             key: version.key,
             value: version.value,
             create: version.create_revision,
             version: version.version,
             lease: version.lease,
-        },
-    };
+        }
+};
     Ok((revision, Some(record)))
 }

@@ -92,10 +92,11 @@ struct Text<'a> {
 impl<'a> Text<'a> {
     /// Decodes the string. Returns `None` if it contains a character with a long Huffman code.
     fn text(&self) -> Option<Cow<'a, [u8]>> {
-        match self.is_compressed {
-            true => decompress(self.bytes).map(Cow::Owned),
-            false => Some(Cow::Borrowed(self.bytes)),
-        }
+        if self.is_compressed {
+decompress(self.bytes).map(Cow::Owned)
+} else {
+Some(Cow::Borrowed(self.bytes))
+}
     }
 }
 

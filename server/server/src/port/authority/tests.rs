@@ -108,10 +108,11 @@ fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
             (b"grpc-timeout".into(), format!("{call}m").into()),
         ];
         for number in 0..draw.int_in_range(0..=3)? {
-            let length = match draw.ratio(1, 50)? {
-                true => draw.int_in_range(0..=200)?,
-                false => draw.int_in_range(0..=3)?,
-            };
+            let length = if draw.ratio(1, 50)? {
+draw.int_in_range(0..=200)?
+} else {
+draw.int_in_range(0..=3)?
+};
             let value = vec![draw.int_in_range(b' '..=b'~')?; length];
             fields.push((format!("x-{number}").into(), value));
         }
@@ -167,10 +168,11 @@ fn only_invalid_authority_is_overwritten() {
             assert_eq!(fields.len(), sent.len());
             for ((name, value, _), (sent_name, sent_value)) in fields.into_iter().zip(sent) {
                 assert_eq!(name, sent_name);
-                match name == NAME {
-                    true => assert!(value.iter().all(|byte| *byte == b'x'), "{value:?}"),
-                    false => assert_eq!(value, sent_value),
-                }
+                if name == NAME {
+assert!(value.iter().all(|byte| *byte == b'x'), "{value:?}")
+} else {
+assert_eq!(value, sent_value)
+}
             }
         }
         Ok(())

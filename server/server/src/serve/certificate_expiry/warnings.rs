@@ -50,10 +50,11 @@ impl Warnings {
 
 fn end(at: OffsetDateTime, now: OffsetDateTime) -> String {
     let moment = format!("{} {:02}:{:02} UTC", at.date(), at.hour(), at.minute());
-    match at < now {
-        true => format!("expired at {moment}, so new connections that depend on it fail"),
-        false => format!("expires at {moment}, after which new connections that depend on it will fail"),
-    }
+    if at < now {
+format!("expired at {moment}, so new connections that depend on it fail")
+} else {
+format!("expires at {moment}, after which new connections that depend on it will fail")
+}
 }
 
 fn advice(flag: &str) -> &'static str {

@@ -46,12 +46,13 @@ pub fn check(leases: &[Lease], beats: &[Beat]) -> Result<(), String> {
             return Ok(());
         };
         let led = led(beats, answered, there);
-        match led > lease.ttl + DELAY {
-            true => Err(format!(
+        if led > lease.ttl + DELAY {
+Err(format!(
                 "a key outlived its lease although the leader was stable for {led:?}: {lease:?}"
-            )),
-            false => Ok(()),
-        }
+            ))
+} else {
+Ok(())
+}
     })
 }
 

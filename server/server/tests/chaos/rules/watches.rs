@@ -25,10 +25,11 @@ pub fn check(heard: &[Event], left: &BTreeMap<String, i64>) -> Result<(), String
             return Err(format!("received {event:?} after revision {newest}"));
         }
         newest = event.revision;
-        let before = match event.is_deletion {
-            true => last.remove(&event.key),
-            false => last.insert(event.key.clone(), event.revision),
-        };
+        let before = if event.is_deletion {
+last.remove(&event.key)
+} else {
+last.insert(event.key.clone(), event.revision)
+};
         if event.before != before.unwrap_or(0) {
             return Err(format!("received {event:?}, but the key's previous revision was {before:?}"));
         }

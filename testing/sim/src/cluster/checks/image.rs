@@ -111,10 +111,11 @@ impl LogImage {
     pub(in crate::cluster) fn continues(&self, older: &Self) -> bool {
         let first = self.base.position.index.max(older.base.position.index);
         let last = older.last();
-        match first <= last.index {
-            true => (first..=last.index).all(|index| self.term_at(index) == older.term_at(index)),
-            false => self.covers(last),
-        }
+        if first <= last.index {
+(first..=last.index).all(|index| self.term_at(index) == older.term_at(index))
+} else {
+self.covers(last)
+}
     }
 
     /// Returns whether the terms recorded in the snapshot metadata are consistent with this entry.

@@ -134,12 +134,13 @@ impl Leadership {
     fn commits_at_once(&self, step: &Step<'_>) -> Result<(), Violation> {
         let raft = step.raft;
         let last = raft.last().index;
-        let has = |id, index| match id == step.id {
-            true => raft.durable() >= index,
-            false => self
+        let has = |id, index| if id == step.id {
+raft.durable() >= index
+} else {
+self
                 .peer(id)
-                .is_some_and(|peer| (index..=last).contains(&peer.matched)),
-        };
+                .is_some_and(|peer| (index..=last).contains(&peer.matched))
+};
         let is_open =
             |index: u64| index > raft.committed() && raft.term_at(index) == Some(raft.term());
         let known = self.peers.iter().map(|peer| peer.matched);

@@ -233,10 +233,11 @@ impl Checks {
         };
         let disk = known.durable.look();
         // The leader of a later term may have overwritten the entries in the same sync.
-        match sends.iter().all(|reply| reply.term < disk.hard.term) {
-            true => Ok(()),
-            false => persistence::check(sends, &disk),
-        }
+        if sends.iter().all(|reply| reply.term < disk.hard.term) {
+Ok(())
+} else {
+persistence::check(sends, &disk)
+}
     }
 
     /// Returns the coverage points reached since the last call.
