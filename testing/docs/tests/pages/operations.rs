@@ -15,7 +15,7 @@ const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
     ("server/server/src/data_dir.rs", &["DirError"]),
     ("server/server/src/store/error.rs", &["StoreError"]),
     (
-        "library/engine/src/error.rs",
+        "library/engine/src/error/mod.rs",
         &["StorageError", "StopReason"],
     ),
     ("library/engine/src/error/start.rs", &["StartError"]),
