@@ -163,7 +163,8 @@ impl Group {
     fn wait_for<T>(&mut self, what: &str, condition: impl Fn(&[MemberStatus]) -> Option<T>) -> T {
         let begun = Instant::now();
         loop {
-            let standings: Vec<MemberStatus> = self.members.iter_mut().map(Member::status).collect();
+            let standings: Vec<MemberStatus> =
+                self.members.iter_mut().map(Member::status).collect();
             if let Some(found) = condition(&standings) {
                 return found;
             }
@@ -231,7 +232,9 @@ impl Member {
     /// Waits until the first write since [`probe`](Self::probe) is acknowledged, and returns the
     /// elapsed time.
     pub fn probed(&mut self) -> Duration {
-        let millis = self.hear()["millis"].as_f64().expect("value should be a number");
+        let millis = self.hear()["millis"]
+            .as_f64()
+            .expect("value should be a number");
         Duration::from_secs_f64(millis / 1e3)
     }
 

@@ -10,7 +10,7 @@ mod server;
 
 pub use child::{WriteStats, run_replica_if_child};
 pub use figures::{Spread, median};
-pub use group::{Group, Member, RECORD_BYTES, MemberStatus};
+pub use group::{Group, Member, MemberStatus, RECORD_BYTES};
 pub use options::Options;
 pub use report::{Bound, Report};
 pub use server::{Addresses, Product, Server};

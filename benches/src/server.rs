@@ -87,7 +87,8 @@ impl Server {
     pub fn start(product: &Product, own: Addresses, group: &[Addresses], parent: &Path) -> Self {
         let name = own.name();
         let dir = parent.join(format!("{}-{}-{name}", product.name, std::process::id()));
-        let member = |addresses: &Addresses| format!("{}=http://{}", addresses.name(), addresses.advertised);
+        let member =
+            |addresses: &Addresses| format!("{}=http://{}", addresses.name(), addresses.advertised);
         let members: Vec<String> = group.iter().map(member).collect();
         let mut command = Command::new(&product.program);
         command

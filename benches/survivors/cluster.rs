@@ -49,11 +49,13 @@ impl TestCluster {
     /// that a killed member's port is closed.
     pub async fn start(product: &Product, fault: Fault, parent: &Path) -> Self {
         let has_relays = fault == Fault::CutOff;
-        let group = [(); 3].map(|()| if has_relays {
-Addresses::behind_relay()
-} else {
-Addresses::free()
-});
+        let group = [(); 3].map(|()| {
+            if has_relays {
+                Addresses::behind_relay()
+            } else {
+                Addresses::free()
+            }
+        });
         let servers = group.map(|own| Server::start(product, own, &group, parent));
         let mut relays = Relays::default();
         if has_relays {
@@ -84,7 +86,8 @@ Addresses::free()
             }
             let leader = all.iter().position(|status| id(status) == status.leader)?;
             let goal = (all[leader].leader, all[leader].raft_index);
-            let follows = |status: &StatusResponse| (status.leader, status.raft_applied_index) == goal;
+            let follows =
+                |status: &StatusResponse| (status.leader, status.raft_applied_index) == goal;
             all.iter().all(follows).then_some(leader)
         })
         .await
@@ -127,7 +130,10 @@ Addresses::free()
             Fault::Paused => self.servers[member].resume(),
             Fault::CutOff => {
                 let alone = status(&self.clients[member]).await;
-                assert!(!names_successor(&alone, id(&alone)), "traffic leaked through the partition");
+                assert!(
+                    !names_successor(&alone, id(&alone)),
+                    "traffic leaked through the partition"
+                );
                 self.relays.cut_off(None);
             }
             Fault::HandingOver => {}
@@ -136,7 +142,10 @@ Addresses::free()
 }
 
 async fn status(client: &Client) -> StatusResponse {
-    client.status(TIMEOUT).await.expect("member should be running")
+    client
+        .status(TIMEOUT)
+        .await
+        .expect("member should be running")
 }
 
 fn id(status: &StatusResponse) -> u64 {

@@ -4,17 +4,17 @@
 //! `survivors [--little-raft path] [--etcd path] [--rounds 20] [--clients 64] [--pause-ms 10]
 //! [--dir path]`
 
+mod cluster;
 mod relay;
 mod round;
-mod cluster;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use cluster::{Fault, TestCluster};
 use little_raft_benches::{Options, Product, Spread};
 use round::{Load, Round};
-use cluster::{Fault, TestCluster};
 
 /// The maximum time by which a request may outlast the election.
 const BEYOND_ELECTION: Duration = Duration::from_secs(1);
@@ -82,7 +82,10 @@ fn cells(rounds: &[Round]) -> String {
         let each = rounds.iter().map(|round| pick(round).as_secs_f64() * 1e3);
         Spread::of(&each.collect::<Vec<_>>())
     };
-    let versions = match (sum(|round| round.wrong_keys), sum(|round| round.failed_but_applied)) {
+    let versions = match (
+        sum(|round| round.wrong_keys),
+        sum(|round| round.failed_but_applied),
+    ) {
         (0, 0) => "exact".to_owned(),
         (0, puts) => format!("{puts} failed puts were applied"),
         (keys, _) => format!("**{keys} are wrong**"),

@@ -35,7 +35,10 @@ impl Relays {
         };
         self.listeners.spawn(async move {
             loop {
-                let (stream, _) = listener.accept().await.expect("failed to accept a connection");
+                let (stream, _) = listener
+                    .accept()
+                    .await
+                    .expect("failed to accept a connection");
                 // Both ends notice a failed connection, so the result is ignored.
                 tokio::spawn(relay.clone().serve(stream));
             }
@@ -95,7 +98,8 @@ impl Relay {
 
     /// Waits until neither the dialer nor the acceptor is partitioned.
     async fn connected_to(&self, dialer: u32) -> io::Result<()> {
-        let is_open = |process: &Option<u32>| *process != Some(dialer) && *process != Some(self.acceptor);
+        let is_open =
+            |process: &Option<u32>| *process != Some(dialer) && *process != Some(self.acceptor);
         let mut cut_off = self.cut_off.clone();
         let opened = cut_off.wait_for(is_open).await;
         opened.map(drop).map_err(io::Error::other)
@@ -115,6 +119,7 @@ fn owner((local, remote): (u16, u16), processes: [u32; 3]) -> Option<u32> {
     processes.into_iter().find(|process| {
         let files = fs::read_dir(format!("/proc/{process}/fd"));
         let mut files = files.into_iter().flatten().flatten();
-        files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target == Path::new(&socket)))
+        files
+            .any(|file| fs::read_link(file.path()).is_ok_and(|target| target == Path::new(&socket)))
     })
 }

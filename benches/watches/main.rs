@@ -54,10 +54,15 @@ fn main() -> ExitCode {
         }
     }
     let of = |pick: fn(&Delays) -> f64| {
-        let picked = delays.each_ref().map(|rounds| rounds.iter().map(pick).collect());
+        let picked = delays
+            .each_ref()
+            .map(|rounds| rounds.iter().map(pick).collect());
         picked as [Vec<f64>; 2]
     };
-    for (what, [ours, theirs]) in [("median", of(|round| round.median)), ("99th", of(|round| round.p99))] {
+    for (what, [ours, theirs]) in [
+        ("median", of(|round| round.median)),
+        ("99th", of(|round| round.p99)),
+    ] {
         for (side, delays) in sides.iter().zip([&ours, &theirs]) {
             report.figure(&format!("{}: {what}", side.name), "ms", Spread::of(delays));
         }
@@ -83,7 +88,9 @@ fn main() -> ExitCode {
 fn sides(options: &Options) -> [Side; 2] {
     let dir: PathBuf = options.find("--dir").unwrap_or_else(std::env::temp_dir);
     let ours = options.or("--little-raft", PathBuf::from("target/release/little-raft"));
-    let etcd: PathBuf = options.find("--etcd").expect("--etcd must be the path of the etcd binary");
+    let etcd: PathBuf = options
+        .find("--etcd")
+        .expect("--etcd must be the path of the etcd binary");
     [
         Side::start(&Product::little_raft(ours), &dir),
         Side::start(&Product::etcd(etcd), &dir),
@@ -131,7 +138,8 @@ async fn listen(
         let now = begun.elapsed().as_nanos() as u64;
         for event in answer.expect("watch stream should stay open").events {
             let value = event.kv.expect("event should have a key").value;
-            let sent = u64::from_le_bytes(value[..].try_into().expect("value should be a timestamp"));
+            let sent =
+                u64::from_le_bytes(value[..].try_into().expect("value should be a timestamp"));
             millis.push((now - sent) as f64 / 1e6);
             heard.add_permits(1);
         }

@@ -58,7 +58,10 @@ impl Side {
         let status = status.expect("/proc/PID/status should be readable");
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
-        kib.expect("status should contain VmRSS").parse::<f64>().expect("VmRSS should be a number") / 1024.0
+        kib.expect("status should contain VmRSS")
+            .parse::<f64>()
+            .expect("VmRSS should be a number")
+            / 1024.0
     }
 }
 

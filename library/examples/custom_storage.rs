@@ -7,8 +7,8 @@ use little_raft::cluster::{Codec, MemoryCluster};
 use little_raft::error::StorageError;
 use little_raft::raw::Position;
 use little_raft::storage::{
-    SnapshotMeta, Entry, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles, SnapshotSink,
-    SnapshotStream, Space, Storage, Write,
+    Entry, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles, SnapshotMeta,
+    SnapshotSink, SnapshotStream, Space, Storage, Write,
 };
 use little_raft::{Replica, testing};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
@@ -62,7 +62,7 @@ impl Storage for RedbStorage {
                 "the database belongs to another replica",
             ));
         }
-        identity.boot += 1;
+        identity.incarnation += 1;
         let transaction = self.0.begin_write().map_err(failed)?;
         let mut snapshots = Vec::new();
         {
@@ -103,7 +103,8 @@ impl Storage for RedbStorage {
                 if let Some(base) = &write.base {
                     let at = base.position;
                     let known = log.get(at.index).map_err(failed)?;
-                    let known = known.and_then(|stored| Entry::from_bytes(stored.value().into()).ok());
+                    let known =
+                        known.and_then(|stored| Entry::from_bytes(stored.value().into()).ok());
                     let stays = known.is_some_and(|entry| entry.position == at);
                     let kept = |index: u64| stays && index > at.index;
                     log.retain(|index, _| kept(index)).map_err(failed)?;
@@ -163,14 +164,16 @@ impl RedbStorage {
 impl LogReader for RedbStorage {
     fn entries(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
         if first <= self.base()?.position.index {
-            return Err(StorageError::Compacted("the entries have been compacted".into()));
+            return Err(StorageError::Compacted(
+                "the entries have been compacted".into(),
+            ));
         }
         let entries = self.read_entries(first, last, bytes_max)?;
         if entries.is_empty() {
-Err(StorageError::fatal(format!("entry {first} is missing")))
-} else {
-Ok(entries)
-}
+            Err(StorageError::fatal(format!("entry {first} is missing")))
+        } else {
+            Ok(entries)
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use little_raft::raw::{
     Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
 };
 use little_raft::{Context, Replica};
-use little_raft_tools::restore::{Restoration, restore_group};
+use little_raft_tools::restore::{Restoration, restore_cluster};
 
 #[derive(Default)]
 struct Counter {
@@ -31,8 +31,8 @@ impl Counter {
         };
         match fs::read(dir.join("counter")) {
             Ok(file) => {
-                let damaged = || StorageError::Damaged("the counter file is corrupt".into());
-                (counter.total, counter.stored) = parse(&file).ok_or_else(damaged)?;
+                let corrupt = || StorageError::Corrupt("the counter file is corrupt".into());
+                (counter.total, counter.stored) = parse(&file).ok_or_else(corrupt)?;
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error.into()),
@@ -121,7 +121,7 @@ fn start(dir: &Path) -> Result<[Replica<Counter>; 3], StartError> {
 /// Creates the data directory of member `id` of a new cluster that starts from a backup.
 fn restore(data_dir: &Path, id: u64, total: u64) -> Result<(), Box<dyn Error>> {
     let restoration = Restoration::new(id, members(), total);
-    restore_group(data_dir, &restoration)?;
+    restore_cluster(data_dir, &restoration)?;
     let state_dir = data_dir.join("state");
     fs::create_dir_all(&state_dir)?;
     let mut counter = Counter::open(&state_dir)?;

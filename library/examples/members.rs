@@ -37,7 +37,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         .start(Counter::default)?;
 
     // Replica 1 is removed, and stops, once replica 4 has caught up.
-    first.status_when(|status| status.stopped.is_some()).wait()?;
+    first
+        .status_when(|status| status.stopped.is_some())
+        .wait()?;
     println!("total on replica 4: {}", fourth.propose(1).wait()?);
     Ok(())
 }

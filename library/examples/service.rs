@@ -73,7 +73,8 @@ impl StateMachine for Registry {
     }
 
     fn wake(&mut self, context: &Context) {
-        self.services.retain(|_, service| service.expires > context.time);
+        self.services
+            .retain(|_, service| service.expires > context.time);
     }
 }
 
@@ -140,7 +141,9 @@ async fn check_health(
 /// Prints the size of the registry, and then every command that is committed after that.
 async fn audit(replica: &Replica<Registry>) -> Result<(), ReadError> {
     loop {
-        let size = replica.read_stale(|registry| registry.services.len()).await?;
+        let size = replica
+            .read_stale(|registry| registry.services.len())
+            .await?;
         println!("audit: {} services at index {}", size.value, size.applied);
         let mut subscription = replica.subscribe(size.applied + 1);
         loop {

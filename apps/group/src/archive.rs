@@ -21,9 +21,9 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A handle to the archive that a replica writes while it is the leader. The default value has no
 /// archive. Cloning is cheap.
-pub struct Archiving<M: RawStateMachine>(Option<(Archive, Arc<Archiver<M>>)>);
+pub struct ArchiveHandle<M: RawStateMachine>(Option<(Archive, Arc<Archiver<M>>)>);
 
-impl<M: RawStateMachine> Archiving<M> {
+impl<M: RawStateMachine> ArchiveHandle<M> {
     pub(crate) fn start(
         archive: Option<(Archive, Settings)>,
         replica: &Replica<M>,
@@ -63,20 +63,20 @@ impl<M: RawStateMachine> Archiving<M> {
     }
 }
 
-impl<M: RawStateMachine> Default for Archiving<M> {
+impl<M: RawStateMachine> Default for ArchiveHandle<M> {
     fn default() -> Self {
         Self(None)
     }
 }
 
-impl<M: RawStateMachine> Clone for Archiving<M> {
+impl<M: RawStateMachine> Clone for ArchiveHandle<M> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
 /// Raises the log retention of a replica with a durable state machine.
-pub(crate) fn keep_log<M: RawStateMachine>(replica: Builder<M>) -> Builder<M> {
+pub(crate) fn raise_log_retention<M: RawStateMachine>(replica: Builder<M>) -> Builder<M> {
     replica.options(|options| options.retained_bytes = Some(LOG_BYTES))
 }
 

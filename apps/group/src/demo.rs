@@ -38,7 +38,9 @@ impl DemoOptions {
         let members = [1, 2, 3].map(|id| format!("{id}=127.0.0.1:{}", port + 1000 + id));
         let members = members.join(",");
         println!("Starting three replicas with data in {}.", dir.display());
-        println!("Kill any replica with `kill -9 PID`; it restarts automatically. Press Ctrl-C to stop.");
+        println!(
+            "Kill any replica with `kill -9 PID`; it restarts automatically. Press Ctrl-C to stop."
+        );
         let program = env::current_exe()?;
         let replicas = [1, 2, 3].map(|id| {
             let mut replica = Command::new(&program);
@@ -53,7 +55,9 @@ impl DemoOptions {
             thread::spawn(move || keep_running(id, &listen, replica))
         });
         for replica in replicas {
-            replica.join().expect("supervisor thread should not panic")?;
+            replica
+                .join()
+                .expect("supervisor thread should not panic")?;
         }
         Ok(())
     }

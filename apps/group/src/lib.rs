@@ -2,8 +2,9 @@
 //! demo cluster.
 
 mod archive;
-mod disk;
+mod demo;
 mod disconnect;
+mod disk;
 mod list;
 mod log;
 mod metrics;
@@ -14,11 +15,10 @@ mod ready;
 mod replace;
 mod replay;
 mod restore;
-mod throttle;
 mod skip;
-mod status;
-mod demo;
 mod staging;
+mod status;
+mod throttle;
 mod web;
 
 use std::error::Error;
@@ -27,9 +27,10 @@ use std::time::{Duration, SystemTime};
 
 use little_raft::request::ProposeOptions;
 
-pub use archive::{Archiving, init_logging};
-pub use disk::{DiskFull, DiskSpace, propose};
+pub use archive::{ArchiveHandle, init_logging};
+pub use demo::DemoOptions;
 pub use disconnect::WatchedStream;
+pub use disk::{DiskFull, DiskSpace, propose};
 pub use list::ArchiveCommand;
 pub use metrics::{METRICS_TYPE, metrics};
 pub use options::{ReplicaOptions, Started};
@@ -37,12 +38,11 @@ pub use port::Port;
 pub use process::{exit_with_replica, is_stopping};
 pub use ready::{NotReady, probe_readiness};
 pub use replace::ReplaceOptions;
-pub use replay::{REPLAY, ReplayError, Replayed, Restorable};
+pub use replay::{REPLAY, ReplayError, ReplayedState, Restorable};
 pub use restore::RestoreOptions;
-pub use throttle::LogThrottle;
 pub use skip::SkipOptions;
 pub use status::StatusChanges;
-pub use demo::DemoOptions;
+pub use throttle::LogThrottle;
 pub use web::WebOptions;
 
 /// The timeout for a proposal, after which its outcome is reported as unknown.

@@ -36,10 +36,10 @@ pub fn metrics(app: &str, status: &Status, own: &[Metric]) -> String {
     let mut page = String::new();
     for (name, help, value) in own.iter().chain(&all) {
         let kind = if name.ends_with("_total") {
-"counter"
-} else {
-"gauge"
-};
+            "counter"
+        } else {
+            "gauge"
+        };
         let name = format!("{app}_{name}");
         page += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n");
     }

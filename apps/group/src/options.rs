@@ -9,7 +9,7 @@ use little_raft::{Builder, Replica};
 use little_raft_archive::args::WriteArgs;
 use tokio::net::TcpListener;
 
-use crate::archive::{Archiving, keep_log, init_logging};
+use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
 use crate::process::exit_on_stdin_eof;
 use crate::staging;
 
@@ -20,7 +20,7 @@ pub const DEFAULT_MEMBERS: &str = "1=127.0.0.1:7000";
 pub(crate) const STATE_DIR: &str = "state";
 
 /// A running replica and its archive.
-pub type Started<M> = (Replica<M>, Archiving<M>);
+pub type Started<M> = (Replica<M>, ArchiveHandle<M>);
 
 /// The replica options that all apps share.
 #[derive(clap::Args, Clone, Debug)]
@@ -55,7 +55,9 @@ pub struct ReplicaOptions {
 
 pub fn member(text: &str) -> Result<(u64, String), String> {
     let (id, address) = text.split_once('=').ok_or("expected ID=HOST:PORT")?;
-    let id = id.parse().map_err(|_| format!("invalid replica ID {id:?}"))?;
+    let id = id
+        .parse()
+        .map_err(|_| format!("invalid replica ID {id:?}"))?;
     Ok((id, address.to_owned()))
 }
 
@@ -79,7 +81,7 @@ impl ReplicaOptions {
         name: &str,
         start: impl FnOnce(Builder<M>) -> Result<Replica<M>, StartError>,
     ) -> Result<Started<M>, Box<dyn Error>> {
-        staging::refuse(&self.data_dir)?;
+        staging::reject_incomplete(&self.data_dir)?;
         if self.with_parent {
             exit_on_stdin_eof();
         }
@@ -95,7 +97,7 @@ impl ReplicaOptions {
             .healing(|healing| healing.enabled = !self.no_self_healing)
             .release(env!("CARGO_PKG_VERSION"));
         let replica = start(builder)?;
-        let archiving = Archiving::start(archive, &replica)?;
+        let archiving = ArchiveHandle::start(archive, &replica)?;
         crate::log!("replica {} has started", self.id);
         Ok((replica, archiving))
     }
@@ -114,7 +116,7 @@ impl ReplicaOptions {
     ) -> Result<Started<M>, Box<dyn Error>> {
         self.reject_old_layout(old_files)?;
         self.start(name, |builder| match self.archive.archive_url {
-            Some(_) => keep_log(builder).start_durable(open),
+            Some(_) => raise_log_retention(builder).start_durable(open),
             None => builder.start_durable(open),
         })
     }

@@ -59,7 +59,7 @@ impl Port {
     /// unacknowledged data, the retransmission timeout of the OS applies instead.
     pub async fn accept(&mut self) -> (TcpStream, SocketAddr) {
         loop {
-            let accepted = match check_room(&self.listener) {
+            let accepted = match check_fd_limit(&self.listener) {
                 Ok(()) => self.listener.accept().await,
                 Err(full) => Err(full),
             };
@@ -82,18 +82,18 @@ impl Port {
 
 /// Fails if only reserved file descriptors are left. The OS assigns the lowest free descriptor, so
 /// a number near the limit means that nearly all are in use.
-fn check_room(listener: &TcpListener) -> io::Result<()> {
+fn check_fd_limit(listener: &TcpListener) -> io::Result<()> {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let reserve = RESERVE.min(files / 2);
     let next = listener.as_fd().try_clone_to_owned();
     if next.is_ok_and(|next| (next.as_raw_fd() as u64) < files - reserve) {
-Ok(())
-} else {
-Err(io::Error::other(format!(
+        Ok(())
+    } else {
+        Err(io::Error::other(format!(
             "open file limit reached (limit: {files}, reserved for the replica: {reserve}); raise \
              it with `ulimit -n`, or with `LimitNOFILE` in the systemd unit"
         )))
-}
+    }
 }
 
 fn keep_alive(stream: &TcpStream) {

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
-use crate::{Archiving, ReplicaOptions, StatusChanges, skip};
+use crate::{ArchiveHandle, ReplicaOptions, StatusChanges, skip};
 
 static IS_STOPPING: AtomicBool = AtomicBool::new(false);
 
@@ -31,7 +31,7 @@ pub fn is_stopping() -> bool {
 /// If the signal handler cannot be installed.
 pub fn exit_with_replica<M: RawStateMachine>(
     replica: &Replica<M>,
-    archiving: &Archiving<M>,
+    archiving: &ArchiveHandle<M>,
     options: &ReplicaOptions,
 ) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;

@@ -34,11 +34,11 @@ impl ReplaceOptions {
         let (old, (id, address)) = (self.old, &self.new);
         let client = Client::<Witness>::new([&self.at]).timeout(REQUEST_TIMEOUT);
         client.members().wait()?;
-        eprintln!(
-            "adding replica {id} at {address}; the data transfer may take several minutes"
-        );
+        eprintln!("adding replica {id} at {address}; the data transfer may take several minutes");
         let change = MemberChange::new().replace(old, *id, address);
-        client.change_members(change.within(TRANSFER_TIMEOUT)).wait()?;
+        client
+            .change_members(change.within(TRANSFER_TIMEOUT))
+            .wait()?;
         println!("replica {id} has replaced replica {old}");
         Ok(())
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use little_raft::raw::RawStateMachine;
 use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, ArchiveError, RecoveryTarget, PastState};
+use little_raft_archive::{Archive, ArchiveError, PastState, RecoveryTarget};
 use tempfile::TempDir;
 use thiserror::Error;
 
@@ -57,18 +57,18 @@ pub enum ReplayError {
         "the archive is corrupt at this point in time, also with earlier snapshots: {0}; choose a \
          time after the next snapshot"
     )]
-    Damaged(String),
+    Corrupt(String),
 }
 
 /// The state at a point in time. Dropping it removes its files. `Display` prints the time and the
 /// timeline.
-pub struct Replayed<M> {
+pub struct ReplayedState<M> {
     /// The state and its point in time.
     pub past: PastState<M>,
     _dir: TempDir,
 }
 
-impl<M: Restorable> Replayed<M> {
+impl<M: Restorable> ReplayedState<M> {
     /// Replays the archive up to `moment` in a temporary directory under `parent`. If `check` finds
     /// corruption, retries from the previous snapshot.
     ///
@@ -85,15 +85,19 @@ impl<M: Restorable> Replayed<M> {
             if error.kind() != io::ErrorKind::InvalidData {
                 return Err(ReplayError::Check(error));
             }
-            let damage = error.to_string();
+            let corruption = error.to_string();
             if tried == SNAPSHOTS_MAX {
-                return Err(ReplayError::Damaged(damage));
+                return Err(ReplayError::Corrupt(corruption));
             }
-            crate::log!("replayed state is corrupt: {damage}; retrying from the previous snapshot");
+            crate::log!(
+                "replayed state is corrupt: {corruption}; retrying from the previous snapshot"
+            );
             let earlier = archive.clone().before_snapshot_of(&replayed.past);
             drop(replayed);
             replayed = match Self::unchecked(&earlier, moment, parent) {
-                Err(error) if error.is_target_unavailable() => Err(ReplayError::Damaged(damage)),
+                Err(error) if error.is_target_unavailable() => {
+                    Err(ReplayError::Corrupt(corruption))
+                }
                 replayed => replayed,
             }?;
             tried += 1;
@@ -101,7 +105,11 @@ impl<M: Restorable> Replayed<M> {
         Ok(replayed)
     }
 
-    fn unchecked(archive: &Archive, moment: RecoveryTarget<M>, parent: &Path) -> Result<Self, ReplayError> {
+    fn unchecked(
+        archive: &Archive,
+        moment: RecoveryTarget<M>,
+        parent: &Path,
+    ) -> Result<Self, ReplayError> {
         let dir = tempfile::Builder::new()
             .prefix(REPLAY)
             .permissions(Permissions::from_mode(0o700))
@@ -133,7 +141,7 @@ impl ReplayError {
     }
 }
 
-impl<M> fmt::Display for Replayed<M> {
+impl<M> fmt::Display for ReplayedState<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let PastState { time, timeline, .. } = self.past;
         write!(f, "{} on timeline {timeline}", Utc(time))

@@ -6,11 +6,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use little_raft_archive::args::{AccessArgs, RecoveryTargetArgs};
-use little_raft_archive::{TimelineId, RecoveryTarget, WorkDir};
+use little_raft_archive::{RecoveryTarget, TimelineId, WorkDir};
 use little_raft_tools::restore::Restoration;
 
 use crate::options::{DEFAULT_MEMBERS, member};
-use crate::replay::{ReplayError, Replayed, Restorable};
+use crate::replay::{ReplayError, ReplayedState, Restorable};
 use crate::staging::{StagingDir, check_unused};
 
 /// The options of the `restore` subcommand.
@@ -40,7 +40,11 @@ pub struct RestoreOptions {
     #[arg(help_heading = "New cluster")]
     pub members: Vec<(u64, String)>,
     /// Data directory to create for this replica. It must be empty if it exists
-    #[arg(long, required_unless_present = "dry_run", help_heading = "New cluster")]
+    #[arg(
+        long,
+        required_unless_present = "dry_run",
+        help_heading = "New cluster"
+    )]
     pub data_dir: Option<PathBuf>,
 }
 
@@ -91,12 +95,14 @@ impl RestoreOptions {
         Ok(Restoration::new(self.id, self.members.clone(), "").cluster_token(M::CLUSTER_NAME))
     }
 
-    fn replay<M: Restorable>(&self, parent: &Path) -> Result<Replayed<M>, Box<dyn Error>> {
+    fn replay<M: Restorable>(&self, parent: &Path) -> Result<ReplayedState<M>, Box<dyn Error>> {
         let archive = self.moment.open(&self.url)?;
         let archive = self.access.apply(archive, self.timeline.is_none())?;
-        let moment = self.timeline.map_or(self.moment.moment(), RecoveryTarget::BeginOf);
-        match Replayed::new(&archive, moment, parent, |machine| self.check(machine)) {
-            Err(error @ ReplayError::Damaged(_)) => {
+        let moment = self
+            .timeline
+            .map_or(self.moment.moment(), RecoveryTarget::BeginOf);
+        match ReplayedState::new(&archive, moment, parent, |machine| self.check(machine)) {
+            Err(error @ ReplayError::Corrupt(_)) => {
                 Err(format!("{error}, or restore the intact parts with --allow-corruption").into())
             }
             replayed => Ok(replayed?),
@@ -105,8 +111,10 @@ impl RestoreOptions {
 
     fn check(&self, machine: &impl Restorable) -> io::Result<()> {
         match machine.check() {
-            Err(damage) if self.allow_corruption && damage.kind() == io::ErrorKind::InvalidData => {
-                eprintln!("warning: {damage}");
+            Err(corruption)
+                if self.allow_corruption && corruption.kind() == io::ErrorKind::InvalidData =>
+            {
+                eprintln!("warning: {corruption}");
                 Ok(())
             }
             checked => checked,
@@ -117,16 +125,16 @@ impl RestoreOptions {
         println!("restored replica {} to {moment}", self.id);
         if self.timeline.is_none() && self.members.len() > 1 {
             if self.access.read_only {
-println!(
+                println!(
                     "Restore the other replicas with --read-only and the same point in time. Each \
                      must print the cluster ID {timeline}."
                 )
-} else {
-println!(
+            } else {
+                println!(
                     "Restore the other replicas with --timeline {timeline} instead of a point in \
                      time."
                 )
-}
+            }
         }
         println!("Start it with `serve` and the same --id, --members and --data-dir.");
     }

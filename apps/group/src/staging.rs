@@ -13,7 +13,7 @@ use little_raft_archive::WorkDir;
 
 use crate::options::STATE_DIR;
 
-const FOLDER: &str = "restoring";
+const DIR_NAME: &str = "restoring";
 
 /// The staging directory of a restore in progress. Unless the restore finishes, the directory is
 /// removed on drop or interrupt.
@@ -23,21 +23,21 @@ pub struct StagingDir {
 }
 
 /// Fails if the data directory contains an incomplete restore.
-pub fn refuse(data_dir: &Path) -> Result<(), String> {
-    if data_dir.join(FOLDER).exists() {
-Err(format!(
+pub fn reject_incomplete(data_dir: &Path) -> Result<(), String> {
+    if data_dir.join(DIR_NAME).exists() {
+        Err(format!(
             "the restore into {} is incomplete; if it is no longer running, empty the directory \
              and restore again",
             data_dir.display()
         ))
-} else {
-Ok(())
-}
+    } else {
+        Ok(())
+    }
 }
 
 /// Checks that a restore may use this data directory, without changing it.
 pub fn check_unused(data_dir: &Path) -> Result<(), String> {
-    refuse(data_dir)?;
+    reject_incomplete(data_dir)?;
     let shown = data_dir.display();
     match is_empty(data_dir) {
         Ok(true) => Ok(()),
@@ -54,7 +54,7 @@ impl StagingDir {
     pub fn begin(data_dir: &Path) -> Result<Self, String> {
         check_unused(data_dir)?;
         let folder = WorkDir::create(|| {
-            let folder = data_dir.join(FOLDER);
+            let folder = data_dir.join(DIR_NAME);
             private().recursive(true).create(data_dir)?;
             private().create(&folder).map(|()| folder)
         });
@@ -89,7 +89,11 @@ impl StagingDir {
     /// Durably moves the log and state machine files into the data directory.
     pub fn finish(self) -> Result<(), String> {
         let shown = self.data_dir.display();
-        let failed = |error| format!("cannot move the restored files into {shown}: {error}; empty it and restore again");
+        let failed = |error| {
+            format!(
+                "cannot move the restored files into {shown}: {error}; empty it and restore again"
+            )
+        };
         let parts = [self.machine_parent(), self.log_dir()];
         move_up(&parts, &self.folder.keep(), &self.data_dir).map_err(failed)
     }

@@ -20,8 +20,13 @@ impl<M: RawStateMachine> StatusChanges<M> {
     /// Waits for the next change. Returns `None` once the replica has stopped.
     pub async fn next(&mut self) -> Option<Status> {
         let seen = self.seen;
-        let changed = self.replica.status_when(move |status| status.revision > seen);
-        let status = changed.await.ok().filter(|status| status.stopped.is_none())?;
+        let changed = self
+            .replica
+            .status_when(move |status| status.revision > seen);
+        let status = changed
+            .await
+            .ok()
+            .filter(|status| status.stopped.is_none())?;
         self.seen = status.revision;
         Some(status)
     }

@@ -15,12 +15,18 @@ impl LogThrottle {
     /// Creates a throttle. The first message is always logged.
     pub const fn every(interval: Duration) -> Self {
         let last_logged = Mutex::new(None);
-        Self { interval, last_logged }
+        Self {
+            interval,
+            last_logged,
+        }
     }
 
     /// Logs `line`, unless another line was logged within the interval.
     pub fn emit(&self, line: Arguments<'_>) {
-        let mut last_logged = self.last_logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_logged = self
+            .last_logged
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if last_logged.is_none_or(|last_logged| last_logged.elapsed() > self.interval) {
             *last_logged = Some(Instant::now());
             crate::log!("{line}");

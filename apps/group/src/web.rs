@@ -22,13 +22,23 @@ use tower_http::cors::CorsLayer;
 pub struct WebOptions {
     /// Origins that may send cross-origin requests, such as https://app.example.com, or * for any.
     /// All others are rejected
-    #[arg(long, value_delimiter = ',', value_name = "ORIGIN", help_heading = "Client API")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_name = "ORIGIN",
+        help_heading = "Client API"
+    )]
     #[allow(rustdoc::bare_urls)]
     pub allow_origin: Vec<String>,
     /// Host names to accept, such as db.example.com or *.example.com, or * for any. IP addresses
     /// and localhost are always accepted. By default, other names are accepted only if
     /// authentication is enabled and --listen is not a loopback address
-    #[arg(long, value_delimiter = ',', value_name = "NAME", help_heading = "Client API")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_name = "NAME",
+        help_heading = "Client API"
+    )]
     pub allow_host: Vec<String>,
 }
 
@@ -36,8 +46,7 @@ impl WebOptions {
     /// Adds the origin and host checks to a router that is served on `address`.
     pub fn guard(&self, mut router: Router, address: SocketAddr, has_auth: bool) -> Router {
         let mut allowed = self.clone();
-        if allowed.allow_host.is_empty() && has_auth && !address.ip().to_canonical().is_loopback()
-        {
+        if allowed.allow_host.is_empty() && has_auth && !address.ip().to_canonical().is_loopback() {
             // Remote clients use host names that the app cannot know. This is safe because a site
             // that uses DNS rebinding has no credentials.
             allowed.allow_host.push("*".to_owned());
@@ -46,7 +55,7 @@ impl WebOptions {
             // Only allowed origins reach this layer. The CORS headers let them read the response.
             router = router.layer(CorsLayer::very_permissive().allow_credentials(false));
         }
-        router.layer(from_fn_with_state(Arc::new(allowed), refuse_foreign))
+        router.layer(from_fn_with_state(Arc::new(allowed), reject_foreign))
     }
 
     fn check(&self, headers: &HeaderMap) -> Result<(), String> {
@@ -56,7 +65,10 @@ impl WebOptions {
         let name = authority.as_ref().map_or(&*host, Authority::host);
         let wildcard = name.split_once('.').map(|(_, rest)| format!("*.{rest}"));
         let is_allowed = |name: &str| contains(&self.allow_host, name);
-        if !is_fixed(name) && !is_allowed(name) && !wildcard.is_some_and(|wildcard| is_allowed(&wildcard)) {
+        if !is_fixed(name)
+            && !is_allowed(name)
+            && !wildcard.is_some_and(|wildcard| is_allowed(&wildcard))
+        {
             return Err(format!(
                 "host {name:?} is not allowed; add it with --allow-host"
             ));
@@ -65,18 +77,18 @@ impl WebOptions {
             return Ok(());
         };
         // Some WebSocket libraries send the server's own address as the origin.
-        let is_own = is_fixed(name) && origin.strip_prefix("http://") == Some(&*host);
-        if is_own || contains(&self.allow_origin, &origin) {
-Ok(())
-} else {
-Err(format!(
+        let is_same_origin = is_fixed(name) && origin.strip_prefix("http://") == Some(&*host);
+        if is_same_origin || contains(&self.allow_origin, &origin) {
+            Ok(())
+        } else {
+            Err(format!(
                 "origin {origin:?} is not allowed; add it with --allow-origin"
             ))
-}
+        }
     }
 }
 
-async fn refuse_foreign(
+async fn reject_foreign(
     State(allowed): State<Arc<WebOptions>>,
     request: Request,
     next: Next,
@@ -94,6 +106,8 @@ fn is_fixed(host: &str) -> bool {
 }
 
 fn contains(allowed: &[String], given: &str) -> bool {
-    let matches = |pattern: &String| pattern == "*" || pattern.trim_end_matches('/').eq_ignore_ascii_case(given);
+    let matches = |pattern: &String| {
+        pattern == "*" || pattern.trim_end_matches('/').eq_ignore_ascii_case(given)
+    };
     allowed.iter().any(matches)
 }

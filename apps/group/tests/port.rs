@@ -19,23 +19,30 @@ async fn connections_do_not_use_reserved_file_descriptors() {
         maximum: Some(FILES),
     };
     setrlimit(Resource::Nofile, few).expect("lowering the limit should succeed");
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind should succeed");
+    let listener = TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("bind should succeed");
     let address = listener.local_addr().expect("listener should be bound");
     let mut port = Port::new(listener).expect("listen should succeed");
 
     let mut connected = Vec::new();
     loop {
-        let client = TcpStream::connect(address).await.expect("connection should enter the backlog");
+        let client = TcpStream::connect(address)
+            .await
+            .expect("connection should enter the backlog");
         match timeout(Duration::from_secs(10), port.accept()).await {
             Ok((accepted, _)) => connected.push((client, accepted)),
             Err(_) => break drop(client),
         }
     }
     assert!(connected.len() > 5, "accepted only {}", connected.len());
-    let files = (0..FILES / 2).map(|_| File::open("/dev/null").expect("reserved descriptors should be available"));
+    let files = (0..FILES / 2)
+        .map(|_| File::open("/dev/null").expect("reserved descriptors should be available"));
     drop(files.collect::<Vec<_>>());
 
     connected.pop();
-    let client = TcpStream::connect(address).await.expect("connection should enter the backlog");
+    let client = TcpStream::connect(address)
+        .await
+        .expect("connection should enter the backlog");
     while port.accept().await.1 != client.local_addr().expect("client should be connected") {}
 }

@@ -35,7 +35,9 @@ impl StateMachine for Nothing {
 fn stop_a_replica_and_fail(directory: &str) {
     let members = format!("--members=1={}", address::free_address());
     let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
-    let started = options.replica.start("test", |builder| builder.start(|| Nothing));
+    let started = options
+        .replica
+        .start("test", |builder| builder.start(|| Nothing));
     let (replica, _) = started.expect("replica should start");
     let _ = replica.stop().wait();
     // Give any thread that would exit the process time to do so.
@@ -55,7 +57,7 @@ fn stopped_replica_does_not_exit_the_test_process() {
         .arg("--nocapture")
         .output();
     let ended = ended.expect("process should start");
-    let said = String::from_utf8_lossy(&ended.stderr);
-    assert!(said.contains("the failure after the stop"), "{said}");
+    let printed = String::from_utf8_lossy(&ended.stderr);
+    assert!(printed.contains("the failure after the stop"), "{printed}");
     assert!(!ended.status.success());
 }

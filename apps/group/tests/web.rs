@@ -25,15 +25,21 @@ struct Options {
 async fn ask(listen: Listen, flags: &str, host: &str, origin: Option<&str>) -> Response {
     let options = Options::parse_from(format!("app {flags}").split_whitespace());
     let router = Router::new().route("/", get(|| async {}));
-    let router = options
-        .web
-        .guard(router, listen.0.parse().expect("address should be valid"), listen.1);
+    let router = options.web.guard(
+        router,
+        listen.0.parse().expect("address should be valid"),
+        listen.1,
+    );
     let mut request = Request::get("/").header("host", host);
     if let Some(origin) = origin {
         request = request.header("origin", origin);
     }
     let Ok(answer) = router
-        .oneshot(request.body(Body::empty()).expect("request should be valid"))
+        .oneshot(
+            request
+                .body(Body::empty())
+                .expect("request should be valid"),
+        )
         .await;
     answer
 }

@@ -49,7 +49,8 @@ impl Clients {
 
     /// Registers a new client and returns its ID.
     pub fn register(&self) -> Client {
-        let connection = self.first.connection + self.total_connections.fetch_add(1, Ordering::Relaxed);
+        let connection =
+            self.first.connection + self.total_connections.fetch_add(1, Ordering::Relaxed);
         let client = Client {
             connection,
             ..self.first

@@ -217,7 +217,11 @@ impl Connection {
     /// Calls `change` with this client's tubes.
     fn change<T>(&self, change: impl FnOnce(&mut Tubes) -> T) -> T {
         let mut clients = self.service.clients.all();
-        change(clients.get_mut(&self.client).expect("client should be registered"))
+        change(
+            clients
+                .get_mut(&self.client)
+                .expect("client should be registered"),
+        )
     }
 
     /// Proposes a command for one job. Responds with `done`, or with `NOT_FOUND` if the job is not
@@ -236,8 +240,8 @@ impl Connection {
         first: impl Fn(&crate::tube::Tube) -> Option<u64> + Send + 'static,
     ) -> Result<Answer, Failure> {
         let name = self.change(|tubes| tubes.used.clone());
-        let look = move |jobs: &Jobs| show(jobs, "FOUND", first(jobs.tube(&name)?)?);
-        Ok(self.service.read(look).await?.unwrap_or_else(not_found))
+        let inspect = move |jobs: &Jobs| show(jobs, "FOUND", first(jobs.tube(&name)?)?);
+        Ok(self.service.read(inspect).await?.unwrap_or_else(not_found))
     }
 
     /// Waits for a job from the watched tubes, with an optional timeout in seconds.
@@ -273,8 +277,13 @@ impl Connection {
         let (client, service) = (self.client, Arc::clone(&self.service));
         let watched = [Arc::clone(tubes)];
         // This read is linearizable, so it sees every job that any replica has acknowledged.
-        let look = move |jobs: &Jobs| (!jobs.matches(&watched).is_empty(), jobs.earliest_deadline(client));
-        let (has_job, earliest_deadline) = service.read(look).await?;
+        let inspect = move |jobs: &Jobs| {
+            (
+                !jobs.matches(&watched).is_empty(),
+                jobs.earliest_deadline(client),
+            )
+        };
+        let (has_job, earliest_deadline) = service.read(inspect).await?;
         if has_job {
             let reserve = Command::Reserve {
                 client,
@@ -307,14 +316,14 @@ impl Connection {
             () = soon => "DEADLINE_SOON",
             () = ends => "TIMED_OUT",
             // The client has disconnected, so the response is irrelevant.
-            () = gone(&mut self.input) => "TIMED_OUT",
+            () = disconnected(&mut self.input) => "TIMED_OUT",
         };
         Ok(place.give_up().await.ok_or(reason))
     }
 }
 
 /// Completes when the client closes the connection.
-async fn gone(input: &mut (impl AsyncBufRead + Unpin)) {
+async fn disconnected(input: &mut (impl AsyncBufRead + Unpin)) {
     if input.fill_buf().await.is_ok_and(|more| !more.is_empty()) {
         std::future::pending().await
     }

@@ -43,7 +43,11 @@ pub fn set(replica: Builder<Machine>, options: &ReplicaOptions) -> Builder<Machi
 pub async fn reclaim_space(service: Arc<Service>, peak_bytes: Arc<AtomicUsize>) {
     while service.replica.status().stopped.is_none() {
         sleep(POLL_INTERVAL).await;
-        let Ok(found) = service.replica.read_stale(|machine| machine.jobs.bytes()).await else {
+        let Ok(found) = service
+            .replica
+            .read_stale(|machine| machine.jobs.bytes())
+            .await
+        else {
             continue;
         };
         let (peak, bytes) = (peak_bytes.load(Relaxed), found.value);

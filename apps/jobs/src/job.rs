@@ -95,7 +95,7 @@ pub struct Job {
 
 impl Job {
     /// Returns the deadline of a reservation that starts at `now`.
-    pub fn end_of_run(&self, now: Time) -> Time {
+    pub fn reservation_deadline(&self, now: Time) -> Time {
         now + Time::from(self.order.time_to_run.max(1)) * SECOND
     }
 }

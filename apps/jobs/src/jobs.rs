@@ -8,7 +8,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::job::{Client, JobCounters, Job, Schedule, JobState, SECOND, Time};
+use crate::job::{Client, Job, JobCounters, JobState, SECOND, Schedule, Time};
 use crate::tube::Tube;
 
 /// Idle tubes and their statistics are dropped every time this many jobs have been added.
@@ -108,7 +108,7 @@ impl Jobs {
     pub fn reserve_job(&mut self, now: Time, client: Client, id: u64) -> Option<u64> {
         let mut job = self.take_if(id, |place| !matches!(place, JobState::Reserved(..)))?;
         job.history.reserves = job.history.reserves.saturating_add(1);
-        let until = job.end_of_run(now);
+        let until = job.reservation_deadline(now);
         self.insert(id, job, JobState::Reserved(client, until));
         Some(id)
     }
@@ -153,7 +153,7 @@ impl Jobs {
     /// Restarts the time to run of a reserved job.
     pub fn touch(&mut self, now: Time, client: Client, id: u64) -> Option<u64> {
         let job = self.take_reserved(client, id)?;
-        let until = job.end_of_run(now);
+        let until = job.reservation_deadline(now);
         self.insert(id, job, JobState::Reserved(client, until));
         Some(id)
     }
@@ -193,8 +193,7 @@ impl Jobs {
         let until = now + Time::from(seconds) * SECOND;
         let pause = (seconds > 0).then_some((until, seconds));
         if let Some((before, _)) = std::mem::replace(&mut tube.pause, pause) {
-            self.deadlines
-                .remove(&(before, Timer::Pause(name.clone())));
+            self.deadlines.remove(&(before, Timer::Pause(name.clone())));
         }
         match pause {
             Some(_) => drop(self.deadlines.insert((until, Timer::Pause(name)))),

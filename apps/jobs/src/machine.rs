@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use apps_group::{DiskSpace, Restorable, unix_nanos};
 use bytes::Bytes;
-use little_raft::raw::Question;
+use little_raft::raw::LeaderQuery;
 use little_raft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -76,12 +76,12 @@ pub struct Machine {
     pub jobs: Jobs,
     digest: u64,
     #[serde(skip)]
-    local: Local,
+    local: LocalState,
 }
 
 /// The unreplicated state that a state machine shares with its service. Clones share it too.
 #[derive(Clone, Debug, Default)]
-pub struct Local {
+pub struct LocalState {
     /// Answers the other replicas' queries about disk space.
     pub disk: DiskSpace,
     /// Wakes the clients that are waiting for a job.
@@ -92,7 +92,7 @@ pub struct Local {
 
 impl Machine {
     /// Creates a state machine without jobs.
-    pub fn new(local: Local) -> Self {
+    pub fn new(local: LocalState) -> Self {
         Self {
             local,
             ..Self::default()
@@ -146,8 +146,8 @@ impl StateMachine for Machine {
         self.publish();
     }
 
-    fn answer(&self, question: &Question) -> Bytes {
-        self.local.disk.answer(question)
+    fn answer(&self, query: &LeaderQuery) -> Bytes {
+        self.local.disk.answer(query)
     }
 
     fn digest(&self) -> Option<u64> {

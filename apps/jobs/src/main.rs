@@ -5,7 +5,6 @@ mod connection;
 mod disk;
 mod job;
 mod jobs;
-mod wait_queue;
 mod machine;
 mod request;
 mod service;
@@ -15,13 +14,14 @@ mod stats;
 #[cfg(test)]
 mod tests;
 mod tube;
+mod wait_queue;
 
 use std::error::Error;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_group::{
-    ArchiveCommand, Port, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions, DemoOptions,
+    ArchiveCommand, DemoOptions, Port, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions,
 };
 use clap::Parser;
 use mimalloc::MiMalloc;

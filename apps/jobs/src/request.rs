@@ -99,10 +99,10 @@ pub async fn read(
     }
     if line.pop() != Some(b'\n') {
         return if line.len() + 1 == LINE_BYTES_MAX as usize {
-Ok(skip_line(input).await?.then_some(Err(Malformed::BadFormat)))
-} else {
-Ok(None)
-};
+            Ok(skip_line(input).await?.then_some(Err(Malformed::BadFormat)))
+        } else {
+            Ok(None)
+        };
     }
     if line.last() == Some(&b'\r') {
         line.pop();
@@ -164,7 +164,9 @@ fn parse(words: &[&str]) -> Result<Request, Malformed> {
     let request = match (*command, arguments) {
         ("use", [name]) => tube(name).map(Request::Use),
         ("reserve", []) => Some(Request::Reserve(None)),
-        ("reserve-with-timeout", [seconds]) => number(seconds).map(|seconds| Request::Reserve(Some(seconds))),
+        ("reserve-with-timeout", [seconds]) => {
+            number(seconds).map(|seconds| Request::Reserve(Some(seconds)))
+        }
         ("reserve-job", [id]) => number(id).map(Request::ReserveJob),
         ("delete", [id]) => number(id).map(Request::Delete),
         ("release", [id, priority, delay]) => release(id, priority, delay),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use apps_group::{
-    Archiving, DiskFull, DiskSpace, ReplicaOptions, Restorable, propose_options, unix_nanos,
+    ArchiveHandle, DiskFull, DiskSpace, ReplicaOptions, Restorable, propose_options, unix_nanos,
 };
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError};
@@ -17,15 +17,15 @@ use crate::clients::Clients;
 use crate::disk;
 use crate::job::{Client, Time};
 use crate::jobs::Jobs;
+use crate::machine::{Availability, Command, LocalState, Machine};
 use crate::wait_queue::WaitQueue;
-use crate::machine::{Command, Local, Machine, Availability};
 
 /// The state that all connections share.
 pub struct Service {
     /// The replica.
     pub replica: Replica<Machine>,
     /// The replica's archive.
-    pub archiving: Archiving<Machine>,
+    pub archiving: ArchiveHandle<Machine>,
     /// Decides whether there is space for new jobs.
     pub disk: DiskSpace,
     /// Signals that jobs may be available.
@@ -75,9 +75,9 @@ impl Service {
         options: &ReplicaOptions,
         job_bytes_max: usize,
     ) -> Result<Arc<Self>, Box<dyn Error>> {
-        let local = Local {
+        let local = LocalState {
             disk: DiskSpace::monitor(&options.data_dir)?,
-            ..Local::default()
+            ..LocalState::default()
         };
         let shared = local.clone();
         let (replica, archiving) = options.start(Machine::CLUSTER_NAME, |builder| {
@@ -129,9 +129,9 @@ impl Service {
     /// If the cluster is unavailable.
     pub async fn read<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Jobs) -> T + Send + 'static,
+        inspect: impl FnOnce(&Jobs) -> T + Send + 'static,
     ) -> Result<T, Failure> {
-        Ok(self.replica.read(|machine| look(&machine.jobs)).await?)
+        Ok(self.replica.read(|machine| inspect(&machine.jobs)).await?)
     }
 
     /// Counts a request.

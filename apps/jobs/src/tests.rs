@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 
 use little_raft::raw::{RawStateMachine, Snapshot};
 
-use crate::job::{Client, Schedule, JobState, SECOND};
+use crate::job::{Client, JobState, SECOND, Schedule};
 use crate::jobs::Jobs;
-use crate::machine::{Local, Machine};
+use crate::machine::{LocalState, Machine};
 
 const ANN: Client = Client {
     replica: 1,
@@ -47,7 +47,8 @@ fn reservation_expires_after_time_to_run() {
     let mut jobs = Jobs::default();
     let id = put(&mut jobs, 0, 0);
     assert_eq!(reserve(&mut jobs, 0, ANN), Some(id));
-    jobs.touch(5 * SECOND, ANN, id).expect("job should be reserved by Ann");
+    jobs.touch(5 * SECOND, ANN, id)
+        .expect("job should be reserved by Ann");
     assert_eq!(reserve(&mut jobs, 14 * SECOND, BOB), None);
     assert_eq!(reserve(&mut jobs, 15 * SECOND, BOB), Some(id));
     assert_eq!(jobs.delete(ANN, id), None);
@@ -155,7 +156,7 @@ fn snapshot_round_trips_jobs_in_every_state() {
 fn restore_keeps_the_connection_to_the_service() {
     let mut leader = Machine::default();
     put(&mut leader.jobs, 0, 0);
-    let local = Local::default();
+    let local = LocalState::default();
     let news = local.news.subscribe();
     let mut follower = Machine::new(local.clone());
     follower.restore(&mut &snapshot(&leader)[..]).unwrap();

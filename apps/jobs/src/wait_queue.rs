@@ -63,7 +63,8 @@ impl WaitQueue {
 
     /// Returns the number of clients that are waiting on `tube`, or on any tube if it is `None`.
     pub fn count(&self, tube: Option<&str>) -> usize {
-        let waits = |waiter: &&Waiter| tube.is_none_or(|tube| waiter.tubes.iter().any(|name| name == tube));
+        let waits =
+            |waiter: &&Waiter| tube.is_none_or(|tube| waiter.tubes.iter().any(|name| name == tube));
         self.waiters().values().filter(waits).count()
     }
 

@@ -17,10 +17,10 @@ fn ask(jobs: &Program, request: &str) -> String {
     eventually(|| {
         let answer = jobs.exchange(&format!("{request}\r\nquit\r\n"));
         if answer.contains("INTERNAL_ERROR") {
-Err(answer)
-} else {
-Ok(answer)
-}
+            Err(answer)
+        } else {
+            Ok(answer)
+        }
     })
 }
 
@@ -66,7 +66,10 @@ fn restore_recovers_a_deleted_job_on_three_replicas() {
     drop(jobs);
 
     cluster.restore(&later);
-    assert_eq!(ask(&cluster.serve(&[])[0], "peek 2"), "FOUND 2 3\r\nnew\r\n");
+    assert_eq!(
+        ask(&cluster.serve(&[])[0], "peek 2"),
+        "FOUND 2 3\r\nnew\r\n"
+    );
 }
 
 #[test]
@@ -100,7 +103,9 @@ fn every_write_acknowledged_during_shutdown_is_archived() {
             }
         }
     });
-    let first = acknowledged.recv().expect("first write should be acknowledged");
+    let first = acknowledged
+        .recv()
+        .expect("first write should be acknowledged");
     jobs.terminate();
     client.join().expect("join");
     let last = acknowledged.iter().last().unwrap_or(first);
@@ -115,13 +120,20 @@ fn every_write_acknowledged_during_shutdown_is_archived() {
 fn failed_restore_leaves_no_usable_data_directory() {
     let cluster = Archived::new(JOBS, 1);
     drop(cluster.start(&[]));
-    let complaint = |flags: &[&str]| cluster.restore_one(1, flags).expect_err("restore should fail");
+    let complaint = |flags: &[&str]| {
+        cluster
+            .restore_one(1, flags)
+            .expect_err("restore should fail")
+    };
     assert!(complaint(&[]).contains("is not empty"));
     assert!(complaint(&["--dry-run"]).contains("is not empty"));
 
     fs::remove_dir_all(cluster.path("1")).expect("data directory should exist");
     assert!(complaint(&["--at=2001-01-01 00:00"]).contains("before the oldest restorable time"));
-    assert_eq!(fs::read_dir(cluster.path("1")).map_or(0, Iterator::count), 0);
+    assert_eq!(
+        fs::read_dir(cluster.path("1")).map_or(0, Iterator::count),
+        0
+    );
 
     // A crash during a restore leaves this directory behind.
     fs::create_dir_all(cluster.path("1/restoring")).expect("directory should be created");

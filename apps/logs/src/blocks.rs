@@ -25,14 +25,15 @@ pub fn checksums(bytes: &[u8]) -> Checksums {
 }
 
 /// Returns the error for a corrupt or missing file.
-pub fn damaged(path: &Path) -> io::Error {
+pub fn corruption_error(path: &Path) -> io::Error {
     let path = path.display();
-    let text =
-        format!("{path} is corrupt or missing; if a restart does not repair it, replace this replica");
+    let text = format!(
+        "{path} is corrupt or missing; if a restart does not repair it, replace this replica"
+    );
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// Whether the [`Files`](crate::files::Files) that a chunk belongs to have been closed. After that,
+/// Whether the [`ChunkStore`](crate::files::ChunkStore) that a chunk belongs to have been closed. After that,
 /// the chunk's path may refer to a file of a repaired state.
 pub type IsClosed = Arc<RwLock<bool>>;
 
@@ -104,7 +105,7 @@ impl ChunkFile {
         let opened = opened.and_then(|file| Ok((file.length()?, file)));
         let (length, file) = opened.map_err(|error| self.unreadable(&error))?;
         if length.div_ceil(BLOCK_BYTES as u64) != self.checksums.len() as u64 {
-            return Err(damaged(&self.path));
+            return Err(corruption_error(&self.path));
         }
         Ok(OpenFile {
             of: Arc::clone(self),
@@ -139,9 +140,9 @@ impl OpenFile {
     /// Reads and verifies a byte range. A range beyond the end of the file is treated as
     /// corruption.
     fn part(&self, part: Range<u64>) -> io::Result<Bytes> {
-        let damaged = || damaged(&self.of.path);
+        let corruption_error = || corruption_error(&self.of.path);
         if part.start > part.end || part.end > self.length {
-            return Err(damaged());
+            return Err(corruption_error());
         }
         let block = BLOCK_BYTES as u64;
         let start = part.start / block * block;
@@ -152,11 +153,11 @@ impl OpenFile {
         let checksums = &self.of.checksums[(start / block) as usize..];
         let mut blocks = bytes.chunks(BLOCK_BYTES).zip(checksums);
         if blocks.all(|(block, checksum)| crc32c::crc32c(block) == *checksum) {
-let part = (part.start - start) as usize..(part.end - start) as usize;
-                Ok(Bytes::from(bytes).slice(part))
-} else {
-Err(damaged())
-}
+            let part = (part.start - start) as usize..(part.end - start) as usize;
+            Ok(Bytes::from(bytes).slice(part))
+        } else {
+            Err(corruption_error())
+        }
     }
 }
 
@@ -171,7 +172,10 @@ impl ChunkReader for OpenFile {
 
     fn get_read(&self, start: u64) -> Result<Self::T> {
         let file = self.clone();
-        Ok(BufReader::with_capacity(1 << 10, FileReader { file, start }))
+        Ok(BufReader::with_capacity(
+            1 << 10,
+            FileReader { file, start },
+        ))
     }
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {

@@ -17,7 +17,7 @@ use crate::port::IO_TIMEOUT;
 pub const BODY_BYTES_MAX: usize = 8 << 20;
 
 /// Reads a whole body. If it uses gzip or deflate, decompresses it and removes the
-/// `Content-Encoding` header.
+/// `ChunkLocation-Encoding` header.
 ///
 /// # Errors
 /// If the body is too large, exceeds the memory budget, times out, or cannot be decompressed.
@@ -79,11 +79,21 @@ async fn receive(
     let read = async {
         let (mut parts, mut bytes) = (body.into_data_stream(), Vec::new());
         while let Some(part) = parts.next().await {
-            append(&mut bytes, &part.map_err(HttpError::bad)?, bytes_max, permit)?;
+            append(
+                &mut bytes,
+                &part.map_err(HttpError::bad)?,
+                bytes_max,
+                permit,
+            )?;
         }
         Ok(bytes)
     };
-    let late = |_| HttpError::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body");
+    let late = |_| {
+        HttpError::new(
+            StatusCode::REQUEST_TIMEOUT,
+            "timed out reading the request body",
+        )
+    };
     timeout(IO_TIMEOUT, read).await.map_err(late)?
 }
 

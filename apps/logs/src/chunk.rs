@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::blocks::ChunkFile;
 use crate::line::{Labels, Line, Time};
-use crate::parquet::{self, RowRange, Row, Times};
+use crate::parquet::{self, Row, RowRange, Times};
 
 /// An immutable set of lines from several streams.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,19 +27,19 @@ pub struct Chunk {
     pub metadata: Option<Arc<[String]>>,
     /// The lines, which are stored in a separate file.
     #[serde(skip)]
-    pub content: Content,
+    pub content: ChunkLocation,
 }
 
 /// The location of a chunk's lines.
 #[derive(Clone, Debug)]
-pub enum Content {
+pub enum ChunkLocation {
     /// In memory, sorted by stream and then by time, until the next commit.
     Memory(Arc<[Row]>),
     /// In a Parquet file.
     File(Arc<ChunkFile>),
 }
 
-impl Default for Content {
+impl Default for ChunkLocation {
     fn default() -> Self {
         Self::Memory(Arc::default())
     }
@@ -48,7 +48,7 @@ impl Default for Content {
 impl Chunk {
     /// Returns whether the chunk has not been written to a file yet.
     pub fn is_new(&self) -> bool {
-        matches!(self.content, Content::Memory(_))
+        matches!(self.content, ChunkLocation::Memory(_))
     }
 
     /// Returns whether it is certain that no line has a metadata name that matches `named`.
@@ -58,7 +58,7 @@ impl Chunk {
     }
 
     /// Returns the row range of each wanted stream.
-    fn places(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<RowRange> {
+    fn row_ranges(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<RowRange> {
         let mut end = 0;
         let place = |(stream, lines): &(u32, u32)| {
             let start = end;
@@ -77,19 +77,21 @@ impl Chunk {
         times: &Range<Time>,
         wanted: &BTreeMap<u32, Arc<Labels>>,
     ) -> io::Result<Vec<Line>> {
-        let places = self.places(wanted);
+        let row_ranges = self.row_ranges(wanted);
         match &self.content {
-            Content::Memory(rows) => {
-                let lines = places.into_iter().flat_map(|(place, labels)| {
+            ChunkLocation::Memory(rows) => {
+                let lines = row_ranges.into_iter().flat_map(|(place, labels)| {
                     rows[place].iter().map(move |(_, line)| Line {
                         labels: Arc::clone(&labels),
                         ..line.clone()
                     })
                 });
-                Ok(lines.filter(|line| times.contains(&line.record.time)).collect())
+                Ok(lines
+                    .filter(|line| times.contains(&line.record.time))
+                    .collect())
             }
-            Content::File(file) => {
-                parquet::read(file.open()?, times, &places).map_err(io::Error::other)
+            ChunkLocation::File(file) => {
+                parquet::read(file.open()?, times, &row_ranges).map_err(io::Error::other)
             }
         }
     }
@@ -97,9 +99,9 @@ impl Chunk {
     /// Returns the chunk's earliest timestamp once for each line of the wanted streams, without
     /// reading the file.
     pub fn first_times(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<Times> {
-        let places = self.places(wanted).into_iter();
+        let row_ranges = self.row_ranges(wanted).into_iter();
         let first = |place: Range<usize>| vec![self.times.0; place.len()];
-        places
+        row_ranges
             .map(|(place, labels)| (labels, first(place)))
             .collect()
     }
@@ -113,20 +115,20 @@ impl Chunk {
         times: &Range<Time>,
         wanted: &BTreeMap<u32, Arc<Labels>>,
     ) -> io::Result<Vec<Times>> {
-        let places = self.places(wanted);
+        let row_ranges = self.row_ranges(wanted);
         match &self.content {
-            Content::Memory(rows) => {
+            ChunkLocation::Memory(rows) => {
                 let times_at = |place: Range<usize>| {
                     let all = rows[place].iter().map(|(_, line)| line.record.time);
                     all.filter(|time| times.contains(time)).collect()
                 };
-                let places = places.into_iter();
-                Ok(places
+                let row_ranges = row_ranges.into_iter();
+                Ok(row_ranges
                     .map(|(place, labels)| (labels, times_at(place)))
                     .collect())
             }
-            Content::File(file) => {
-                parquet::read_times(file.open()?, times, &places).map_err(io::Error::other)
+            ChunkLocation::File(file) => {
+                parquet::read_times(file.open()?, times, &row_ranges).map_err(io::Error::other)
             }
         }
     }
@@ -137,11 +139,11 @@ impl Chunk {
     /// See [`read`](Self::read).
     pub fn to_bytes(&self) -> io::Result<Bytes> {
         match &self.content {
-            Content::Memory(rows) => {
+            ChunkLocation::Memory(rows) => {
                 let bytes = parquet::write(rows).map_err(io::Error::other)?;
                 Ok(bytes.into())
             }
-            Content::File(file) => file.open()?.all(),
+            ChunkLocation::File(file) => file.open()?.all(),
         }
     }
 }

@@ -100,8 +100,8 @@ type Numbers = Vec<Option<f64>>;
 type Changes = Vec<(i64, i64)>;
 
 /// Accumulates the lines of a metric query.
-pub struct Counts<'a> {
-    moments: EvalTimes,
+pub struct Accumulator<'a> {
+    eval_times: EvalTimes,
     range: Time,
     function: Function,
     grouping: Grouping,
@@ -111,9 +111,9 @@ pub struct Counts<'a> {
     label_bytes: usize,
 }
 
-impl<'a> Counts<'a> {
+impl<'a> Accumulator<'a> {
     /// Creates an empty accumulator.
-    pub fn new(metric: &'a Metric, moments: EvalTimes) -> Self {
+    pub fn new(metric: &'a Metric, eval_times: EvalTimes) -> Self {
         let (mut aggregations, mut grouping) = (&metric.aggregations[..], Grouping::by_all());
         // Compute an innermost sum directly, because its input could have one series per line.
         if let [outer @ .., last] = aggregations
@@ -122,7 +122,7 @@ impl<'a> Counts<'a> {
             (aggregations, grouping) = (outer, last.grouping.clone());
         }
         Self {
-            moments,
+            eval_times,
             range: metric.range,
             function: metric.function,
             grouping,
@@ -139,8 +139,8 @@ impl<'a> Counts<'a> {
     }
 
     /// Returns whether all lines between two timestamps contribute to the same points.
-    pub fn are_alike(&self, one: Time, other: Time) -> bool {
-        let moment = |time: Time| self.moments.from(time);
+    pub fn share_points(&self, one: Time, other: Time) -> bool {
+        let moment = |time: Time| self.eval_times.from(time);
         let end = |time: Time| moment(time.saturating_add(self.range));
         moment(one) == moment(other) && end(one) == end(other)
     }
@@ -158,8 +158,10 @@ impl<'a> Counts<'a> {
     /// # Errors
     /// If there are too many series.
     pub fn add_all(&mut self, line: &Line, times: &[Time]) -> Result<(), LimitError> {
-        let Self { moments, range, .. } = *self;
-        if self.series.len() * moments.count > TOTAL_POINTS_MAX {
+        let Self {
+            eval_times, range, ..
+        } = *self;
+        if self.series.len() * eval_times.count > TOTAL_POINTS_MAX {
             return Err(LimitError::Numbers);
         }
         if self.label_bytes > LABEL_BYTES_MAX {
@@ -168,12 +170,12 @@ impl<'a> Counts<'a> {
         let changes = self.series.entry(self.grouping.of_line(line));
         let changes = changes.or_insert_with_key(|labels| {
             self.label_bytes += labels.bytes();
-            vec![(0, 0); moments.count + 1]
+            vec![(0, 0); eval_times.count + 1]
         });
         let bytes = line.record.text.len() as i64;
         // Each line enters the window at one point and leaves it at a later one.
         for (sign, after) in [(1, 0), (-1, range)] {
-            let moment = |time: Time| moments.from(time.saturating_add(after));
+            let moment = |time: Time| eval_times.from(time.saturating_add(after));
             let mut rest = times;
             while let [first, ..] = rest {
                 let at = moment(*first);
@@ -197,7 +199,7 @@ impl<'a> Counts<'a> {
             series = aggregate(aggregation, &series);
         }
         let with_times = |numbers: Numbers| {
-            let numbers = self.moments.iter().zip(numbers);
+            let numbers = self.eval_times.iter().zip(numbers);
             let numbers = numbers.filter_map(|(time, number)| Some((time, number?)));
             numbers.collect()
         };
@@ -234,9 +236,9 @@ fn aggregate(
         group.push(numbers);
     }
     let one = |group: Vec<&Numbers>| {
-        let moments = 0..group[0].len();
+        let eval_times = 0..group[0].len();
         let at = |moment| group.iter().filter_map(move |numbers| numbers[moment]);
-        moments
+        eval_times
             .map(|moment| aggregation.operator.of(at(moment)))
             .collect()
     };
@@ -274,7 +276,7 @@ mod tests {
     }
 
     /// Evaluates a query over sample lines of two apps.
-    fn series(query: &str, moments: EvalTimes) -> Result<Vec<(String, Series)>, LimitError> {
+    fn series(query: &str, eval_times: EvalTimes) -> Result<Vec<(String, Series)>, LimitError> {
         let lines = [
             (10, "mail", "info", "1"),
             (11, "mail", "error", "2"),
@@ -293,7 +295,7 @@ mod tests {
             .into(),
         });
         let metric = Metric::parse(query).expect(query);
-        let mut counts = Counts::new(&metric, moments);
+        let mut counts = Accumulator::new(&metric, eval_times);
         lines.iter().try_for_each(|line| counts.add(line))?;
         let series = counts.finish();
         let seconds = |series: Series| {
@@ -311,8 +313,9 @@ mod tests {
     #[test]
     fn lines_count_within_their_window() {
         let second = 1_000_000_000;
-        let moments = EvalTimes::each(10 * second, 10 * second, 45 * second).expect("range should be valid");
-        assert_eq!(moments.lines(10 * second), 1..40 * second + 1);
+        let eval_times =
+            EvalTimes::each(10 * second, 10 * second, 45 * second).expect("range should be valid");
+        assert_eq!(eval_times.lines(10 * second), 1..40 * second + 1);
         for (query, expected) in [
             (
                 "sum(count_over_time({}[10s]))",
@@ -348,7 +351,7 @@ mod tests {
                 ],
             ),
         ] {
-            let series = series(query, moments).expect(query);
+            let series = series(query, eval_times).expect(query);
             let expected = expected.iter();
             let expected = expected.map(|(labels, points)| (labels.to_string(), points.to_vec()));
             assert_eq!(series, expected.collect::<Vec<_>>(), "{query}");
@@ -358,20 +361,22 @@ mod tests {
     #[test]
     fn batched_and_single_lines_count_the_same() {
         let second = 1_000_000_000;
-        let moments = EvalTimes::each(10 * second, 100 * second, 200 * second).expect("some");
+        let eval_times = EvalTimes::each(10 * second, 100 * second, 200 * second).expect("some");
         let metric = Metric::parse("count_over_time({}[25s])").expect("query should be valid");
         let line = Line::without_text(labels(&[("app", "mail")]).into());
         let times: Vec<_> = (0..100).map(|number| number * 3 * second).collect();
         let count = |parts: &[&[Time]]| {
-            let mut counts = Counts::new(&metric, moments);
-            let counted = parts.iter().try_for_each(|part| counts.add_all(&line, part));
+            let mut counts = Accumulator::new(&metric, eval_times);
+            let counted = parts
+                .iter()
+                .try_for_each(|part| counts.add_all(&line, part));
             counted.expect("series should be within the limits");
             counts.finish()
         };
         let alone: Vec<_> = times.chunks(1).collect();
         assert_eq!(count(&[&times]), count(&alone));
-        let counts = Counts::new(&metric, moments);
-        let alike = times.chunk_by(|one, other| counts.are_alike(*one, *other));
+        let counts = Accumulator::new(&metric, eval_times);
+        let alike = times.chunk_by(|one, other| counts.share_points(*one, *other));
         let first: Vec<_> = alike.flat_map(|run| vec![run[0]; run.len()]).collect();
         assert_ne!(first, times);
         assert_eq!(count(&[&times]), count(&[&first]));
@@ -380,7 +385,7 @@ mod tests {
     #[test]
     fn series_label_size_is_limited() {
         let metric = Metric::parse("rate({}[1m])").expect("query should be valid");
-        let mut counts = Counts::new(&metric, EvalTimes::one(0));
+        let mut counts = Accumulator::new(&metric, EvalTimes::one(0));
         let padding = "x".repeat(LABEL_BYTES_MAX / 100);
         let line = |id: usize| Line::without_text(labels(&[(&id.to_string(), &padding)]).into());
         let added = (0..102).try_for_each(|id| counts.add(&line(id)));
@@ -404,7 +409,7 @@ mod tests {
                 record: record(number).into(),
             })
         };
-        let moments = EvalTimes::each(1, 0, 10_999).expect("range should be valid");
+        let eval_times = EvalTimes::each(1, 0, 10_999).expect("range should be valid");
         for (query, is_allowed) in [
             ("count_over_time({}[1m])", false),
             ("max(count_over_time({}[1m]))", false),
@@ -412,7 +417,7 @@ mod tests {
             ("sum(count_over_time({}[1m]))", true),
         ] {
             let metric = Metric::parse(query).expect(query);
-            let mut counts = Counts::new(&metric, moments);
+            let mut counts = Accumulator::new(&metric, eval_times);
             let counted = lines().try_for_each(|line| counts.add(&line));
             assert_eq!(counted.is_ok(), is_allowed, "{query}");
         }

@@ -10,8 +10,8 @@ use std::sync::{Arc, PoisonError};
 use little_raft_wal::{Disk, DiskLock, RealDisk};
 use serde::{Deserialize, Serialize};
 
-use crate::blocks::{Checksums, ChunkFile, IsClosed, checksums, damaged};
-use crate::chunk::Content;
+use crate::blocks::{Checksums, ChunkFile, IsClosed, checksums, corruption_error};
+use crate::chunk::ChunkLocation;
 use crate::logs::Logs;
 
 /// The format identifier, which is also the cluster name. Its suffix increases whenever the format
@@ -24,7 +24,7 @@ const NEW_STATE: &str = "state.new";
 const LOCK: &str = "lock";
 
 /// The directory that stores a replica's lines.
-pub struct Files {
+pub struct ChunkStore {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     /// A part of each chunk's file name. It increases when a snapshot is restored, so that no file
@@ -60,7 +60,7 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-impl Files {
+impl ChunkStore {
     /// Opens a directory and returns the last saved state.
     ///
     /// # Errors
@@ -103,10 +103,10 @@ impl Files {
     }
 
     fn load(&mut self, bytes: &[u8]) -> io::Result<State> {
-        let damaged = || damaged(&self.dir.join(STATE));
-        let (checksum, bytes) = bytes.split_first_chunk().ok_or_else(damaged)?;
+        let corruption_error = || corruption_error(&self.dir.join(STATE));
+        let (checksum, bytes) = bytes.split_first_chunk().ok_or_else(corruption_error)?;
         if crc32c::crc32c(bytes) != u32::from_le_bytes(*checksum) {
-            return Err(damaged());
+            return Err(corruption_error());
         }
         let bytes = bytes.strip_prefix(FORMAT.as_bytes()).ok_or_else(|| {
             let dir = self.dir.display();
@@ -122,8 +122,8 @@ impl Files {
             self.chunks.insert(*number, file);
         }
         state.logs.set_contents(|number, _| {
-            let file = self.chunks.get(&number).ok_or_else(damaged)?;
-            Ok(Content::File(Arc::clone(file)))
+            let file = self.chunks.get(&number).ok_or_else(corruption_error)?;
+            Ok(ChunkLocation::File(Arc::clone(file)))
         })?;
         Ok(state)
     }
@@ -137,7 +137,7 @@ impl Files {
         }
         for file in self.chunks.values() {
             if !left.remove(file.path()) {
-                return Err(damaged(file.path()));
+                return Err(corruption_error(file.path()));
             }
         }
         left.iter().try_for_each(|path| self.disk.remove(path))
@@ -154,12 +154,12 @@ impl Files {
     ///
     /// # Errors
     /// If a file operation fails.
-    pub fn write(&mut self, number: u64, bytes: &[u8]) -> io::Result<Content> {
+    pub fn write(&mut self, number: u64, bytes: &[u8]) -> io::Result<ChunkLocation> {
         let file = self.file(number, checksums(bytes));
         self.create(file.path(), bytes)?;
         self.chunks.insert(number, Arc::clone(&file));
         self.unsaved += 1;
-        Ok(Content::File(file))
+        Ok(ChunkLocation::File(file))
     }
 
     /// Returns how many chunks were written since the last [`save`](Self::save).
@@ -216,7 +216,7 @@ impl Files {
     }
 }
 
-impl Drop for Files {
+impl Drop for ChunkStore {
     fn drop(&mut self) {
         let is_closed = self.is_closed.write();
         *is_closed.unwrap_or_else(PoisonError::into_inner) = true;

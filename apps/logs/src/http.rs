@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, mpsc};
 
-use apps_group::Archiving;
+use apps_group::ArchiveHandle;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tower::ServiceExt;
 
 use crate::logs::Retention;
-use crate::machine::Local;
+use crate::machine::LocalState;
 use crate::router;
 use crate::service::{Service, open};
 use crate::users::Users;
@@ -38,7 +38,7 @@ impl Client {
             age: HOUR,
             bytes: 1 << 20,
         };
-        let (dir, local) = (tempfile::tempdir().unwrap(), Local::default());
+        let (dir, local) = (tempfile::tempdir().unwrap(), LocalState::default());
         let shared = local.clone();
         let replica = Replica::builder(1)
             .members([(1, "in memory")])
@@ -47,7 +47,7 @@ impl Client {
             .storage(MemoryStorage::new())
             .cluster(MemoryCluster::new().link(1))
             .start_durable(move |dir| Ok(open(dir)?.with_local(shared.clone())));
-        let service = Service::new((replica.unwrap(), Archiving::default()), local, keep);
+        let service = Service::new((replica.unwrap(), ArchiveHandle::default()), local, keep);
         let router = router(Arc::clone(&service), users);
         Self {
             service,
@@ -59,7 +59,9 @@ impl Client {
     pub async fn ask(&self, request: Request<Body>) -> (StatusCode, String) {
         let answer = self.router.clone().oneshot(request).await;
         let (head, body) = answer.expect("router should be infallible").into_parts();
-        let body = to_bytes(body, usize::MAX).await.expect("body should be readable");
+        let body = to_bytes(body, usize::MAX)
+            .await
+            .expect("body should be readable");
         let body = String::from_utf8(body.into()).expect("body should be UTF-8");
         (head.status, body)
     }
@@ -101,8 +103,12 @@ impl Client {
 }
 
 fn texts(answer: &Value) -> Vec<String> {
-    let streams = answer["data"]["result"].as_array().expect("result should be an array");
-    let values = streams.iter().flat_map(|stream| stream["values"].as_array());
+    let streams = answer["data"]["result"]
+        .as_array()
+        .expect("result should be an array");
+    let values = streams
+        .iter()
+        .flat_map(|stream| stream["values"].as_array());
     let texts = values.flatten().filter_map(|value| value[1].as_str());
     texts.map(str::to_owned).collect()
 }
@@ -291,7 +297,7 @@ async fn unauthenticated_requests_are_rejected() {
     ] {
         let answer = client.post("push", login, body.as_bytes()).await;
         assert_eq!(answer.0, status, "{}", answer.1);
-        let (lines, _) = client.service.own_logs().await.unwrap().size();
+        let (lines, _) = client.service.local_logs().await.unwrap().size();
         assert_eq!(lines, u64::from(status == 204));
     }
     for (path, status, text) in [

@@ -15,7 +15,7 @@ use tokio::time::{pause, sleep, timeout};
 use crate::body::BODY_BYTES_MAX;
 use crate::http::{Client, line};
 use crate::line::{Batch, Labels, Line, Record, Time};
-use crate::logs::{IsCanceled, Retention, Logs, SelectError};
+use crate::logs::{IsCanceled, Logs, Retention, SelectError};
 use crate::memory::BUDGET_BYTES;
 use crate::port::Server;
 use crate::tenant::Tenants;
@@ -224,14 +224,14 @@ async fn read_detects_a_disconnected_client() {
     let client = Client::new();
     let ((begin, begun), (end, ended)) = (oneshot::channel(), oneshot::channel());
     let (leave, left) = mpsc::channel();
-    let look = move |_: &Logs, is_canceled: IsCanceled<'_>| {
+    let inspect = move |_: &Logs, is_canceled: IsCanceled<'_>| {
         begin.send(is_canceled()).unwrap();
         left.recv().unwrap();
         end.send(is_canceled()).unwrap();
         Ok(())
     };
     tokio::select! {
-        read = client.service.read(Tenants::default(), look) => panic!("read finished too early: {read:?}"),
+        read = client.service.read(Tenants::default(), inspect) => panic!("read finished too early: {read:?}"),
         is_canceled = begun => assert_eq!(is_canceled, Ok(false)),
     }
     leave.send(()).unwrap();

@@ -7,16 +7,16 @@ use apps_group::{DiskSpace, unix_nanos};
 use bytes::Bytes;
 use little_raft::Context;
 use little_raft::raw::{
-    Durable, DurableStateMachine, Encoding, LibraryState, Position, Question, RawStateMachine,
+    Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, Position, RawStateMachine,
     Snapshot,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast;
 
 use crate::blocks::ChunkFile;
-use crate::files::{Files, State};
+use crate::files::{ChunkStore, State};
 use crate::line::{Batch, Line};
-use crate::logs::{Retention, Logs};
+use crate::logs::{Logs, Retention};
 
 /// The number of commands by which a tail client may lag.
 const TAIL_CAPACITY: usize = 1024;
@@ -44,7 +44,7 @@ impl Push {
 
 /// The result of a [`Push`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pushed {
+pub struct PushResult {
     /// The number of lines that were added.
     pub lines: u64,
     /// The index of the batch whose new streams exceeded the label budget, if any. Later batches
@@ -57,8 +57,8 @@ pub struct Pushed {
 pub struct Machine {
     /// The stored lines.
     pub logs: Logs,
-    local: Local,
-    files: Files,
+    local: LocalState,
+    files: ChunkStore,
     /// Whether a command has removed lines without adding any. Only a save frees their space.
     has_shrunk: bool,
     saved: (Position, LibraryState),
@@ -69,14 +69,14 @@ pub struct Machine {
 /// The unreplicated state that a state machine shares with its service. It outlives the state
 /// machine, which is reopened after a repair.
 #[derive(Clone)]
-pub struct Local {
+pub struct LocalState {
     /// Answers the other replicas' queries about disk space.
     pub disk: DiskSpace,
     /// Publishes new lines.
     pub new_lines: broadcast::Sender<Arc<[Line]>>,
 }
 
-impl Default for Local {
+impl Default for LocalState {
     fn default() -> Self {
         Self {
             disk: DiskSpace::default(),
@@ -87,7 +87,7 @@ impl Default for Local {
 
 impl Machine {
     /// Creates a state machine from its files and their saved state.
-    pub fn new((files, state): (Files, Option<State>)) -> Self {
+    pub fn new((files, state): (ChunkStore, Option<State>)) -> Self {
         let saved = state.as_ref().map(|state| {
             let (index, term) = state.position;
             let library = LibraryState(state.library.clone().into());
@@ -95,7 +95,7 @@ impl Machine {
         });
         Self {
             logs: state.map(|state| state.logs).unwrap_or_default(),
-            local: Local::default(),
+            local: LocalState::default(),
             files,
             has_shrunk: false,
             saved: saved.unwrap_or_default(),
@@ -104,7 +104,7 @@ impl Machine {
     }
 
     /// Connects the state machine to a service.
-    pub fn with_local(self, local: Local) -> Self {
+    pub fn with_local(self, local: LocalState) -> Self {
         Self { local, ..self }
     }
 }
@@ -112,14 +112,14 @@ impl Machine {
 impl RawStateMachine for Machine {
     type Kind = Durable;
     type Command = Bytes;
-    type Response = Pushed;
+    type Response = PushResult;
     type Snapshot = View;
 
     /// A serialized [`Push`]. Decoding allocates every line of up to 16 MiB, which is too expensive
     /// to repeat for each proposal.
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
-    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<Pushed> {
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<PushResult> {
         let now = unix_nanos(context.time);
         // A newer version may be able to decode it, so skipping it would make replicas diverge.
         let push: Push = postcard::from_bytes(&command).map_err(|error| {
@@ -143,7 +143,7 @@ impl RawStateMachine for Machine {
             // This fails only if there are no subscribers.
             let _ = self.local.new_lines.send(Arc::clone(&added));
         }
-        Ok(Pushed {
+        Ok(PushResult {
             lines: added.len() as u64,
             rejected_batch,
         })
@@ -159,13 +159,18 @@ impl RawStateMachine for Machine {
         self.replaced.get_or_insert_default().extend(old);
         logs.set_contents(|number, _| self.files.write(number, &read(snapshot)?))
             // The files of a failed attempt would take the space that the next one needs.
-            .inspect_err(|_| self.files.start_generation().iter().for_each(|file| file.remove()))?;
+            .inspect_err(|_| {
+                self.files
+                    .start_generation()
+                    .iter()
+                    .for_each(|file| file.remove())
+            })?;
         self.logs = logs;
         Ok(())
     }
 
-    fn answer(&self, question: &Question) -> Bytes {
-        self.local.disk.answer(question)
+    fn answer(&self, query: &LeaderQuery) -> Bytes {
+        self.local.disk.answer(query)
     }
 
     fn digest(&self) -> Option<u64> {
@@ -177,11 +182,13 @@ impl DurableStateMachine for Machine {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         if self.logs.has_new_chunk() {
             let Self { logs, files, .. } = self;
-            logs.set_contents(|number, chunk| if chunk.is_new() {
-files.write(number, &chunk.to_bytes()?)
-} else {
-Ok(chunk.content.clone())
-})?;
+            logs.set_contents(|number, chunk| {
+                if chunk.is_new() {
+                    files.write(number, &chunk.to_bytes()?)
+                } else {
+                    Ok(chunk.content.clone())
+                }
+            })?;
         }
         let is_due = upto.index >= self.saved.0.index + SAVE_EVERY
             || self.files.unsaved() >= SAVE_EVERY_CHUNKS
@@ -230,8 +237,8 @@ fn read(from: &mut dyn Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(length).read_to_end(&mut bytes)?;
     if bytes.len() as u64 == length {
-Ok(bytes)
-} else {
-Err(io::ErrorKind::UnexpectedEof.into())
-}
+        Ok(bytes)
+    } else {
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
 }

@@ -1,23 +1,23 @@
 //! A replicated log store for Loki, OpenTelemetry and rsyslog clients.
 
-mod error;
-mod params;
 mod blocks;
 mod body;
 mod chunk;
 mod compute;
+mod error;
 mod files;
 mod follow;
 #[cfg(test)]
-mod limit_tests;
-#[cfg(test)]
 mod http;
+#[cfg(test)]
+mod limit_tests;
 mod line;
 mod logql;
 mod logs;
 mod machine;
 mod memory;
 mod otlp;
+mod params;
 mod parquet;
 mod port;
 mod push;
@@ -28,9 +28,9 @@ mod service;
 #[cfg(test)]
 mod simulated;
 mod status;
-mod store;
 #[cfg(test)]
 mod storage_tests;
+mod store;
 mod streams;
 mod syslog;
 mod tail;
@@ -47,7 +47,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_group::{
-    ArchiveCommand, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions, DemoOptions,
+    ArchiveCommand, DemoOptions, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions,
     WebOptions,
 };
 use axum::Router;

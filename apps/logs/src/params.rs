@@ -8,11 +8,11 @@ use axum::extract::{FromRequest, Request};
 use axum::http::header;
 use chrono::DateTime;
 
-use crate::error::HttpError;
 use crate::body;
 use crate::compute::EvalTimes;
+use crate::error::HttpError;
 use crate::line::{Labels, TIME_MAX, Time};
-use crate::logql::{Query, Expr, duration};
+use crate::logql::{Expr, Query, duration};
 use crate::service::Service;
 
 const SECOND: Time = 1_000_000_000;
@@ -34,7 +34,8 @@ impl FromRequest<Arc<Service>> for Params {
 
     async fn from_request(request: Request, service: &Arc<Service>) -> Result<Self, HttpError> {
         let content_type = request.headers().get(header::CONTENT_TYPE);
-        let is_form = content_type.is_some_and(|value| value.as_bytes().starts_with(FORM.as_bytes()));
+        let is_form =
+            content_type.is_some_and(|value| value.as_bytes().starts_with(FORM.as_bytes()));
         let address = Self::parse(request.uri().query().unwrap_or_default().as_bytes());
         let mut permit = service.memory.permit();
         let (mut head, body) = request.into_parts();
@@ -84,7 +85,7 @@ impl Params {
     }
 
     /// Parses the query as a log query or a metric query.
-    pub fn question(&self) -> Result<Expr, HttpError> {
+    pub fn expr(&self) -> Result<Expr, HttpError> {
         Expr::parse(self.text()?).map_err(HttpError::bad)
     }
 
@@ -115,7 +116,7 @@ impl Params {
     }
 
     /// Returns the evaluation times of a range query. The default step yields about 250 points.
-    pub fn moments(&self, now: Time) -> Result<EvalTimes, HttpError> {
+    pub fn eval_times(&self, now: Time) -> Result<EvalTimes, HttpError> {
         let Range { start, end } = self.times(now)?;
         let default = (end.saturating_sub(start) / 250).max(SECOND);
         let step = self.get("step").map(|step| {

@@ -115,7 +115,7 @@ pub fn read(
     let options = ReadOptionsBuilder::new().with_page_index().build();
     let file = SerializedFileReader::new_with_options(file, options)?;
     let group = &*file.get_row_group(0)?;
-    let (places, moments) = in_time(group, times, places)?;
+    let (places, eval_times) = in_time(group, times, places)?;
     if places.is_empty() {
         return Ok(Vec::new());
     }
@@ -127,7 +127,7 @@ pub fn read(
     let line = |(at, labels): (usize, &Arc<Labels>)| {
         let metadata = serde_json::from_slice(metadata[at].data());
         let record = Record {
-            time: moments[at],
+            time: eval_times[at],
             text: texts[at].as_utf8()?.to_owned(),
             metadata: metadata.map_err(|error| ParquetError::External(error.into()))?,
         };
@@ -150,11 +150,11 @@ pub fn read_times(
     places: &[RowRange],
 ) -> Result<Vec<Times>> {
     let file = SerializedFileReader::new(file)?;
-    let (places, moments) = in_time(&*file.get_row_group(0)?, times, places)?;
-    let mut moments = moments.into_iter();
+    let (places, eval_times) = in_time(&*file.get_row_group(0)?, times, places)?;
+    let mut eval_times = eval_times.into_iter();
     let places = places.into_iter();
     Ok(places
-        .map(|(place, labels)| (labels, moments.by_ref().take(place.len()).collect()))
+        .map(|(place, labels)| (labels, eval_times.by_ref().take(place.len()).collect()))
         .collect())
 }
 
@@ -165,7 +165,7 @@ fn in_time(
     places: &[RowRange],
 ) -> Result<(Vec<RowRange>, Vec<Time>)> {
     let all = values::<Int64Type>(group, TIME, places)?;
-    let (mut found, mut moments, mut rest) = (Vec::new(), Vec::new(), &all[..]);
+    let (mut found, mut eval_times, mut rest) = (Vec::new(), Vec::new(), &all[..]);
     for (place, labels) in places {
         let (here, after) = rest.split_at(place.len());
         rest = after;
@@ -174,10 +174,10 @@ fn in_time(
         if first < end {
             let place = place.start + first..place.start + end;
             found.push((place, Arc::clone(labels)));
-            moments.extend(here[first..end].iter().map(|time| *time as Time));
+            eval_times.extend(here[first..end].iter().map(|time| *time as Time));
         }
     }
-    Ok((found, moments))
+    Ok((found, eval_times))
 }
 
 /// Returns the values of a column in the given row ranges.

@@ -9,8 +9,8 @@ use axum::http::{HeaderMap, StatusCode, header};
 use prost::Message;
 use serde::Deserialize;
 
-use crate::error::HttpError;
 use crate::body::{self, BODY_BYTES_MAX, decompress, header_value};
+use crate::error::HttpError;
 use crate::line::{Labels, Record, Streams, Time};
 use crate::logql::Query;
 use crate::service::Service;
@@ -33,7 +33,7 @@ pub async fn push(
     let parse = if is_json { from_json } else { from_protobuf };
     match store(&service, tenant, body, permit, parse).await? {
         // The valid lines are stored, and a 400 response keeps the client from retrying.
-        Some(refusal) => Err(HttpError::bad(refusal)),
+        Some(rejection) => Err(HttpError::bad(rejection)),
         None => Ok(StatusCode::NO_CONTENT),
     }
 }
@@ -44,7 +44,8 @@ fn is_snappy(headers: &HeaderMap, is_json: bool) -> Result<bool, HttpError> {
         "" | "identity" => Ok(!is_json),
         "snappy" => Ok(true),
         other => {
-            let reason = format!("unsupported content encoding {other:?}; use snappy, gzip or deflate");
+            let reason =
+                format!("unsupported content encoding {other:?}; use snappy, gzip or deflate");
             Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason))
         }
     }
@@ -69,7 +70,11 @@ fn from_json(body: &[u8]) -> Result<Streams, HttpError> {
     let push: JsonPush = serde_json::from_slice(body).map_err(HttpError::bad)?;
     let stream = |JsonStream { stream, values }| {
         let line = |JsonLine(time, text, more)| {
-            let bad = |_| HttpError::bad(format!("invalid timestamp {time:?}; expected Unix time in nanoseconds"));
+            let bad = |_| {
+                HttpError::bad(format!(
+                    "invalid timestamp {time:?}; expected Unix time in nanoseconds"
+                ))
+            };
             Ok(Record {
                 time: time.parse().map_err(bad)?,
                 text,
@@ -172,7 +177,10 @@ mod tests {
         }
         .encode_to_vec();
         let streams = from_json(json).expect("body should be valid");
-        assert_eq!(streams, from_protobuf(&protobuf).expect("body should be valid"));
+        assert_eq!(
+            streams,
+            from_protobuf(&protobuf).expect("body should be valid")
+        );
         let [(_, lines)] = &streams[..] else {
             panic!("metadata should not create a stream: {streams:?}");
         };

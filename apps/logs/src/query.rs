@@ -12,12 +12,12 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::compute::{Accumulator, EvalTimes, Series};
 use crate::error::HttpError;
-use crate::params::Params;
-use crate::compute::{Counts, EvalTimes, Series};
 use crate::line::{Labels, Line, Time};
-use crate::logql::{Metric, Expr};
-use crate::logs::{IsCanceled, Logs, Part, SelectError};
+use crate::logql::{Expr, Metric};
+use crate::logs::{IsCanceled, Logs, ReadUnit, SelectError};
+use crate::params::Params;
 use crate::service::Service;
 use crate::streams::{Encoding, Stream, streams};
 use crate::tenant::Tenants;
@@ -53,11 +53,21 @@ pub async fn query_range(
     params: Params,
 ) -> Answer {
     let (now, encoding) = (service.time(), Encoding::of(&headers));
-    let look = move |logs: &Logs, is_canceled: IsCanceled<'_>| match params.question()? {
+    let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| match params.expr()? {
         Expr::Lines(query) => {
             let (times, is_backward) = (params.times(now)?, params.is_backward()?);
-            let (selects, has) = (|labels: &_| query.selects(labels), |line: &_| query.has(line));
-            let lines = logs.select(times, is_backward, params.limit()?, selects, has, is_canceled)?;
+            let (selects, has) = (
+                |labels: &_| query.selects(labels),
+                |line: &_| query.has(line),
+            );
+            let lines = logs.select(
+                times,
+                is_backward,
+                params.limit()?,
+                selects,
+                has,
+                is_canceled,
+            )?;
             Ok(success(Streams {
                 encoding_flags: encoding.flags(),
                 result_type: "streams",
@@ -66,7 +76,7 @@ pub async fn query_range(
             }))
         }
         Expr::Numbers(metric) => {
-            let series = series_of(logs, &metric, params.moments(now)?, is_canceled)?;
+            let series = series_of(logs, &metric, params.eval_times(now)?, is_canceled)?;
             let one = |(labels, series): &(Labels, Series)| {
                 let numbers: Vec<_> = series.iter().map(written).collect();
                 json!({ "metric": labels, "values": numbers })
@@ -75,25 +85,29 @@ pub async fn query_range(
             Ok(success(json!({ "resultType": "matrix", "result": result })))
         }
     };
-    service.read(tenants, look).await
+    service.read(tenants, inspect).await
 }
 
 /// Runs an instant metric query.
-pub async fn query(State(service): State<Arc<Service>>, tenants: Tenants, params: Params) -> Answer {
+pub async fn query(
+    State(service): State<Arc<Service>>,
+    tenants: Tenants,
+    params: Params,
+) -> Answer {
     let time = params.time(service.time())?;
     // Grafana's connection test.
     if params.text()?.replace(' ', "") == "vector(1)+vector(1)" {
         return Ok(vector(&[(Labels::default(), vec![(time, 2.0)])]));
     }
-    let look = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
-        let Expr::Numbers(metric) = params.question()? else {
+    let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
+        let Expr::Numbers(metric) = params.expr()? else {
             let reason = "log queries are not supported as instant queries; use query_range";
             return Err(HttpError::bad(reason));
         };
         let series = series_of(logs, &metric, EvalTimes::one(time), is_canceled)?;
         Ok(vector(&series))
     };
-    service.read(tenants, look).await
+    service.read(tenants, inspect).await
 }
 
 fn vector(series: &[(Labels, Series)]) -> Response {
@@ -109,12 +123,12 @@ fn vector(series: &[(Labels, Series)]) -> Response {
 fn series_of(
     logs: &Logs,
     metric: &Metric,
-    moments: EvalTimes,
+    eval_times: EvalTimes,
     is_canceled: IsCanceled<'_>,
 ) -> Result<Vec<(Labels, Series)>, HttpError> {
-    let mut counts = Counts::new(metric, moments);
+    let mut counts = Accumulator::new(metric, eval_times);
     let selects = |labels: &_| !is_canceled() && metric.query.selects(labels);
-    for part in logs.parts(moments.lines(metric.range), false, selects) {
+    for part in logs.parts(eval_times.lines(metric.range), false, selects) {
         count(&part, metric, &mut counts, is_canceled)?;
         if is_canceled() {
             return Err(SelectError::Canceled.into());
@@ -125,15 +139,15 @@ fn series_of(
 
 /// Counts the lines of a part, reading only streams and timestamps where possible.
 fn count(
-    part: &Part<'_>,
+    part: &ReadUnit<'_>,
     metric: &Metric,
-    counts: &mut Counts<'_>,
+    counts: &mut Accumulator<'_>,
     is_canceled: IsCanceled<'_>,
 ) -> Result<(), HttpError> {
     let has = |line: &Line| !is_canceled() && metric.query.has(line);
     if !metric.needs_texts() {
         let needs = |name: &str| metric.query.needs(name) || counts.needs(name);
-        let streams = part.read_times(needs, |one, other| counts.are_alike(one, other));
+        let streams = part.read_times(needs, |one, other| counts.share_points(one, other));
         if let Some(streams) = streams.map_err(HttpError::unavailable)? {
             for (labels, times) in streams {
                 let line = Line::without_text(labels);
@@ -162,16 +176,22 @@ async fn from_labels(
     params: Params,
     list: impl Fn(Vec<&Labels>) -> Value + Send + 'static,
 ) -> Answer {
-    let look = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
+    let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let is_asked = params.streams()?;
-        let labels = logs.labels().filter(|labels| !is_canceled() && is_asked(labels));
+        let labels = logs
+            .labels()
+            .filter(|labels| !is_canceled() && is_asked(labels));
         Ok(success(list(labels.collect())))
     };
-    service.read(tenants, look).await
+    service.read(tenants, inspect).await
 }
 
 /// Returns the names of all labels.
-pub async fn labels(State(service): State<Arc<Service>>, tenants: Tenants, params: Params) -> Answer {
+pub async fn labels(
+    State(service): State<Arc<Service>>,
+    tenants: Tenants,
+    params: Params,
+) -> Answer {
     let names = |all: Vec<&Labels>| {
         let names = all.iter().flat_map(|labels| labels.iter());
         json!(names.map(|(name, _)| name).collect::<BTreeSet<_>>())
@@ -194,16 +214,20 @@ pub async fn values(
 }
 
 /// Returns the labels of each stream.
-pub async fn series(State(service): State<Arc<Service>>, tenants: Tenants, params: Params) -> Answer {
+pub async fn series(
+    State(service): State<Arc<Service>>,
+    tenants: Tenants,
+    params: Params,
+) -> Answer {
     from_labels(&service, tenants, params, |all| json!(all)).await
 }
 
 /// Returns the number of streams, lines and bytes.
 pub async fn size(State(service): State<Arc<Service>>, tenants: Tenants) -> Answer {
-    let look = |logs: &Logs, _: IsCanceled<'_>| {
+    let inspect = |logs: &Logs, _: IsCanceled<'_>| {
         let ((entries, bytes), streams) = (logs.visible_size(), logs.labels().count());
         let size = json!({ "streams": streams, "chunks": 0, "entries": entries, "bytes": bytes });
         Ok(Json(size).into_response())
     };
-    service.read(tenants, look).await
+    service.read(tenants, inspect).await
 }

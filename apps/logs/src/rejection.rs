@@ -36,7 +36,7 @@ enum Reason {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rejections {
     first: Vec<String>,
-    refused: usize,
+    rejected: usize,
     all: usize,
 }
 
@@ -46,35 +46,35 @@ impl fmt::Display for Rejections {
         for line in &self.first {
             writeln!(out, "{line},")?;
         }
-        let Self { refused, all, .. } = self;
-        write!(out, "total ignored: {refused} out of {all}")
+        let Self { rejected, all, .. } = self;
+        write!(out, "total ignored: {rejected} out of {all}")
     }
 }
 
 impl Rejections {
     /// Removes the invalid lines from a batch. Returns `None` if all lines are valid.
     pub fn of(batch: &mut Batch, now: Time, age_max: Time) -> Option<Self> {
-        let mut refusal = Self::default();
+        let mut rejection = Self::default();
         for (labels, lines) in &mut batch.streams {
-            refusal.all += lines.len();
+            rejection.all += lines.len();
             let of_stream = stream_reason(labels);
             lines.retain(|line| {
                 let reason = of_stream.or_else(|| line_reason(line, now, age_max));
-                reason.is_none_or(|reason| refusal.add(labels, line.time, reason))
+                reason.is_none_or(|reason| rejection.add(labels, line.time, reason))
             });
         }
         batch.streams.retain(|(_, lines)| !lines.is_empty());
-        (refusal.refused > 0).then_some(refusal)
+        (rejection.rejected > 0).then_some(rejection)
     }
 
     /// Returns the number of rejected lines.
     pub fn count(&self) -> usize {
-        self.refused
+        self.rejected
     }
 
     /// Records a rejected line. Always returns `false`, for use with `retain`.
     fn add(&mut self, labels: &Labels, time: Time, reason: Reason) -> bool {
-        self.refused += 1;
+        self.rejected += 1;
         if self.first.len() < NAMED_MAX {
             let time = DateTime::from_timestamp_nanos(time.try_into().unwrap_or(i64::MAX));
             let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
@@ -137,9 +137,10 @@ mod tests {
             ],
             ..Batch::default()
         };
-        let refusal = Rejections::of(&mut batch, now, age_max).expect("some lines should be rejected");
+        let rejection =
+            Rejections::of(&mut batch, now, age_max).expect("some lines should be rejected");
         assert_eq!(batch.streams, [(labels("both"), good)]);
-        let text = refusal.to_string();
+        let text = rejection.to_string();
         for part in [
             "(limit: 262144)' for stream: {app=\"bad\"},\n",
             "entry with timestamp 1970-01-01T00:09:59.999999899Z ignored, reason: 'timestamp too \

@@ -20,10 +20,10 @@ const BUFFER_BYTES: usize = 128 << 10;
 /// The maximum frame size in bytes. The stored text is truncated to a lower limit.
 const FRAME_BYTES_MAX: usize = 16 << 20;
 /// The maximum number of messages per command.
-const TOGETHER_MAX: usize = 1_000;
+const BATCH_MAX: usize = 1_000;
 /// The size at which a command is closed. It leaves room below the 16 MiB command limit, because
 /// invalid UTF-8 expands when it is replaced.
-const TOGETHER_BYTES_MAX: usize = 4 << 20;
+const BATCH_BYTES_MAX: usize = 4 << 20;
 
 struct Frame {
     number: String,
@@ -43,7 +43,7 @@ pub async fn serve(
     let mut stream = BufReader::with_capacity(BUFFER_BYTES, stream);
     while !stream.fill_buf().await?.is_empty() {
         let mut permit = service.memory.permit();
-        let frames = timeout(IO_TIMEOUT, read_together(&mut stream, &mut permit)).await??;
+        let frames = timeout(IO_TIMEOUT, read_batch(&mut stream, &mut permit)).await??;
         let lines = frames.iter().filter(|frame| frame.command == "syslog");
         let now = service.time();
         let batches: Vec<_> = lines
@@ -74,12 +74,12 @@ pub async fn serve(
 
 /// Reads the next message and any others that are already buffered, so that they can share a
 /// command.
-async fn read_together(
+async fn read_batch(
     input: &mut BufReader<impl AsyncRead + Unpin>,
     permit: &mut MemoryPermit,
 ) -> io::Result<Vec<Frame>> {
     let (mut frames, mut bytes) = (Vec::new(), 0);
-    while !input.buffer().is_empty() && frames.len() < TOGETHER_MAX && bytes < TOGETHER_BYTES_MAX {
+    while !input.buffer().is_empty() && frames.len() < BATCH_MAX && bytes < BATCH_BYTES_MAX {
         let next = read(input, permit).await?;
         bytes += next.as_ref().map_or(0, |frame| frame.data.len());
         frames.extend(next);
@@ -159,7 +159,11 @@ async fn word(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<(Str
     while !input.fill_buf().await?.is_empty() {
         match input.read_u8().await? {
             end @ (b' ' | b'\n') => return Ok(Some((word, end))),
-            _ if word.len() > 32 => return Err(io::Error::other("invalid RELP frame: header field too long")),
+            _ if word.len() > 32 => {
+                return Err(io::Error::other(
+                    "invalid RELP frame: header field too long",
+                ));
+            }
             byte => word.push(byte.into()),
         }
     }

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use apps_group::{
-    Archiving, DiskSpace, ReplicaOptions, Restorable, Started, propose_options, unix_nanos,
+    ArchiveHandle, DiskSpace, ReplicaOptions, Restorable, Started, propose_options, unix_nanos,
 };
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError, StartError, StorageError};
@@ -17,12 +17,12 @@ use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, oneshot};
 use tokio::task::spawn_blocking;
 
-use crate::error::HttpError;
 use crate::body::BODY_BYTES_MAX;
-use crate::files::{FORMAT, Files};
+use crate::error::HttpError;
+use crate::files::{ChunkStore, FORMAT};
 use crate::line::{Batch, Line, Time};
-use crate::logs::{IsCanceled, Retention, Logs};
-use crate::machine::{Local, Machine, Push, Pushed};
+use crate::logs::{IsCanceled, Logs, Retention};
+use crate::machine::{LocalState, Machine, Push, PushResult};
 use crate::memory::MemoryBudget;
 use crate::rejection::Rejections;
 use crate::tenant::Tenants;
@@ -41,7 +41,7 @@ pub struct Service {
     /// The replica.
     pub replica: Replica<Machine>,
     /// The replica's archive.
-    pub archiving: Archiving<Machine>,
+    pub archiving: ArchiveHandle<Machine>,
     /// Decides whether there is space for new lines.
     pub disk: DiskSpace,
     /// Publishes new lines.
@@ -58,14 +58,14 @@ impl Restorable for Machine {
     const CLUSTER_NAME: &str = FORMAT;
 
     fn create(dir: &Path) -> io::Result<Self> {
-        Files::open_real(dir.to_owned()).map(Self::new)
+        ChunkStore::open_real(dir.to_owned()).map(Self::new)
     }
 }
 
-/// Opens the state in `dir`. Only corruption is reported as [`StorageError::Damaged`].
+/// Opens the state in `dir`. Only corruption is reported as [`StorageError::Corrupt`].
 pub fn open(dir: &Path) -> Result<Machine, StorageError> {
     Machine::create(dir).map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => StorageError::Damaged(error.to_string().into()),
+        io::ErrorKind::InvalidData => StorageError::Corrupt(error.to_string().into()),
         _ => error.into(),
     })
 }
@@ -76,9 +76,9 @@ impl Service {
     /// # Errors
     /// If the replica cannot start.
     pub fn start(options: &ReplicaOptions, keep: Retention) -> Result<Arc<Self>, Box<dyn Error>> {
-        let local = Local {
+        let local = LocalState {
             disk: DiskSpace::monitor(&options.data_dir)?,
-            ..Local::default()
+            ..LocalState::default()
         };
         let started = loop {
             let local = local.clone();
@@ -103,7 +103,7 @@ impl Service {
         while self.replica.status().stopped.is_none() {
             tokio::time::sleep(FULL_DISK_INTERVAL).await;
             let has_expired = |logs: Logs| logs.expired(self.time(), self.keep).is_some();
-            if self.disk.is_full() && self.own_logs().await.is_ok_and(has_expired) {
+            if self.disk.is_full() && self.local_logs().await.is_ok_and(has_expired) {
                 // A failed attempt is retried in the next round.
                 let _ = self.push(self.command(vec![Batch::default()])).await;
             }
@@ -111,8 +111,12 @@ impl Service {
     }
 
     /// Creates the service for a started replica, whose state machine shares `local`.
-    pub fn new((replica, archiving): Started<Machine>, local: Local, keep: Retention) -> Arc<Self> {
-        let Local { disk, new_lines } = local;
+    pub fn new(
+        (replica, archiving): Started<Machine>,
+        local: LocalState,
+        keep: Retention,
+    ) -> Arc<Self> {
+        let LocalState { disk, new_lines } = local;
         Arc::new(Self {
             replica,
             archiving,
@@ -136,7 +140,7 @@ impl Service {
     }
 
     /// Removes the invalid lines from a batch. Returns `None` if all lines are valid.
-    pub fn refuse(&self, batch: &mut Batch) -> Option<Rejections> {
+    pub fn remove_invalid(&self, batch: &mut Batch) -> Option<Rejections> {
         Rejections::of(batch, self.time(), self.keep.age)
     }
 
@@ -166,7 +170,7 @@ impl Service {
     ///
     /// # Errors
     /// If the proposal fails or its outcome is unknown. The same command can then be retried.
-    pub async fn push(&self, command: Vec<u8>) -> Result<Pushed, ProposeError> {
+    pub async fn push(&self, command: Vec<u8>) -> Result<PushResult, ProposeError> {
         let proposed = self.replica.propose_with(command.into(), propose_options());
         Ok(proposed.await?.response)
     }
@@ -175,7 +179,7 @@ impl Service {
     ///
     /// # Errors
     /// If the replica has stopped.
-    pub async fn own_logs(&self) -> Result<Logs, ReadError> {
+    pub async fn local_logs(&self) -> Result<Logs, ReadError> {
         let logs = self.replica.read_stale(|machine| machine.logs.clone());
         Ok(logs.await?.value)
     }
@@ -188,15 +192,15 @@ impl Service {
         self.replica.read(|machine| machine.logs.clone()).await
     }
 
-    /// Runs `look` on the lines of `tenants`, on a blocking thread because it may read millions of
-    /// lines from files. `look` should return early if the client disconnects.
+    /// Runs `inspect` on the lines of `tenants`, on a blocking thread because it may read millions of
+    /// lines from files. `inspect` should return early if the client disconnects.
     ///
     /// # Errors
-    /// If the cluster is unavailable, or `look` fails.
+    /// If the cluster is unavailable, or `inspect` fails.
     pub async fn read<T: Send + 'static>(
         &self,
         tenants: Tenants,
-        look: impl FnOnce(&Logs, IsCanceled<'_>) -> Result<T, HttpError> + Send + 'static,
+        inspect: impl FnOnce(&Logs, IsCanceled<'_>) -> Result<T, HttpError> + Send + 'static,
     ) -> Result<T, HttpError> {
         let turn = Arc::clone(&self.readers).acquire_owned().await;
         let turn = turn.map_err(HttpError::unavailable)?;
@@ -204,7 +208,10 @@ impl Service {
         // memory.
         let logs = self.logs().await.map_err(HttpError::unavailable)?;
         on_thread(turn, move |is_canceled| {
-            look(&logs.scoped(|labels| tenants.visible_labels(labels)), is_canceled)
+            inspect(
+                &logs.scoped(|labels| tenants.visible_labels(labels)),
+                is_canceled,
+            )
         })
         .await
     }
@@ -235,5 +242,7 @@ fn is_disk_full(error: &StartError) -> bool {
 /// Derives an idempotency key from `content`.
 pub fn name(content: &[u8]) -> [u8; 16] {
     let hash = Sha256::digest(content);
-    hash[..16].try_into().expect("SHA-256 should have at least 16 bytes")
+    hash[..16]
+        .try_into()
+        .expect("SHA-256 should have at least 16 bytes")
 }

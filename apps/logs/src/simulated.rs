@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use little_raft_sim::{Chance, SimDisk, simulate_durable};
 
-use crate::files::Files;
+use crate::files::ChunkStore;
 use crate::line::{Batch, Labels, Record, Time};
 use crate::logs::Retention;
 use crate::machine::{Machine, Push};
@@ -43,7 +43,7 @@ fn push(chance: &mut Chance<'_>) -> Vec<u8> {
 #[test]
 fn replicas_agree_on_all_lines() {
     let open = |disk: &SimDisk| {
-        let files = Files::open(Arc::new(disk.clone()), "machine/lines".into())?;
+        let files = ChunkStore::open(Arc::new(disk.clone()), "machine/lines".into())?;
         let machine = Machine::new(files);
         // Every file must be readable after a crash.
         let all = machine.logs.parts(0..Time::MAX, false, |_| true);

@@ -20,7 +20,9 @@ pub async fn ready(State(service): State<Arc<Service>>) -> Result<String, HttpEr
         let leader = service.status().leader;
         leader.ok_or_else(|| "no leader is known".to_owned())
     };
-    let leader = probe_readiness(probe).await.map_err(HttpError::unavailable)?;
+    let leader = probe_readiness(probe)
+        .await
+        .map_err(HttpError::unavailable)?;
     Ok(format!("ready: replica {leader} is the leader\n"))
 }
 
@@ -31,13 +33,21 @@ pub async fn version() -> Json<Value> {
 
 /// Returns this replica's Prometheus metrics, without contacting other replicas.
 pub async fn metrics(State(service): State<Arc<Service>>) -> Result<impl IntoResponse, HttpError> {
-    let logs = service.own_logs().await.map_err(HttpError::unavailable)?;
+    let logs = service.local_logs().await.map_err(HttpError::unavailable)?;
     let status = service.status();
     let ((lines, bytes), streams) = (logs.size(), logs.labels().count());
     let own = [
         ("lines", "Number of stored lines", lines),
-        ("bytes", "Uncompressed size of the stored lines in bytes", bytes),
-        ("streams", "Number of streams with stored lines", streams as u64),
+        (
+            "bytes",
+            "Uncompressed size of the stored lines in bytes",
+            bytes,
+        ),
+        (
+            "streams",
+            "Number of streams with stored lines",
+            streams as u64,
+        ),
         (
             "added_total",
             "Total number of lines added to the cluster",

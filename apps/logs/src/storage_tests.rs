@@ -14,14 +14,14 @@ use little_raft::raw::{
 use little_raft_sim::SimDisk;
 use little_raft_wal::Disk;
 
-use crate::files::Files;
+use crate::files::ChunkStore;
 use crate::line::{Batch, Labels, Record, Time};
 use crate::logs::{Retention, SelectError};
 use crate::machine::{Machine, Push, SAVE_EVERY};
 use crate::service;
 
 fn open(disk: &SimDisk) -> Machine {
-    let files = Files::open(Arc::new(disk.clone()), "lines".into());
+    let files = ChunkStore::open(Arc::new(disk.clone()), "lines".into());
     Machine::new(files.expect("files should be intact"))
 }
 
@@ -155,11 +155,14 @@ fn snapshot_transfers_chunks_and_new_lines() {
     push(&mut machine, 4, 1 << 30);
     let mut view = machine.snapshot().expect("snapshot should succeed");
     let mut bytes = Vec::new();
-    view.write_to(&mut bytes).expect("snapshot should be written");
+    view.write_to(&mut bytes)
+        .expect("snapshot should be written");
     commit(&mut machine, 4);
 
     // Without a commit, a restart returns to the old state.
-    behind.restore(&mut &bytes[..]).expect("snapshot should be intact");
+    behind
+        .restore(&mut &bytes[..])
+        .expect("snapshot should be intact");
     assert_eq!(mail(&behind).unwrap(), mail(&machine).unwrap());
     drop(behind);
     let mut behind = open(&other);
@@ -167,7 +170,9 @@ fn snapshot_transfers_chunks_and_new_lines() {
 
     let cut = behind.restore(&mut &bytes[..bytes.len() - 1]);
     assert!(cut.is_err());
-    behind.restore(&mut &bytes[..]).expect("snapshot should be intact");
+    behind
+        .restore(&mut &bytes[..])
+        .expect("snapshot should be intact");
     commit(&mut behind, 4);
     drop(behind);
     let behind = open(&other);
@@ -202,8 +207,11 @@ fn deduplication_survives_restart_and_snapshot() {
     drop(machine);
     let (mut machine, mut other) = (open(&disk), open(&SimDisk::default()));
     let (mut view, mut bytes) = (machine.snapshot().unwrap(), Vec::new());
-    view.write_to(&mut bytes).expect("snapshot should be written");
-    other.restore(&mut &bytes[..]).expect("snapshot should be intact");
+    view.write_to(&mut bytes)
+        .expect("snapshot should be written");
+    other
+        .restore(&mut &bytes[..])
+        .expect("snapshot should be intact");
     for machine in [&mut machine, &mut other] {
         assert_eq!(added(machine, 1, 10_000), 0);
         push(machine, 2, 10_000);
@@ -220,7 +228,7 @@ fn files_of_another_version_are_rejected() {
         let checksum = crc32c::crc32c(&bytes[4..]);
         bytes[..4].copy_from_slice(&checksum.to_le_bytes());
     });
-    let opened = Files::open(Arc::new(disk.clone()), "lines".into());
+    let opened = ChunkStore::open(Arc::new(disk.clone()), "lines".into());
     assert!(opened.is_err_and(|error| error.to_string().contains("another version")));
 }
 
@@ -228,7 +236,7 @@ fn files_of_another_version_are_rejected() {
 fn files_are_private_in_an_existing_directory() {
     let dir = tempfile::tempdir().unwrap();
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).unwrap();
-    let mut machine = Machine::new(Files::open_real(dir.path().into()).unwrap());
+    let mut machine = Machine::new(ChunkStore::open_real(dir.path().into()).unwrap());
     push(&mut machine, 1, 10_000);
     commit(&mut machine, 1);
     for name in ["state", "0-1.parquet"] {
@@ -241,7 +249,7 @@ fn files_are_private_in_an_existing_directory() {
 fn directory_is_locked() {
     let disk = SimDisk::default();
     let machine = open(&disk);
-    let files = Files::open(Arc::new(disk.clone()), "lines".into());
+    let files = ChunkStore::open(Arc::new(disk.clone()), "lines".into());
     assert!(files.is_err_and(|error| error.to_string().contains("another process")));
     drop(machine);
     open(&disk);
@@ -257,11 +265,13 @@ fn corruption_is_detected() {
         panic!("expected one chunk");
     };
     disk.change(path, |bytes| bytes[20] ^= 1);
-    let error = mail(&machine).expect_err("flipped bit should be detected").to_string();
+    let error = mail(&machine)
+        .expect_err("flipped bit should be detected")
+        .to_string();
     assert!(error.contains("0-1.parquet is corrupt"), "{error}");
     drop(machine);
     disk.change(&PathBuf::from("lines/state"), |bytes| bytes[20] ^= 1);
-    let opened = Files::open(Arc::new(disk.clone()), "lines".into());
+    let opened = ChunkStore::open(Arc::new(disk.clone()), "lines".into());
     assert!(opened.is_err_and(|error| error.to_string().contains("state is corrupt")));
 }
 
@@ -273,14 +283,14 @@ fn undecodable_command_pauses_applying() {
 }
 
 #[test]
-fn only_corruption_is_reported_as_damage() {
+fn io_errors_are_not_reported_as_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let open = || service::open(dir.path());
     let machine = open().unwrap();
     assert!(matches!(open(), Err(StorageError::Fatal(_))), "locked");
     drop(machine);
     fs::write(dir.path().join("state"), "not what was written").unwrap();
-    assert!(matches!(open(), Err(StorageError::Damaged(_))));
+    assert!(matches!(open(), Err(StorageError::Corrupt(_))));
 }
 
 #[test]

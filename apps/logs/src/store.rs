@@ -28,7 +28,7 @@ pub async fn store(
     service.disk.admit().map_err(HttpError::unavailable)?;
     let (bytes, own) = (body.len(), Arc::clone(service));
     let prepared = service.decode(bytes, move || prepare(&own, &tenant, parse(&body)?));
-    let (command, refusal) = prepared.await?;
+    let (command, rejection) = prepared.await?;
     if let Some(command) = command {
         permit.grow(command.len()).map_err(HttpError::unavailable)?;
         let pushed = service.push(command).await.map_err(|error| match error {
@@ -40,7 +40,7 @@ pub async fn store(
             return Err(HttpError::new(StatusCode::TOO_MANY_REQUESTS, StreamLimit));
         }
     }
-    Ok(refusal)
+    Ok(rejection)
 }
 
 /// Returns the command for the valid lines, and a summary of the invalid ones.
@@ -56,14 +56,14 @@ fn prepare(
         drops_repeated: true,
         streams,
     };
-    let refusal = service.refuse(&mut batch);
+    let rejection = service.remove_invalid(&mut batch);
     if batch.streams.is_empty() {
-        return Ok((None, refusal));
+        return Ok((None, rejection));
     }
     // The key covers only the stored lines, so that a retry can add lines that were too far in the
     // future.
     batch.name = Some(name_of(&batch.streams)?);
-    Ok((Some(service.command(vec![batch])), refusal))
+    Ok((Some(service.command(vec![batch])), rejection))
 }
 
 /// Derives an idempotency key from the lines. It ignores the order of streams, which may change

@@ -26,10 +26,10 @@ impl Encoding {
         let flags = headers.get(FLAGS).and_then(|flags| flags.to_str().ok());
         let mut flags = flags.unwrap_or_default().split(',');
         if flags.any(|flag| flag.trim() == APART) {
-Self::Apart
-} else {
-Self::Together
-}
+            Self::Apart
+        } else {
+            Self::Together
+        }
     }
 
     /// Returns the `encodingFlags` of the response.

@@ -11,9 +11,9 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::error::HttpError;
-use crate::params::Params;
 use crate::line::{Line, TIME_MAX};
 use crate::logs::{IsCanceled, Logs};
+use crate::params::Params;
 use crate::service::Service;
 use crate::streams::{Encoding, streams};
 use crate::tenant::{Tenant, Tenants};
@@ -34,7 +34,10 @@ pub async fn tail(
     let mut new_lines = service.new_lines.subscribe();
     let select = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let query = params.query()?;
-        let (selects, has) = (|labels: &_| query.selects(labels), |line: &_| query.has(line));
+        let (selects, has) = (
+            |labels: &_| query.selects(labels),
+            |line: &_| query.has(line),
+        );
         let lines = logs.select(times, true, limit, selects, has, is_canceled)?;
         Ok((query, lines, logs.last_line()))
     };
@@ -88,5 +91,7 @@ async fn send(
     let message = json!({ "encodingFlags": flags, "streams": streams });
     let sent = socket.send(Message::Text(message.to_string().into()));
     // The timeout keeps a stalled client from pinning new lines in memory.
-    timeout(REQUEST_TIMEOUT, sent).await.map_err(axum::Error::new)?
+    timeout(REQUEST_TIMEOUT, sent)
+        .await
+        .map_err(axum::Error::new)?
 }

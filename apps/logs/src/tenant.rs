@@ -43,11 +43,13 @@ pub struct Tenant(String);
 
 impl Tenants {
     fn parse(header: &str) -> Result<Self, TenantError> {
-        let parse_id = |id: &str| if is_valid_id(id) {
-Ok(id.to_owned())
-} else {
-Err(TenantError::InvalidId(id.to_owned()))
-};
+        let parse_id = |id: &str| {
+            if is_valid_id(id) {
+                Ok(id.to_owned())
+            } else {
+                Err(TenantError::InvalidId(id.to_owned()))
+            }
+        };
         let ids: Result<_, _> = header.split('|').map(parse_id).collect();
         ids.map(Self)
     }

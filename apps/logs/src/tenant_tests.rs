@@ -43,7 +43,10 @@ impl Client {
     async fn streams_as(&self, tenants: &str, path: &str) -> Value {
         let response = self.get_as(tenants, path).await;
         let streams = response["data"]["result"].as_array().unwrap();
-        streams.iter().map(|stream| stream["stream"].clone()).collect()
+        streams
+            .iter()
+            .map(|stream| stream["stream"].clone())
+            .collect()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::line::{Batch, Labels, Record, Time};
-use crate::logs::{Retention, Logs};
+use crate::logs::{Logs, Retention};
 
 const HOUR: Time = 3_600 * 1_000_000_000;
 const KEEP: Retention = Retention {

@@ -58,10 +58,10 @@ impl Users {
             }
         }
         if users.hashes.is_empty() {
-Err("no users found; expected one NAME:PASSWORD per line".to_owned())
-} else {
-Ok(users)
-}
+            Err("no users found; expected one NAME:PASSWORD per line".to_owned())
+        } else {
+            Ok(users)
+        }
     }
 
     /// Returns the `Authorization` header of the first user.
@@ -72,7 +72,7 @@ Ok(users)
         Ok(HeaderValue::from_str(&self.first)?)
     }
 
-    fn know(&self, login: &HeaderValue) -> bool {
+    fn is_valid_login(&self, login: &HeaderValue) -> bool {
         let login = login.to_str().ok().and_then(|value| value.split_once(' '));
         let Some((scheme, secret)) = login else {
             return false;
@@ -92,12 +92,11 @@ fn hash(login: &str) -> [u8; 32] {
 /// Middleware that rejects unauthenticated requests.
 pub async fn check(State(users): State<Arc<Users>>, request: Request, next: Next) -> Response {
     let login = request.headers().get(header::AUTHORIZATION);
-    if login.is_some_and(|login| users.know(login)) {
+    if login.is_some_and(|login| users.is_valid_login(login)) {
         return next.run(request).await;
     }
     let how = [(header::WWW_AUTHENTICATE, "Basic realm=\"logs\"")];
-    let reason =
-        "authentication required: use Basic credentials from the user file, or a password as a \
+    let reason = "authentication required: use Basic credentials from the user file, or a password as a \
          bearer token\n";
     (StatusCode::UNAUTHORIZED, how, reason).into_response()
 }
@@ -108,7 +107,8 @@ mod tests {
 
     #[test]
     fn basic_and_bearer_credentials_are_checked() {
-        let users = Users::parse("# collectors\n\nann:s3:cret\nbob:t\n").expect("user file should be valid");
+        let users = Users::parse("# collectors\n\nann:s3:cret\nbob:t\n")
+            .expect("user file should be valid");
         let ann = users.login().expect("header should be valid");
         assert_eq!(ann, "Basic YW5uOnMzOmNyZXQ=");
         for (login, is_known) in [
@@ -125,7 +125,7 @@ mod tests {
             ("", false),
         ] {
             let header = HeaderValue::from_static(login);
-            assert_eq!(users.know(&header), is_known, "{login}");
+            assert_eq!(users.is_valid_login(&header), is_known, "{login}");
         }
         for (text, reason) in [("", "no users"), ("a:b\nann", "line 2"), ("ann:", "line 1")] {
             assert!(Users::parse(text).expect_err(text).contains(reason));

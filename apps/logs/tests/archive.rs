@@ -10,7 +10,9 @@ use archived::program::Program;
 use serde_json::{Value, json};
 
 fn push(logs: &Program, text: &str) {
-    let now = SystemTime::UNIX_EPOCH.elapsed().expect("clock should be after 1970");
+    let now = SystemTime::UNIX_EPOCH
+        .elapsed()
+        .expect("clock should be after 1970");
     let values = [[&now.as_nanos().to_string(), text]];
     let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]});
     let (status, answer) = logs.call("POST /loki/api/v1/push", &body.to_string());

@@ -30,7 +30,10 @@ fn query(logs: &Program, _: &Keys) -> Response<Keys> {
 fn chunk_files(disk: &Disk) -> usize {
     let files = fs::read_dir(disk.data_dir().join("state")).unwrap();
     let paths = files.map(|file| file.unwrap().path());
-    let chunks = paths.filter(|path| path.extension().is_some_and(|extension| extension == "parquet"));
+    let chunks = paths.filter(|path| {
+        path.extension()
+            .is_some_and(|extension| extension == "parquet")
+    });
     chunks.count()
 }
 

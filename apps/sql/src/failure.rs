@@ -53,9 +53,10 @@ impl Failure {
 
     /// Creates the failure for a database that does not exist.
     pub fn missing(name: &str) -> Self {
-        let message =
-            format!("database `{name}` does not exist; create it with POST \
-                 /v1/namespaces/{name}/create");
+        let message = format!(
+            "database `{name}` does not exist; create it with POST \
+                 /v1/namespaces/{name}/create"
+        );
         Self::new("NAMESPACE_NOT_FOUND", message)
     }
 
@@ -75,13 +76,13 @@ impl Failure {
     /// malformed from the start.
     pub fn suspect(self, file: &Arc<OpenFile>) -> Self {
         match self.is_corrupt().then(|| file.verify()) {
-            Some(Err(damage)) if damage.is_damage() => damage.into(),
+            Some(Err(corruption)) if corruption.is_corruption() => corruption.into(),
             _ => self,
         }
     }
 
     /// Creates the failure for a transaction that the server rolled back.
-    pub fn turn_lost() -> Self {
+    pub fn write_permit_lost() -> Self {
         Self::busy(
             "the transaction was rolled back because it was idle for too long, its snapshot \
              became too old, its COMMIT failed, or the leader changed",
@@ -90,8 +91,7 @@ impl Failure {
 
     /// Creates the failure for a transaction whose outcome is unknown.
     pub fn unknown(error: impl std::fmt::Display) -> Self {
-        let message =
-            format!("outcome unknown, the transaction may have been committed: {error}");
+        let message = format!("outcome unknown, the transaction may have been committed: {error}");
         Self::new("OUTCOME_UNKNOWN", message)
     }
 
@@ -162,7 +162,7 @@ impl From<PagesError> for Failure {
             PagesError::File(error) => Self::new("SQLITE_IOERR", error.to_string()),
             PagesError::Outdated => Self::outdated(),
             PagesError::Closed => Self::no_leader(error),
-            PagesError::Damaged(finding) => {
+            PagesError::Corrupt(finding) => {
                 let text = format!(
                     "database is corrupt on this replica ({finding}) and is being fetched from \
                      another one; the request was not executed, retry it"

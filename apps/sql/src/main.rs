@@ -16,8 +16,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use apps_group::{
-    ArchiveCommand, Port, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions,
-    DemoOptions, WebOptions,
+    ArchiveCommand, DemoOptions, Port, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions,
+    WebOptions,
 };
 use clap::Parser;
 use tokio::runtime;
@@ -94,7 +94,8 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let token = match &options.token_file {
         Some(path) => {
             let token = std::fs::read_to_string(path);
-            let token = token.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+            let token =
+                token.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
             Some(token.trim().into())
         }
         None => None,
@@ -107,8 +108,11 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     apps_group::exit_with_replica(&service.replica, &service.archiving, &options.replica)?;
     let (has_auth, domain) = (token.is_some(), options.domain.clone());
     let mut web = options.web.clone();
-    web.allow_host
-        .extend(domain.iter().flat_map(|name| [name.clone(), format!("*.{name}")]));
+    web.allow_host.extend(
+        domain
+            .iter()
+            .flat_map(|name| [name.clone(), format!("*.{name}")]),
+    );
     let api = Api::new(service, ApiOptions { token, domain });
     api.start_peer_tasks(address.port());
     connections::serve(port, web.guard(api.pages(), address, has_auth)).await

@@ -4,7 +4,9 @@ use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use apps_group::{Archiving, DiskSpace, ReplicaOptions, Restorable, StatusChanges, propose_options};
+use apps_group::{
+    ArchiveHandle, DiskSpace, ReplicaOptions, Restorable, StatusChanges, propose_options,
+};
 use little_raft::Replica;
 use little_raft::cluster::ReplicaId;
 use little_raft::error::{ProposeError, ReadError};
@@ -16,11 +18,11 @@ use crate::files::database::Database;
 use crate::files::directory::{CATALOG, DATABASES};
 use crate::files::open::{Change, OpenFile};
 use crate::files::pages::Page;
-use crate::files::turns::{Turn, lock};
+use crate::files::write_queue::{WritePermit, lock};
 use crate::state::catalog::Record;
 use crate::state::command::{Action, Command, NewPages, Outcome};
 use crate::state::factory::Factory;
-use crate::state::machine::{Local, Machine, Shared};
+use crate::state::machine::{LocalState, Machine, Shared};
 use crate::state::receipts::Receipt;
 use crate::state::staged::Progress;
 
@@ -40,11 +42,11 @@ pub struct Service {
     /// The replica.
     pub replica: Replica<Machine>,
     /// The replica's archive.
-    pub archiving: Archiving<Machine>,
+    pub archiving: ArchiveHandle<Machine>,
     /// Decides whether there is space for new data.
     pub disk: DiskSpace,
     /// The state that survives a repair.
-    pub local: Arc<Local>,
+    pub local: Arc<LocalState>,
     /// Changes when the state machine is reopened. See [`state`](Self::state).
     pub reopened: watch::Receiver<Option<Arc<Shared>>>,
     /// The current term and its leader.
@@ -67,9 +69,9 @@ impl Service {
     /// If the replica cannot start.
     pub fn start(options: &ReplicaOptions) -> Result<Arc<Self>, Box<dyn Error>> {
         let disk = DiskSpace::monitor(&options.data_dir)?;
-        let local = Arc::new(Local {
+        let local = Arc::new(LocalState {
             disk: disk.clone(),
-            ..Local::default()
+            ..LocalState::default()
         });
         let (current, reopened) = watch::channel(None);
         let factory = Factory {
@@ -77,7 +79,9 @@ impl Service {
             current,
         };
         let (replica, archiving) =
-            options.start_durable(Machine::CLUSTER_NAME, OLD_FILES, move |dir| factory.open(dir))?;
+            options.start_durable(Machine::CLUSTER_NAME, OLD_FILES, move |dir| {
+                factory.open(dir)
+            })?;
         disk.attach(&replica);
         let (sender, leadership) = watch::channel(None);
         tokio::spawn(follow_leadership(StatusChanges::new(&replica), sender));
@@ -147,7 +151,7 @@ impl Service {
     ///
     /// # Errors
     /// If the wait times out, or a reader keeps an oversized WAL from being truncated.
-    pub fn wait_for_turn(&self, file: &OpenFile) -> Result<Turn, Failure> {
+    pub fn acquire_write_permit(&self, file: &OpenFile) -> Result<WritePermit, Failure> {
         let turn = self.runtime.block_on(Arc::clone(&file.turns).wait())?;
         if !file.make_room_in_wal()? {
             let reason = "the write-ahead log is full until a long-running read ends";
@@ -237,9 +241,7 @@ impl Service {
             Outcome::Missing(name) => Err(Failure::missing(&name)),
             Outcome::Exists(name) => Err(Failure::exists(&name)),
             Outcome::Invalid(reason) => {
-                let text = format!(
-                    "invalid change, nothing was committed: {reason}"
-                );
+                let text = format!("invalid change, nothing was committed: {reason}");
                 Err(Failure::new("SQLITE_CORRUPT", text))
             }
         }

@@ -43,7 +43,7 @@ fn at(moment: &str) -> String {
     json!({ "timestamp": moment }).to_string()
 }
 
-fn refusal(sql: &Program, path: &str, moment: &str) -> String {
+fn rejection(sql: &Program, path: &str, moment: &str) -> String {
     let (status, text) = sql.call(&format!("POST /v1/namespaces{path}"), &at(moment));
     assert_ne!(status, 200);
     text
@@ -104,14 +104,17 @@ fn scratch_files(cluster: &Archived) -> usize {
     let files = fs::read_dir(cluster.path("1/state")).expect("directory should exist");
     let is_scratch = |name: &str| name.starts_with("replay-");
     let names = files.flatten().map(|file| file.file_name());
-    names.filter(|name| is_scratch(&name.to_string_lossy())).count()
+    names
+        .filter(|name| is_scratch(&name.to_string_lossy()))
+        .count()
 }
 
 #[test]
 fn deleted_database_can_be_restored_and_exported() {
     let cluster = Archived::new(SQL, 1);
     // A crash during a replay leaves this directory behind.
-    fs::create_dir_all(cluster.path("1/state/replay-0/databases")).expect("directory should be created");
+    fs::create_dir_all(cluster.path("1/state/replay-0/databases"))
+        .expect("directory should be created");
     let sql = &cluster.start(&[])[0];
     assert_eq!(scratch_files(&cluster), 0);
     create(sql, "ada");
@@ -123,10 +126,15 @@ fn deleted_database_can_be_restored_and_exported() {
 
     let export = ["export", "archive", "ada", "ada.sqlite", "--at", &before];
     cluster.run(&export).expect("export should succeed");
-    let file = rusqlite::Connection::open(cluster.path("ada.sqlite")).expect("exported file should open");
+    let file =
+        rusqlite::Connection::open(cluster.path("ada.sqlite")).expect("exported file should open");
     let row = file.query_row("SELECT x FROM t", [], |row| row.get(0));
     assert_eq!(row, Ok("old".to_owned()));
-    assert!(cluster.run(&export).is_err_and(|error| error.contains("exists")));
+    assert!(
+        cluster
+            .run(&export)
+            .is_err_and(|error| error.contains("exists"))
+    );
 }
 
 #[test]
@@ -142,7 +150,7 @@ fn rejected_restore_reports_the_reason_and_creates_nothing() {
         ("/new/restore", moment, "database `new` did not exist"),
         ("/new/create", moment, "accept a timestamp"),
     ] {
-        let text = refusal(sql, path, moment);
+        let text = rejection(sql, path, moment);
         assert!(text.contains(reason), "{text}");
     }
     let small = json!({"timestamp": moment, "max_db_size": "4 kB"}).to_string();
@@ -151,7 +159,7 @@ fn rejected_restore_reports_the_reason_and_creates_nothing() {
     assert_eq!(sql.call("GET /v1/namespaces/new/config", "").0, 404);
 
     let plain = Program::start(SQL, &[]);
-    assert!(refusal(&plain, "/default/restore", &now()).contains("--archive-url"));
+    assert!(rejection(&plain, "/default/restore", &now()).contains("--archive-url"));
 }
 
 #[test]
@@ -160,7 +168,7 @@ fn only_the_operator_may_restore() {
     fs::write(cluster.path("token"), "the-token-of-the-operator").expect("file should be writable");
     let sql = &cluster.serve(&["--token-file=token"])[0];
     for path in ["/default/restore", "/default/fork/new"] {
-        assert!(refusal(sql, path, &now()).contains("AUTH_REJECTED"));
+        assert!(rejection(sql, path, &now()).contains("AUTH_REJECTED"));
     }
 }
 
@@ -171,7 +179,11 @@ fn archive_failure_is_reported_and_does_not_block_writes() {
     let sql = &cluster.serve(&[])[0];
     create(sql, "ada");
     let wait_for = |part: &str, read: &dyn Fn() -> String| {
-        eventually(|| Some(read()).filter(|text| text.contains(part)).ok_or_else(read))
+        eventually(|| {
+            Some(read())
+                .filter(|text| text.contains(part))
+                .ok_or_else(read)
+        })
     };
     wait_for("nothing has been archived since", &|| sql.log());
     wait_for(r#""behind_since":"2"#, &|| manage(sql, "GET", "", ""));

@@ -38,8 +38,12 @@ fn disconnect_is_detected_after_trailing_bytes() {
     let length = body.len();
     let call = format!("POST /v2/pipeline HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{body}G");
     let mut caller = TcpStream::connect(sql.address).expect("server should be listening");
-    caller.write_all(call.as_bytes()).expect("request should be sent");
-    caller.shutdown(Shutdown::Write).expect("shutdown should succeed");
+    caller
+        .write_all(call.as_bytes())
+        .expect("request should be sent");
+    caller
+        .shutdown(Shutdown::Write)
+        .expect("shutdown should succeed");
     // If the request kept running, it would get a response when its statement times out.
     let mut answer = String::new();
     let _ = caller.read_to_string(&mut answer);

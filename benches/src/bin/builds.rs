@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use little_raft_benches::{
-    Group, Options, WriteStats, RECORD_BYTES, Report, Spread, run_replica_if_child,
+    Group, Options, RECORD_BYTES, Report, Spread, WriteStats, run_replica_if_child,
 };
 
 const CLIENTS: [u64; 3] = [1, 64, 256];

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 
-use crate::{Archive, ArchiveError, TimelineId, Key, RecoveryTarget, Settings, time};
+use crate::{Archive, ArchiveError, Key, RecoveryTarget, Settings, TimelineId, time};
 
 /// The flags for a replica that writes an archive.
 #[derive(Args, Clone, Debug)]

@@ -149,7 +149,7 @@ impl Bucket {
         })?;
         let open = |(name, object): (&String, Option<Vec<u8>>)| match object {
             Some(object) => unseal(self.key.as_ref(), name, &object),
-            None => Err(ArchiveError::damaged(name, MISSING)),
+            None => Err(ArchiveError::corrupt(name, MISSING)),
         };
         Ok(names.iter().zip(objects).map(open).collect())
     }
@@ -162,36 +162,40 @@ impl Bucket {
     }
 
     /// Lists the objects in a directory, recursively.
-    pub fn list(&self, folder: &str) -> Result<Vec<ObjectMeta>> {
-        Ok(self.list_all(&[folder.into()])?.remove(0))
+    pub fn list(&self, dir: &str) -> Result<Vec<ObjectMeta>> {
+        Ok(self.list_all(&[dir.into()])?.remove(0))
     }
 
     /// Lists several directories concurrently.
-    pub fn list_all(&self, folders: &[String]) -> Result<Vec<Vec<ObjectMeta>>> {
-        let paths: Vec<Path> = folders.iter().map(|folder| folder.as_str().into()).collect();
+    pub fn list_all(&self, dirs: &[String]) -> Result<Vec<Vec<ObjectMeta>>> {
+        let paths: Vec<Path> = dirs.iter().map(|dir| dir.as_str().into()).collect();
         self.call_all(paths, |store, path| store.list(Some(&path)).try_collect())
     }
 
     /// Returns the objects in a directory whose names sort after `name`.
-    pub fn list_after(&self, folder: &str, name: &str) -> Result<Vec<ObjectMeta>> {
-        let paths = (Path::from(folder), Path::from(name));
-        self.call(paths, |store, (folder, name)| {
-            store.list_with_offset(Some(&folder), &name).try_collect()
+    pub fn list_after(&self, dir: &str, name: &str) -> Result<Vec<ObjectMeta>> {
+        let paths = (Path::from(dir), Path::from(name));
+        self.call(paths, |store, (dir, name)| {
+            store.list_with_offset(Some(&dir), &name).try_collect()
         })
     }
 
     /// Returns the full names of a directory's subdirectories, in sorted order.
-    pub fn folders(&self, folder: &str) -> Result<Vec<String>> {
-        let found = self.call(Path::from(folder), |store, path| async move {
+    pub fn dirs(&self, dir: &str) -> Result<Vec<String>> {
+        let found = self.call(Path::from(dir), |store, path| async move {
             store.list_with_delimiter(Some(&path)).await
         })?;
-        let mut folders: Vec<String> = found.common_prefixes.into_iter().map(Into::into).collect();
-        folders.sort();
-        Ok(folders)
+        let mut dirs: Vec<String> = found.common_prefixes.into_iter().map(Into::into).collect();
+        dirs.sort();
+        Ok(dirs)
     }
 
-    pub fn delete_folder(&self, folder: &str) -> Result<()> {
-        self.delete(self.list(folder)?.into_iter().map(|object| object.location.into()))
+    pub fn delete_dir(&self, dir: &str) -> Result<()> {
+        self.delete(
+            self.list(dir)?
+                .into_iter()
+                .map(|object| object.location.into()),
+        )
     }
 
     pub fn delete(&self, names: impl IntoIterator<Item = String>) -> Result<()> {

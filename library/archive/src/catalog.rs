@@ -5,7 +5,7 @@ use object_store::ObjectMeta;
 use crate::bucket::Bucket;
 use crate::clock::{ClockSample, WallClock};
 use crate::error::{ArchiveError, Result};
-use crate::names::{TimelineId, SegmentName, SnapshotName};
+use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::segment::{ChainEnd, Segment};
 
 impl Bucket {
@@ -27,10 +27,10 @@ impl Bucket {
     /// Returns the hourly segment directories, oldest first, starting with the one that contains
     /// `first`.
     pub fn hours(&self, timeline: TimelineId, first: SegmentName) -> Result<Vec<String>> {
-        let (first, mut hours) = (first.folder(timeline), Vec::new());
-        for day in self.folders(&timeline.log())? {
+        let (first, mut hours) = (first.dir(timeline), Vec::new());
+        for day in self.dirs(&timeline.log())? {
             if day >= first || first.starts_with(&day) {
-                hours.extend(self.folders(&day)?);
+                hours.extend(self.dirs(&day)?);
             }
         }
         hours.retain(|hour| *hour >= first);
@@ -45,29 +45,29 @@ impl Bucket {
     /// Returns the end of a timeline, if it has a segment. Corrupt segments are skipped, so that
     /// one of them cannot block all restores.
     pub fn end(&self, timeline: TimelineId) -> Result<Option<ChainEnd>> {
-        let first_whole = |segments: Vec<SegmentName>| {
+        let first_intact = |segments: Vec<SegmentName>| {
             let mut ends = segments
                 .into_iter()
                 .rev()
                 .map(|segment| self.end_of(timeline, segment));
-            ends.find(|end| !matches!(end, Err(ArchiveError::Damaged { .. })))
+            ends.find(|end| !matches!(end, Err(ArchiveError::Corrupt { .. })))
         };
-        for day in self.folders(&timeline.log())?.iter().rev() {
-            for hour in self.folders(day)?.iter().rev() {
-                if let Some(end) = first_whole(self.segments(hour)?) {
+        for day in self.dirs(&timeline.log())?.iter().rev() {
+            for hour in self.dirs(day)?.iter().rev() {
+                if let Some(end) = first_intact(self.segments(hour)?) {
                     return end.map(Some);
                 }
             }
         }
-        first_whole(vec![SegmentName::BEGIN]).transpose()
+        first_intact(vec![SegmentName::BEGIN]).transpose()
     }
 
     pub fn end_of(&self, timeline: TimelineId, segment: SegmentName) -> Result<ChainEnd> {
         Ok(self.read::<Segment>(&segment.path(timeline))?.end)
     }
 
-    pub fn names<N: Ord>(&self, folder: &str, parse: fn(&str) -> Option<N>) -> Result<Vec<N>> {
-        Ok(parsed(&self.list(folder)?, parse))
+    pub fn names<N: Ord>(&self, dir: &str, parse: fn(&str) -> Option<N>) -> Result<Vec<N>> {
+        Ok(parsed(&self.list(dir)?, parse))
     }
 }
 

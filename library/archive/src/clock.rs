@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use little_raft_core::codec_struct;
 
-use crate::time::{system_time, nanos};
+use crate::time::{nanos, system_time};
 
 /// The change of the offset, in nanoseconds, at which the writer archives a sample. A larger change
 /// between two consecutive samples is therefore a jump.
@@ -140,7 +140,9 @@ impl WallClock {
     }
 
     fn sample_at(&self, cluster: u64) -> ClockSample {
-        let next = self.samples.partition_point(|sample| sample.cluster <= cluster);
+        let next = self
+            .samples
+            .partition_point(|sample| sample.cluster <= cluster);
         let from = self.samples[next.saturating_sub(1)];
         match self.samples.get(next) {
             Some(&to) if next > 0 && is_steady(from, to) => {
@@ -154,7 +156,8 @@ impl WallClock {
     /// Returns the wall-clock times before and after each jump.
     pub(crate) fn jumps(&self) -> Vec<(SystemTime, SystemTime)> {
         let pairs = self.samples.windows(2);
-        let jumps = pairs.filter(|pair| pair[0].drift(pair[1]) >= STEP && !is_steady(pair[0], pair[1]));
+        let jumps =
+            pairs.filter(|pair| pair[0].drift(pair[1]) >= STEP && !is_steady(pair[0], pair[1]));
         jumps
             .map(|pair| (system_time(pair[0].wall), system_time(pair[1].wall)))
             .collect()
@@ -181,10 +184,10 @@ impl WallClock {
         // A time that one jump skipped is still unique if the clock was later set back and passed
         // through it.
         let mut all = if exact.is_empty() && uncertain.is_empty() {
-skipped
-} else {
-[exact, uncertain].concat()
-};
+            skipped
+        } else {
+            [exact, uncertain].concat()
+        };
         all.sort();
         all.dedup_by(|later, earlier| *later - *earlier < STEP / 2);
         match all[..] {
@@ -218,7 +221,8 @@ fn is_steady(from: ClockSample, to: ClockSample) -> bool {
 /// Returns whether the wall clock may have shown `wall` between two samples that enclose a jump.
 fn is_near_jump(wall: u64, from: ClockSample, to: ClockSample) -> bool {
     let elapsed = to.cluster.saturating_sub(from.cluster).max(STEP);
-    let is_within = |distance: Option<u64>| distance.is_some_and(|distance_nanos| distance_nanos <= elapsed);
+    let is_within =
+        |distance: Option<u64>| distance.is_some_and(|distance_nanos| distance_nanos <= elapsed);
     is_within(wall.checked_sub(from.wall)) || is_within(to.wall.checked_sub(wall))
 }
 
@@ -272,7 +276,11 @@ mod tests {
 
         fn find(&self, wall: u64) -> Translation {
             let latest = self.recorder.latest;
-            WallClock::new(self.archived.clone(), latest).find(system_time(wall), START, latest.cluster)
+            WallClock::new(self.archived.clone(), latest).find(
+                system_time(wall),
+                START,
+                latest.cluster,
+            )
         }
 
         fn assert_translates(&self, readings: &[ClockSample]) {
@@ -322,7 +330,11 @@ mod tests {
         leader.jump(-60);
         let after = leader.run(700);
         leader.assert_translates(&before[..76]);
-        assert!(after[..120].iter().all(|sample| leader.is_ambiguous(sample.wall)));
+        assert!(
+            after[..120]
+                .iter()
+                .all(|sample| leader.is_ambiguous(sample.wall))
+        );
         leader.assert_translates(&after[124..]);
     }
 
@@ -344,7 +356,11 @@ mod tests {
         // Cluster time resumes at the last entry, although the archive ends later.
         leader.now = ClockSample::in_sync(START + 50 * STEP);
         let after = leader.run(100);
-        assert!(after[..99].iter().all(|sample| leader.is_ambiguous(sample.wall)));
+        assert!(
+            after[..99]
+                .iter()
+                .all(|sample| leader.is_ambiguous(sample.wall))
+        );
         leader.assert_translates(&after[104..]);
     }
 }

@@ -55,7 +55,7 @@ pub enum ArchiveError {
     OtherKey(&'static str),
     /// An object is missing or corrupt.
     #[error("archive object {object} {what}")]
-    Damaged {
+    Corrupt {
         /// The object's name, relative to the archive URL.
         object: String,
         /// A description of the problem.
@@ -191,9 +191,9 @@ pub enum ArchiveError {
 }
 
 impl ArchiveError {
-    pub(crate) fn damaged(object: &str, what: impl Into<String>) -> Self {
+    pub(crate) fn corrupt(object: &str, what: impl Into<String>) -> Self {
         let (object, what) = (object.into(), what.into());
-        Self::Damaged { object, what }
+        Self::Corrupt { object, what }
     }
 
     pub(crate) fn unreadable(object: &str, reason: impl ToString) -> Self {

@@ -124,9 +124,9 @@ fn is_transient(status: StatusCode) -> bool {
 fn convert(error: reqwest::Error) -> HttpError {
     // `object_store` retries `Request` errors immediately, which handles a stale pooled connection.
     let kind = if error.is_request() {
-HttpErrorKind::Request
-} else {
-HttpErrorKind::Unknown
-};
+        HttpErrorKind::Request
+    } else {
+        HttpErrorKind::Unknown
+    };
     HttpError::new(kind, error.without_url())
 }

@@ -24,7 +24,6 @@ mod bucket;
 mod catalog;
 mod clock;
 mod error;
-mod timeline;
 mod http;
 mod names;
 mod read;
@@ -35,6 +34,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 pub mod time;
+mod timeline;
 mod url;
 #[cfg(feature = "clap")]
 mod work_dir;
@@ -49,12 +49,12 @@ use object_store::ObjectStore;
 use crate::bucket::Bucket;
 pub use crate::clock::WallClock;
 pub use crate::error::ArchiveError;
-pub use crate::timeline::Branch;
-pub use crate::names::TimelineId;
 use crate::names::SnapshotName;
-pub use crate::read::{Contents, RecoveryTarget, TimelineSummary, PastState, Span};
+pub use crate::names::TimelineId;
+pub use crate::read::{Contents, PastState, RecoveryTarget, Span, TimelineSummary};
 use crate::request::Timeouts;
 pub use crate::seal::Key;
+pub use crate::timeline::Branch;
 #[cfg(feature = "clap")]
 pub use crate::work_dir::WorkDir;
 pub use crate::write::{Archiver, Settings, Status};

@@ -78,7 +78,9 @@ impl FromStr for TimelineId {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let id = u64::from_str_radix(text, 16).map(Self);
-        id.map_err(|_| "expected a timeline ID of 16 hexadecimal digits, as shown by `archive list`")
+        id.map_err(
+            |_| "expected a timeline ID of 16 hexadecimal digits, as shown by `archive list`",
+        )
     }
 }
 
@@ -87,7 +89,7 @@ impl SegmentName {
     pub const BEGIN: Self = Self { number: 0, from: 0 };
 
     /// Returns the directory for the segment's hour.
-    pub fn folder(self, timeline: TimelineId) -> String {
+    pub fn dir(self, timeline: TimelineId) -> String {
         format!("{}/{}", timeline.log(), calendar(self.from).format("%F/%H"))
     }
 
@@ -96,7 +98,7 @@ impl SegmentName {
             return format!("{}/begin", timeline.log());
         }
         let from = calendar(self.from).format(TIME);
-        format!("{}/{from}_{}", self.folder(timeline), self.number)
+        format!("{}/{from}_{}", self.dir(timeline), self.number)
     }
 
     pub fn parse(file: &str) -> Option<Self> {
@@ -108,8 +110,8 @@ impl SegmentName {
 
 impl SnapshotName {
     pub fn path(self, timeline: TimelineId) -> String {
-        let (folder, time) = (timeline.snapshots(), calendar(self.time).format(TIME));
-        format!("{folder}/{time}_{}_{}", self.segment, self.revision)
+        let (dir, time) = (timeline.snapshots(), calendar(self.time).format(TIME));
+        format!("{dir}/{time}_{}_{}", self.segment, self.revision)
     }
 
     pub fn parse(file: &str) -> Option<Self> {

@@ -121,7 +121,9 @@ impl Attempt {
         while Instant::now() < self.deadline(idle) {
             if let Ok(result) = timeout_at(self.deadline(idle), &mut request).await {
                 let panicked = "the client panicked; check the endpoint and the credentials";
-                return result.map_err(|_| panicked)?.map_err(|error| explain(&error));
+                return result
+                    .map_err(|_| panicked)?
+                    .map_err(|error| explain(&error));
             }
         }
         self.set_transient(true);
@@ -131,21 +133,21 @@ impl Attempt {
 
 /// Formats an error on one line, with its root cause and a hint for authentication failures.
 pub(crate) fn explain(error: &(dyn std::error::Error + 'static)) -> String {
-    let whole = error.to_string();
-    let words = whole.split_whitespace().collect::<Vec<_>>().join(" ");
+    let full_text = error.to_string();
+    let words = full_text.split_whitespace().collect::<Vec<_>>().join(" ");
     let mut text: String = words.chars().take(REASON_CHARS_MAX).collect();
     let causes = std::iter::successors(Some(error), |cause| cause.source());
     if let Some(cause) = causes
         .last()
         .map(ToString::to_string)
-        .filter(|text| !whole.contains(text))
+        .filter(|text| !full_text.contains(text))
     {
         text += &format!(": {cause}");
     }
     // Without credentials, the client queries the cloud metadata service at this address.
     if ["169.254.169.254", "403 Forbidden", "401 Unauthorized"]
         .iter()
-        .any(|marker| whole.contains(marker))
+        .any(|marker| full_text.contains(marker))
     {
         text += "; check that the credentials are set and valid (for S3: AWS_ACCESS_KEY_ID and \
              AWS_SECRET_ACCESS_KEY)";

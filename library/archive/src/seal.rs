@@ -26,7 +26,8 @@ const LEVEL: i32 = 1;
 const NEEDS_KEY: &str = "the archive is encrypted; pass its key with --archive-key-file";
 const WRONG_KEY: &str = "the archive is encrypted with another key, or has been tampered with; a new key requires \
      a new prefix";
-const HAS_NO_KEY: &str = "the archive is not encrypted; omit the key, or use a new prefix for an encrypted archive";
+const HAS_NO_KEY: &str =
+    "the archive is not encrypted; omit the key, or use a new prefix for an encrypted archive";
 
 /// The secret key that encrypts an archive.
 #[derive(Clone)]
@@ -95,11 +96,11 @@ pub(crate) fn seal(key: Option<&Key>, name: &str, content: &[u8]) -> io::Result<
 }
 
 pub(crate) fn unseal(key: Option<&Key>, name: &str, object: &[u8]) -> Result<Bytes> {
-    let damaged = |what| ArchiveError::damaged(name, what);
-    let whole = object
+    let corrupt = |what| ArchiveError::corrupt(name, what);
+    let intact = object
         .split_last_chunk()
         .filter(|(rest, sum)| checksum(name, rest) == **sum);
-    let (rest, _) = whole.ok_or_else(|| damaged("is corrupt: checksum mismatch"))?;
+    let (rest, _) = intact.ok_or_else(|| corrupt("is corrupt: checksum mismatch"))?;
     let unpacked = match (rest.split_first_chunk(), key) {
         (Some((PLAIN, packed)), None) => unpack(packed),
         (Some((ENCRYPTED, sealed)), Some(key)) => {
@@ -146,13 +147,16 @@ mod tests {
         for key in [None, Key::new(&[1; 32])] {
             let open = |name, object: &[u8]| unseal(key.as_ref(), name, object);
             let object = seal(key.as_ref(), "name", CONTENT).expect("sealing should succeed");
-            assert_eq!(open("name", &object).expect("object should be intact"), CONTENT);
+            assert_eq!(
+                open("name", &object).expect("object should be intact"),
+                CONTENT
+            );
             assert!(open("other", &object).is_err());
             for bit in 0..object.len() * 8 {
-                let mut damaged = object.to_vec();
-                damaged[bit / 8] ^= 1 << (bit % 8);
-                let found = open("name", &damaged);
-                assert!(matches!(found, Err(ArchiveError::Damaged { .. })), "{bit}");
+                let mut corrupt = object.to_vec();
+                corrupt[bit / 8] ^= 1 << (bit % 8);
+                let found = open("name", &corrupt);
+                assert!(matches!(found, Err(ArchiveError::Corrupt { .. })), "{bit}");
                 assert!(open("name", &object[..bit / 8]).is_err(), "{bit}");
             }
         }
@@ -182,8 +186,8 @@ mod tests {
             (key.as_ref(), "other", &moved, WRONG_KEY),
             (key.as_ref(), "name", &plain, HAS_NO_KEY),
         ] {
-            let refused = unseal(key, name, object).expect_err(said);
-            assert_eq!(refused.to_string(), said);
+            let rejected = unseal(key, name, object).expect_err(said);
+            assert_eq!(rejected.to_string(), said);
         }
     }
 }

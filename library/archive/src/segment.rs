@@ -6,8 +6,8 @@ use little_raft::storage::Entry;
 use little_raft_core::codec_struct;
 
 use crate::clock::ClockSample;
-use crate::timeline::Timeline;
 use crate::names::SegmentName;
+use crate::timeline::Timeline;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
@@ -65,9 +65,9 @@ impl ChainEnd {
     /// Returns the latest time that can be restored from the segments up to this one.
     pub fn restorable_until(&self) -> u64 {
         if self.is_gap() {
-self.name.from
-} else {
-self.until
-}
+            self.name.from
+        } else {
+            self.until
+        }
     }
 }

@@ -8,7 +8,7 @@ use little_raft::raw::{Position, Snapshot};
 use little_raft_core::codec_struct;
 
 use crate::bucket::Bucket;
-use crate::names::{TimelineId, SegmentName};
+use crate::names::{SegmentName, TimelineId};
 
 /// The uncompressed size of a part.
 const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 8 << 20 };
@@ -31,17 +31,17 @@ codec_struct! { Manifest { position, first, begun, parts } }
 /// The parts of one snapshot as a stream.
 pub(crate) struct Parts {
     bucket: Bucket,
-    folder: String,
+    dir: String,
     /// The number of the next part.
     next: u64,
 }
 
 impl Parts {
     pub fn new(bucket: Bucket, timeline: TimelineId, begun: u64) -> Self {
-        let folder = timeline.parts_of(begun);
+        let dir = timeline.parts_of(begun);
         Self {
             bucket,
-            folder,
+            dir,
             next: 0,
         }
     }
@@ -53,13 +53,9 @@ impl Parts {
             part: Vec::new(),
         };
         let stored = snapshot.write_to(&mut upload).and_then(|()| upload.store());
-        let Self {
-            bucket,
-            folder,
-            next,
-        } = upload.parts;
+        let Self { bucket, dir, next } = upload.parts;
         // If this deletion fails, pruning removes the parts later.
-        stored.inspect_err(|_| drop(bucket.delete_folder(&folder)))?;
+        stored.inspect_err(|_| drop(bucket.delete_dir(&dir)))?;
         Ok(next)
     }
 
@@ -74,7 +70,7 @@ impl Parts {
 
     fn next_name(&mut self) -> String {
         self.next += 1;
-        format!("{}/{:06}", self.folder, self.next)
+        format!("{}/{:06}", self.dir, self.next)
     }
 }
 

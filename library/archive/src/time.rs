@@ -5,8 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, NaiveDateTime};
 
-const ADVICE: &str =
-    "expected a time such as '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 +02:00' or '10m \
+const ADVICE: &str = "expected a time such as '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 +02:00' or '10m \
      ago'";
 use little_raft::Replica;
 use little_raft::internals::to_unix_nanos;
@@ -39,7 +38,10 @@ fn date(text: &str) -> Option<SystemTime> {
     let time = formats.into_iter().find_map(|format| {
         let zoned = DateTime::parse_from_str(&text, &format!("{format} %#z"));
         let plain = || NaiveDateTime::parse_from_str(&text, format);
-        zoned.map(|parsed| parsed.naive_utc()).or_else(|_| plain()).ok()
+        zoned
+            .map(|parsed| parsed.naive_utc())
+            .or_else(|_| plain())
+            .ok()
     })?;
     let nanos = time.and_utc().timestamp_nanos_opt()?;
     Some(system_time(nanos.try_into().ok()?))
@@ -116,6 +118,9 @@ mod tests {
             assert!(parse(text).is_err(), "{text}");
         }
         let before = parse("1h 30m ago").expect("time should be valid").elapsed();
-        assert_eq!(before.expect("time should be in the past").as_secs() / 60, 90);
+        assert_eq!(
+            before.expect("time should be in the past").as_secs() / 60,
+            90
+        );
     }
 }

@@ -9,9 +9,9 @@ use little_raft_core::codec_struct;
 use crate::Archive;
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
-use crate::names::{TIMELINES_DIR, TimelineId, SnapshotName};
+use crate::names::{SnapshotName, TIMELINES_DIR, TimelineId};
 use crate::seal::random;
-use crate::time::{system_time, nanos};
+use crate::time::{nanos, system_time};
 
 /// The record that creates a timeline. It is immutable, and every segment contains a copy.
 #[derive(Clone, Debug)]
@@ -93,24 +93,25 @@ impl Bucket {
     pub fn timelines(&self) -> Result<Vec<Timeline>> {
         let numbers = self.names(TIMELINES_DIR, |name| name.parse().ok())?;
         let read = |number| match self.read(&path(number)) {
-            Err(ArchiveError::Damaged { object, what }) if what != crate::error::MISSING => {
+            Err(ArchiveError::Corrupt { object, what }) if what != crate::error::MISSING => {
                 let advice = "its timeline cannot be identified; remove the object to continue without \
                      that timeline";
-                Err(ArchiveError::damaged(&object, format!("{what}; {advice}")))
+                Err(ArchiveError::corrupt(&object, format!("{what}; {advice}")))
             }
             read => read,
         };
-        let (mut timelines, mut damaged) = (Vec::new(), Vec::new());
+        let (mut timelines, mut corrupt) = (Vec::new(), Vec::new());
         for number in numbers {
             match read(number) {
-                Err(error @ ArchiveError::Damaged { .. }) => damaged.push((number, error)),
+                Err(error @ ArchiveError::Corrupt { .. }) => corrupt.push((number, error)),
                 timeline => timelines.push(timeline?),
             }
         }
         timelines.extend(self.unrecorded(&timelines)?);
         timelines.sort_by_key(|timeline| (timeline.number, timeline.opened));
-        let is_lost = |(number, _): &(u64, _)| timelines.iter().all(|timeline| timeline.number != *number);
-        match damaged.into_iter().find(is_lost) {
+        let is_lost =
+            |(number, _): &(u64, _)| timelines.iter().all(|timeline| timeline.number != *number);
+        match corrupt.into_iter().find(is_lost) {
             Some((_, error)) => Err(error),
             None => Ok(timelines),
         }
@@ -118,8 +119,8 @@ impl Bucket {
 
     /// Returns the timelines that have segments but are not in `recorded`.
     fn unrecorded(&self, recorded: &[Timeline]) -> Result<Vec<Timeline>> {
-        let folders = self.folders("")?;
-        let ids = folders.iter().filter_map(|folder| folder.parse::<TimelineId>().ok());
+        let dirs = self.dirs("")?;
+        let ids = dirs.iter().filter_map(|dir| dir.parse::<TimelineId>().ok());
         let ids = ids.filter(|id| recorded.iter().all(|timeline| timeline.id != *id));
         let ends = ids.filter_map(|id| self.end(id).transpose());
         ends.map(|end| Ok(end?.timeline)).collect()
@@ -175,7 +176,7 @@ impl Bucket {
 
 impl Archive {
     /// Creates a timeline for a cluster that is about to be
-    /// [recovered](little_raft_tools::recover::recover_group). Its revisions start `headroom` above
+    /// [recovered](little_raft_tools::recover::recover_cluster). Its revisions start `headroom` above
     /// both `revision` and the revisions of all other timelines.
     ///
     /// A cluster without revisions does not need to call this, because its

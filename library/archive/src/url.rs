@@ -19,7 +19,8 @@ use crate::ArchiveError;
 use crate::http::Connector;
 use crate::request::explain;
 
-const KINDS: &str = "expected s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or a directory path";
+const KINDS: &str =
+    "expected s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or a directory path";
 const HAS_CREDENTIALS: &str =
     "the URL must not contain credentials or a query; pass credentials in environment variables";
 
@@ -48,7 +49,11 @@ fn redact(url: &str) -> String {
 
 fn find(text: &str) -> Result<Found, Box<dyn Error>> {
     // `s3:/bucket` is a typo rather than a directory.
-    if !text.split('/').next().is_some_and(|first| first.contains(':')) {
+    if !text
+        .split('/')
+        .next()
+        .is_some_and(|first| first.contains(':'))
+    {
         return directory(Path::new(text));
     }
     let url = Url::parse(text)?;
@@ -165,10 +170,10 @@ fn s3() -> AmazonS3Builder {
     let names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
     let endpoint = names.into_iter().find_map(|name| env::var(name).ok());
     if endpoint.is_some_and(|url| url.starts_with("http://")) {
-AmazonS3Builder::from_env().with_allow_http(true)
-} else {
-AmazonS3Builder::from_env()
-}
+        AmazonS3Builder::from_env().with_allow_http(true)
+    } else {
+        AmazonS3Builder::from_env()
+    }
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub struct Config {
     pub directory_id: u64,
     /// The incarnation number, as computed by [`Identity::number_start`]. It should increase with
     /// every restart.
-    pub boot: u64,
+    pub incarnation: u64,
     /// Whether the replica joined a running cluster, as opposed to being an initial member.
     pub has_joined: bool,
     /// The heartbeat interval and the election timeout.
@@ -62,7 +62,7 @@ impl Config {
             cluster: identity.cluster,
             id: identity.replica,
             directory_id: identity.directory_id,
-            boot: identity.boot,
+            incarnation: identity.incarnation,
             has_joined: !initial_members.any(|member| member.id == identity.replica),
             timing: Timing::default(),
             witness: false,

@@ -4,7 +4,7 @@
 use alloc::boxed::Box;
 
 use crate::raft::Common;
-use crate::{SnapshotMeta, HardState, Write, codec_struct};
+use crate::{HardState, SnapshotMeta, Write, codec_struct};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disk {

@@ -127,17 +127,19 @@ impl Raft {
         // transfer is exempt, because the leader has given up its lease (see `Leader::has_lease`).
         let is_transfer = request.kind == VoteKind::Transfer;
         if term >= self.common.term && self.common.supports_leader() && !is_transfer {
-            let refusal = VoteRejection::HasLeader(self.common.leader);
-            return self.common.report_rejection(from, refusal);
+            let rejection = VoteRejection::HasLeader(self.common.leader);
+            return self.common.report_rejection(from, rejection);
         }
         if !self.common.may_vote() {
-            return self.common.report_rejection(from, VoteRejection::MayNotVote);
+            return self
+                .common
+                .report_rejection(from, VoteRejection::MayNotVote);
         }
         if !self.adopt_term(from, term, false) {
             return;
         }
         let common = &mut self.common;
-        let refusal = match common.vote {
+        let rejection = match common.vote {
             _ if term < common.term => Some(VoteRejection::StaleTerm),
             Some(other) if other != from => Some(VoteRejection::Voted(other)),
             // If this term already has a leader, no vote is needed, and this replica may have lost
@@ -145,15 +147,15 @@ impl Raft {
             None if common.follower.has_leader() => Some(VoteRejection::HasLeader(common.leader)),
             _ => common.check_up_to_date(request.last),
         };
-        if let Some(refusal) = refusal {
-            common.report_rejection(from, refusal);
+        if let Some(rejection) = rejection {
+            common.report_rejection(from, rejection);
         } else if common.vote.is_none() {
             common.vote_for(from);
             common.reset_election_timer();
         }
         // Persist the vote before replying, even if the request is a duplicate.
-        common.send_once_durable(from, request.reply(refusal.is_none()));
-        self.campaign_for_log(refusal);
+        common.send_once_durable(from, request.reply(rejection.is_none()));
+        self.campaign_for_log(rejection);
     }
 
     // ANCHOR: handle_pre_vote
@@ -168,28 +170,28 @@ impl Raft {
             return;
         }
         let common = &mut self.common;
-        let refusal = match common.leader {
+        let rejection = match common.leader {
             _ if !common.may_vote() => Some(VoteRejection::MayNotVote),
             leader if supports_leader => Some(VoteRejection::HasLeader(leader)),
             _ if term < common.term => Some(VoteRejection::StaleTerm),
             _ => common.check_up_to_date(request.last),
         };
-        if let Some(refusal) = refusal {
-            common.report_rejection(from, refusal);
+        if let Some(rejection) = rejection {
+            common.report_rejection(from, rejection);
         }
-        let reply = request.reply(refusal.is_none());
+        let reply = request.reply(rejection.is_none());
         // Reply with the higher of the two terms. The candidate would drop a reply with a lower
         // term as stale, and a higher term lets a lagging candidate catch up.
         common.send_in_term(term.max(common.term), from, reply);
-        self.campaign_for_log(refusal);
+        self.campaign_for_log(rejection);
     }
     // ANCHOR_END: handle_pre_vote
 
     /// Starts an election immediately if this replica is not eligible to lead and has just rejected
     /// a candidate for a stale log, because it is possible that no eligible replica has the latest
     /// entries.
-    fn campaign_for_log(&mut self, refusal: Option<VoteRejection>) {
-        let Some(VoteRejection::StaleLog(last)) = refusal else {
+    fn campaign_for_log(&mut self, rejection: Option<VoteRejection>) {
+        let Some(VoteRejection::StaleLog(last)) = rejection else {
             return;
         };
         let common = &self.common;

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::{
-    SnapshotMeta, Codec, Entry, EntryKind, HardState, Member, Message, Position, Question, ReplicaId, Role,
-    Timing,
+    Codec, Entry, EntryKind, HardState, LeaderQuery, Member, Message, Position, ReplicaId, Role,
+    SnapshotMeta, Timing,
 };
 
 /// The current time, in nanoseconds.
@@ -32,7 +32,7 @@ pub enum Input {
     Unreachable(ReplicaId),
     /// Appends a proposal to the log, or forwards it to the current leader. Unless it is lost in
     /// transit, the proposal later appears either in a [`Write`](crate::Write), as an entry with
-    /// this number, or in [`Outputs::refused`](crate::Outputs::refused).
+    /// this number, or in [`Outputs::rejected`](crate::Outputs::rejected).
     Propose {
         /// A unique proposal number; see [`prefix_of`](crate::prefix_of). Numbers with the same
         /// prefix must increase.
@@ -46,9 +46,9 @@ pub enum Input {
     /// Sends a query to the leader's state machine, if a leader is known. The response appears in
     /// [`Outputs::answers`](crate::Outputs::answers) with this number, which must be unique across
     /// restarts of this replica. The query or its response may be lost.
-    Ask(u64, Bytes),
-    /// The response to a query from [`Outputs::questions`](crate::Outputs::questions).
-    Answer(Question, Bytes),
+    Query(u64, Bytes),
+    /// The response to a query from [`Outputs::queries`](crate::Outputs::queries).
+    Answer(LeaderQuery, Bytes),
     /// The [`Write`](crate::Write) with this number and all writes before it are durable.
     Flushed(u64),
     /// The state machine has applied all entries up to this index.

@@ -95,18 +95,18 @@ impl Leader {
             Body::InstallSnapshotReply(reply) => common.out.snapshot_replies.push((from, reply)),
             Body::Forward(forward) => self.handle_forward(common, from, forward),
             Body::ReadIndex(number) => self.handle_read_index(common, from, number),
-            Body::Ask(number, question) if self.progress.contains_key(&from) => {
-                common.take_question(from, number, question);
+            Body::Query(number, query) if self.progress.contains_key(&from) => {
+                common.queue_query(from, number, query);
             }
-            Body::Ask(..) => {}
+            Body::Query(..) => {}
             // A term has only one leader, and the leader never needs a snapshot.
             Body::AppendEntries(_) | Body::Heartbeat(_) => {}
             Body::TimeoutNow | Body::InstallSnapshot(_) | Body::BeginLogAfter(_) => {}
             // Replies to requests that were sent before this replica became leader.
-            Body::RequestVoteReply(_) | Body::ForwardRefused(..) => {}
+            Body::RequestVoteReply(_) | Body::ForwardRejected(..) => {}
             Body::ReadIndexReply { .. } | Body::Answer(..) => {}
             // `raft.rs` handles these in any term.
-            Body::RequestVote(_) | Body::LaterStart(_) => {}
+            Body::RequestVote(_) | Body::LaterIncarnation(_) => {}
             Body::Removed(_) | Body::Replaced(_) | Body::Renew { .. } => {}
         }
     }
@@ -134,7 +134,7 @@ impl Leader {
         let now = common.now.monotonic;
         let election = common.config.timing.election_nanos();
         common.last_contact = self.reached_by_quorum(common, now, |peer| peer.last_contact);
-        self.watch_own_disk(common);
+        self.track_disk_progress(common);
         if common.committed == common.log.last().index {
             self.committed_at = now;
         }
@@ -160,7 +160,7 @@ impl Leader {
     /// Records the commit index if the leader's own disk has not synced it yet. The record is
     /// cleared once that index is synced, so a disk that always lags slightly is not mistaken for a
     /// stalled one.
-    fn watch_own_disk(&mut self, common: &Common) {
+    fn track_disk_progress(&mut self, common: &Common) {
         let (committed, durable) = (common.committed, common.log.durable());
         self.disk_behind.take_if(|(index, _)| *index <= durable);
         if self.disk_behind.is_none() && committed > durable {

@@ -27,7 +27,6 @@
 extern crate alloc;
 
 mod apply;
-mod snapshot_meta;
 mod chunks;
 mod codec;
 mod config;
@@ -51,13 +50,13 @@ mod random;
 mod reads;
 mod replication;
 mod snapshot;
+mod snapshot_meta;
 mod standing;
 mod timers;
 mod transfer;
 mod types;
 mod witness;
 
-pub use snapshot_meta::SnapshotMeta;
 pub use chunks::Chunks;
 pub use codec::{Codec, DecodeError, Format};
 pub use config::{Config, ConfigError, Leases, Timing};
@@ -67,7 +66,8 @@ pub use log::term_at;
 pub use message::Message;
 pub use output::*;
 pub use proposals::prefix_of;
-pub use queries::Question;
+pub use queries::LeaderQuery;
 pub use raft::Raft;
+pub use snapshot_meta::SnapshotMeta;
 pub use standing::RENEWAL_SILENCE;
 pub use types::*;

@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::{Apply, SnapshotMeta, Chunks, Entry, Membership, Position, Restored, codec_struct};
+use crate::{Apply, Chunks, Entry, Membership, Position, Restored, SnapshotMeta, codec_struct};
 
 /// A replica's log. Entries that are not cached must be read from storage.
 #[derive(Clone, Debug, Hash)]
@@ -200,8 +200,14 @@ impl Log {
 
     fn advance_last(&mut self, entry: &Entry) {
         let (Position { index, term }, last) = (entry.position, self.last());
-        assert!(index == last.index + 1, "entry {index} does not follow {last}");
-        assert!(term >= last.term, "term {term} is lower than that of the last entry {last}");
+        assert!(
+            index == last.index + 1,
+            "entry {index} does not follow {last}"
+        );
+        assert!(
+            term >= last.term,
+            "term {term} is lower than that of the last entry {last}"
+        );
         if term > last.term {
             self.terms.push(entry.position);
         }
@@ -212,7 +218,10 @@ impl Log {
     /// Removes the entry at `index` and all later entries.
     pub(crate) fn truncate(&mut self, index: u64) {
         let base = self.base().index;
-        assert!(index > base, "entry {index} is covered by the snapshot at {base}");
+        assert!(
+            index > base,
+            "entry {index} is covered by the snapshot at {base}"
+        );
         self.cache.truncate(index);
         self.terms.retain(|first| first.index < index);
         self.memberships.retain(|(at, _)| *at < index);
@@ -236,7 +245,10 @@ impl Log {
     /// Figure 13, steps 6 and 7).
     pub(crate) fn begin_after(&mut self, base: &SnapshotMeta) {
         let index = base.position.index;
-        assert!(index >= self.base().index, "the snapshot index must not decrease");
+        assert!(
+            index >= self.base().index,
+            "the snapshot index must not decrease"
+        );
         let keeps_rest = self.contains(base.position);
         self.terms.retain(|first| keeps_rest && first.index > index);
         self.terms.insert(0, base.position);

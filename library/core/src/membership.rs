@@ -20,8 +20,8 @@ use crate::progress::Progress;
 use crate::raft::Common;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Change, ChangeError, Codec, Entry, EntryKind, Member, Membership, Proposal, Rejection, ReplicaId,
-    Role,
+    Change, ChangeError, Codec, Entry, EntryKind, Member, Membership, Proposal, Rejection,
+    ReplicaId, Role,
 };
 
 impl Membership {
@@ -162,8 +162,9 @@ impl Membership {
     /// learner that was to replace the same member remains a learner.
     pub fn promotion(&self, learner: ReplicaId) -> Vec<Change> {
         let replaced = self.member(learner).and_then(|member| member.replaces);
-        let waits =
-            |other: &&Member| other.id != learner && other.replaces.is_some_and(|_| other.replaces == replaced);
+        let waits = |other: &&Member| {
+            other.id != learner && other.replaces.is_some_and(|_| other.replaces == replaced)
+        };
         let others = self.members.iter().filter(waits);
         let others = others.map(|other| Change::SetRole(other.id, Role::Learner));
         let votes = Change::SetRole(learner, Role::Voter);
@@ -343,7 +344,9 @@ impl Leader {
             member.promote_when_caught_up
                 && self.has_caught_up(common, member.id, self.last_at_heartbeat)
         });
-        waiting.map(|learner| membership.promotion(learner.id)).collect()
+        waiting
+            .map(|learner| membership.promotion(learner.id))
+            .collect()
     }
 }
 

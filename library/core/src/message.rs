@@ -6,7 +6,9 @@ use alloc::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{SnapshotMeta, Entry, Position, Proposal, Rejection, ReplicaId, codec_enum, codec_struct};
+use crate::{
+    Entry, Position, Proposal, Rejection, ReplicaId, SnapshotMeta, codec_enum, codec_struct,
+};
 
 /// A message from one replica to another.
 ///
@@ -27,8 +29,8 @@ pub struct Message {
     pub bound_in: u64,
     /// The id of the recipient's data directory, if the sender knows it.
     pub to_directory_id: Option<u64>,
-    /// The sender's incarnation number; see [`Config::boot`](crate::Config::boot).
-    pub boot: u64,
+    /// The sender's incarnation number; see [`Config::incarnation`](crate::Config::incarnation).
+    pub incarnation: u64,
     /// The sender's term.
     pub term: u64,
     /// The request or reply.
@@ -71,7 +73,7 @@ pub enum Body {
     Forward(Forward),
     /// The proposal with this number will never be appended. A successful [`Forward`] gets no
     /// reply.
-    ForwardRefused(u64, Rejection),
+    ForwardRejected(u64, Rejection),
     /// A follower's request for a read index (thesis §6.4). The number is unique per follower.
     ReadIndex(u64),
     /// The reply to [`Body::ReadIndex`].
@@ -82,8 +84,8 @@ pub enum Body {
         index: u64,
     },
     /// A follower's query to the leader's state machine. The number is unique per follower.
-    Ask(u64, Bytes),
-    /// The reply to the [`Body::Ask`] with this number.
+    Query(u64, Bytes),
+    /// The reply to the [`Body::Query`] with this number.
     Answer(u64, Bytes),
     /// A leadership transfer to the recipient, which starts an election immediately (thesis §3.10).
     TimeoutNow,
@@ -93,7 +95,7 @@ pub enum Body {
     /// directory.
     Replaced(u64),
     /// The sender has seen this incarnation number of the recipient, and ignores lower ones.
-    LaterStart(u64),
+    LaterIncarnation(u64),
     /// A request for re-admission: the sender has lost its data and wants its new data directory to
     /// replace the old one.
     Renew {
@@ -277,13 +279,13 @@ pub enum SnapshotOutcome {
     Received,
     /// The snapshot was rejected because it is corrupted or there is no space for it. The leader
     /// retries later.
-    Refused,
+    Rejected,
 }
 
 /// A proposal that a follower forwards to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Forward {
-    /// Identifies the sender's process. Unlike [`Message::boot`], it never changes while the
+    /// Identifies the sender's process. Unlike [`Message::incarnation`], it never changes while the
     /// process runs.
     pub process: u64,
     /// The proposal number. The leader accepts only increasing numbers, so no proposal is appended
@@ -322,8 +324,8 @@ impl Message {
         let body = match &self.body {
             Body::AppendEntries(append) => append.entries.iter().map(Entry::bytes).sum(),
             Body::Forward(forward) => forward.proposal.payload.len(),
-            Body::Ask(_, text) | Body::Answer(_, text) => text.len(),
-            Body::InstallSnapshot(piece) => piece.data.len() + piece.base.bytes(),
+            Body::Query(_, text) | Body::Answer(_, text) => text.len(),
+            Body::InstallSnapshot(chunk) => chunk.data.len() + chunk.base.bytes(),
             Body::BeginLogAfter(base) => base.bytes(),
             _ => 0,
         };
@@ -339,7 +341,7 @@ impl Message {
 
 codec_struct! {
     Message after Self::VERSION {
-        cluster, from, to, from_directory_id, bound_in, to_directory_id, boot, term, body
+        cluster, from, to, from_directory_id, bound_in, to_directory_id, incarnation, term, body
     }
     Stamp { number, sent, round }
     RequestVote { number, kind, last }
@@ -356,13 +358,13 @@ codec_enum! {
     VoteKind as "vote kind" { PreVote = 0, Vote = 1, Transfer = 2 }
     AppendOutcome as "append outcome" { Matched(index) = 0, Rejected { prev, hint } = 1, Heartbeat = 2 }
     Content as "snapshot content" { Streamed(number) = 0, Stored { length, checksum } = 1 }
-    SnapshotOutcome as "snapshot outcome" { Stored(offset) = 0, Received = 1, Refused = 2 }
+    SnapshotOutcome as "snapshot outcome" { Stored(offset) = 0, Received = 1, Rejected = 2 }
     Body as "message kind" {
         RequestVote(request) = 1, RequestVoteReply(reply) = 2, AppendEntries(append) = 3, AppendEntriesReply(reply) = 4,
-        InstallSnapshot(piece) = 5, InstallSnapshotReply(reply) = 6, Forward(forward) = 7,
-        ForwardRefused(number, refusal) = 8, ReadIndex(number) = 9, ReadIndexReply { number, index } = 10,
+        InstallSnapshot(chunk) = 5, InstallSnapshotReply(reply) = 6, Forward(forward) = 7,
+        ForwardRejected(number, rejection) = 8, ReadIndex(number) = 9, ReadIndexReply { number, index } = 10,
         TimeoutNow = 11, Removed(version) = 12, Heartbeat(heartbeat) = 13,
-        BeginLogAfter(base) = 14, Replaced(version) = 15, LaterStart(boot) = 16, Ask(number, question) = 17,
+        BeginLogAfter(base) = 14, Replaced(version) = 15, LaterIncarnation(incarnation) = 16, Query(number, query) = 17,
         Answer(number, answer) = 18, Renew { of, last } = 19,
     }
 }

@@ -23,10 +23,10 @@ codec_struct! {
 }
 
 impl Outbox {
-    pub(crate) fn new(boot: u64) -> Self {
+    pub(crate) fn new(incarnation: u64) -> Self {
         Self {
             waiting: Vec::new(),
-            last_number: boot,
+            last_number: incarnation,
         }
     }
 
@@ -95,7 +95,7 @@ impl Common {
             from_directory_id: self.config.directory_id,
             bound_in: self.bound_in(),
             to_directory_id: self.directory_id_of(to),
-            boot: self.config.boot,
+            incarnation: self.config.incarnation,
             term,
             body,
         })

@@ -9,7 +9,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::message::{InstallSnapshot, InstallSnapshotReply};
-use crate::{SnapshotMeta, Entry, HardState, Message, Position, Question, ReplicaId, Timing};
+use crate::{Entry, HardState, LeaderQuery, Message, Position, ReplicaId, SnapshotMeta, Timing};
 
 /// The work that the caller must perform, as returned by [`Raft::outputs`](crate::Raft::outputs).
 ///
@@ -34,12 +34,12 @@ pub struct Outputs {
     /// [`Input::Applied`](crate::Input::Applied).
     pub apply: Apply,
     /// Rejected proposals, by number. They will never be appended.
-    pub refused: Vec<(u64, Rejection)>,
+    pub rejected: Vec<(u64, Rejection)>,
     /// Read indexes, by ticket. A read can be served once the state machine has applied its index.
     pub reads: Vec<(u64, Result<u64, Rejection>)>,
     /// Queries for the leader's state machine, ordered by the index that it must apply first.
     /// Respond to each with [`Input::Answer`](crate::Input::Answer).
-    pub questions: Vec<Question>,
+    pub queries: Vec<LeaderQuery>,
     /// Responses from the leader's state machine, by query number.
     pub answers: Vec<(u64, Bytes)>,
     /// Entries to read from storage for lagging followers. Respond to each with
@@ -47,7 +47,7 @@ pub struct Outputs {
     pub fetch: Vec<Fetch>,
     /// Snapshot chunks for this follower, each with its sender. Store and acknowledge them, and
     /// report the complete snapshot with [`Input::SnapshotStored`](crate::Input::SnapshotStored).
-    pub pieces: Vec<(ReplicaId, Box<InstallSnapshot>)>,
+    pub chunks: Vec<(ReplicaId, Box<InstallSnapshot>)>,
     /// Followers' replies to snapshot chunks. [`Raft::followers`](crate::Raft::followers) reports
     /// which followers need a snapshot.
     pub snapshot_replies: Vec<(ReplicaId, InstallSnapshotReply)>,

@@ -192,7 +192,9 @@ impl Progress {
 
     /// Returns whether this follower could become the next leader once it has caught up.
     pub(crate) fn could_take_over(&self, common: &Common, id: ReplicaId) -> bool {
-        common.log.membership().may_lead(id) && self.is_eligible_to_lead && self.is_in_contact(common)
+        common.log.membership().may_lead(id)
+            && self.is_eligible_to_lead
+            && self.is_in_contact(common)
     }
 
     /// Returns whether the follower is in contact and has persisted all entries up to `index`.

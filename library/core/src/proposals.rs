@@ -60,8 +60,8 @@ impl Raft {
         } else {
             Err(Rejection::NoLeader)
         };
-        if let Err(refusal) = outcome {
-            common.out.refused.push((number, refusal));
+        if let Err(rejection) = outcome {
+            common.out.rejected.push((number, rejection));
         }
     }
 }
@@ -83,8 +83,8 @@ impl Leader {
             number,
             proposal,
         } = forward;
-        if let Err(refusal) = self.accept_proposal(common, (from, process), number, proposal) {
-            common.send(from, Body::ForwardRefused(number, refusal));
+        if let Err(rejection) = self.accept_proposal(common, (from, process), number, proposal) {
+            common.send(from, Body::ForwardRejected(number, rejection));
         } else if let Some(progress) = self.progress.get_mut(&from) {
             progress.awaited_commit = common.log.last().index;
         }
@@ -139,7 +139,10 @@ impl Leader {
             return Err(Rejection::Busy);
         }
         let version = common.log.membership().version;
-        if proposal.members_version.is_some_and(|required| required != version) {
+        if proposal
+            .members_version
+            .is_some_and(|required| required != version)
+        {
             return Err(Rejection::OtherVersion(version));
         }
         if proposal.kind != EntryKind::Membership {

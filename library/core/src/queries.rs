@@ -14,7 +14,7 @@ use crate::reads::Reader;
 
 /// A query for the leader's state machine. A quorum has confirmed the leadership since it arrived.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Question {
+pub struct LeaderQuery {
     /// The replica that sent the query.
     pub from: ReplicaId,
     /// The query number, unique per sender.
@@ -26,46 +26,44 @@ pub struct Question {
     /// The timestamp that a new entry would have received, in nanoseconds since the Unix epoch.
     pub time: u64,
     /// The query payload.
-    pub question: Bytes,
+    pub query: Bytes,
 }
 
 impl Raft {
     /// Delivers the state machine's response to a query. The response is dropped unless this
     /// replica is still the leader of the term in which the query was confirmed.
-    pub(crate) fn answer(&mut self, question: &Question, answer: Bytes) {
+    pub(crate) fn answer(&mut self, query: &LeaderQuery, answer: Bytes) {
         let leads = matches!(self.state, ServerState::Leader(_));
-        if !leads || question.term != self.common.term {
+        if !leads || query.term != self.common.term {
             return;
         }
-        if question.from == self.common.config.id {
-self.common.out.answers.push((question.number, answer))
-} else {
-let answer = Body::Answer(question.number, answer);
-                self.common.send(question.from, answer);
-}
+        if query.from == self.common.config.id {
+            self.common.out.answers.push((query.number, answer))
+        } else {
+            let answer = Body::Answer(query.number, answer);
+            self.common.send(query.from, answer);
+        }
     }
 }
 
 impl Common {
     /// Sends a query to the leader, which may be this replica.
-    pub(crate) fn ask(&mut self, number: u64, question: Bytes) {
+    pub(crate) fn query_leader(&mut self, number: u64, query: Bytes) {
         match self.leader {
-            Some(leader) if leader == self.config.id => {
-                self.take_question(leader, number, question)
-            }
-            Some(leader) => self.send(leader, Body::Ask(number, question)),
+            Some(leader) if leader == self.config.id => self.queue_query(leader, number, query),
+            Some(leader) => self.send(leader, Body::Query(number, query)),
             None => {}
         }
     }
 
     /// Queues a query on the leader for the next heartbeat round. A witness has no state machine,
     /// so it leaves the query to its successor.
-    pub(crate) fn take_question(&mut self, from: ReplicaId, number: u64, question: Bytes) {
+    pub(crate) fn queue_query(&mut self, from: ReplicaId, number: u64, query: Bytes) {
         if !self.config.witness {
-            self.reads.add(Reader::Question {
+            self.reads.add(Reader::LeaderQuery {
                 from,
                 number,
-                question,
+                query,
             });
         }
     }

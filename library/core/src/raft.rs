@@ -35,7 +35,7 @@ const TERM_STEP_MAX: u64 = 1 << 20;
 ///
 /// let members = vec![Member::voter(1, "localhost:7001")];
 /// let identity =
-///     Identity { cluster: 9, replica: ReplicaId(1), directory_id: 5, boot: 1, initial_members: members.clone() };
+///     Identity { cluster: 9, replica: ReplicaId(1), directory_id: 5, incarnation: 1, initial_members: members.clone() };
 /// let base = SnapshotMeta { membership: Membership::initial(members), ..SnapshotMeta::default() };
 /// let restored = Restored { base, ..Restored::default() };
 /// let mut raft = Raft::new(Config::new(&identity), restored, Now::default()).unwrap();
@@ -147,11 +147,11 @@ impl Raft {
         let longest_promise = config.leases.map_or(0, |leases| nanos(leases.longest));
         let log = Log::new(restored);
         let mut common = Common {
-            process: config.boot ^ config.directory_id.rotate_left(32),
+            process: config.incarnation ^ config.directory_id.rotate_left(32),
             now,
             random: Random::new(&config),
             peers: BTreeMap::new(),
-            outbox: Outbox::new(config.boot),
+            outbox: Outbox::new(config.incarnation),
             term: hard_state.term,
             vote: hard_state.vote,
             committed: hard_state
@@ -209,8 +209,8 @@ impl Raft {
             Input::Message(message) => self.handle_message(message),
             Input::Propose { number, proposal } => self.propose(number, proposal),
             Input::Read(ticket) => common.read(ticket),
-            Input::Ask(number, question) => common.ask(number, question),
-            Input::Answer(question, answer) => self.answer(&question, answer),
+            Input::Query(number, query) => common.query_leader(number, query),
+            Input::Answer(query, answer) => self.answer(&query, answer),
             Input::Flushed(write) => self.flushed(write),
             Input::Applied(index) => common.applied(index),
             Input::Fetched(to, entries) => {
@@ -318,7 +318,7 @@ impl Raft {
                 self.handle_request_vote(from, term, request);
             }
             Body::Removed(version) => self.common.handle_removed(version),
-            Body::LaterStart(boot) => self.common.handle_later_start(boot),
+            Body::LaterIncarnation(incarnation) => self.common.handle_later_start(incarnation),
             Body::Replaced(version) => self.common.handle_replaced(version),
             // The sender's data directory has already been bound.
             Body::Renew { .. } => {}
@@ -362,7 +362,7 @@ impl Raft {
     pub(crate) fn adopt_term(&mut self, from: ReplicaId, term: u64, is_from_leader: bool) -> bool {
         if term > self.common.term {
             self.if_leader(|leader, common| {
-                let reason = leader.reason_to_follow(from);
+                let reason = leader.higher_term_reason(from);
                 common.out.events.push(RaftEvent::SteppedDown(reason));
             });
         }
@@ -397,17 +397,19 @@ impl Raft {
                 self.common.handle_heartbeat(heartbeat);
             }
             Body::RequestVoteReply(reply) => self.handle_request_vote_reply(from, reply),
-            Body::InstallSnapshot(piece) => self.handle_install_snapshot(from, piece),
+            Body::InstallSnapshot(chunk) => self.handle_install_snapshot(from, chunk),
             Body::BeginLogAfter(base) => self.handle_begin_log_after(from, *base),
-            Body::ForwardRefused(number, refusal) => common.out.refused.push((number, refusal)),
+            Body::ForwardRejected(number, rejection) => {
+                common.out.rejected.push((number, rejection))
+            }
             Body::ReadIndexReply { number, index } => common.handle_read_index_reply(number, index),
             Body::Answer(number, answer) => common.out.answers.push((number, answer)),
             Body::TimeoutNow => self.handle_timeout_now(from),
             // Only leaders handle these.
             Body::AppendEntriesReply(_) | Body::InstallSnapshotReply(_) => {}
-            Body::Forward(_) | Body::ReadIndex(_) | Body::Ask(..) => {}
+            Body::Forward(_) | Body::ReadIndex(_) | Body::Query(..) => {}
             // `handle_message` handles these in any term.
-            Body::RequestVote(_) | Body::LaterStart(_) => {}
+            Body::RequestVote(_) | Body::LaterIncarnation(_) => {}
             Body::Removed(_) | Body::Replaced(_) | Body::Renew { .. } => {}
         }
     }

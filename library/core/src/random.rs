@@ -14,8 +14,11 @@ impl Random {
     /// Mixes the replica id and incarnation number into the seed, so that replicas with the same
     /// seed get different timeouts.
     pub(crate) fn new(config: &Config) -> Self {
-        let (id, boot) = (config.id.0.rotate_left(32), config.boot.rotate_left(16));
-        Self(config.seed ^ id ^ boot)
+        let (id, incarnation) = (
+            config.id.0.rotate_left(32),
+            config.incarnation.rotate_left(16),
+        );
+        Self(config.seed ^ id ^ incarnation)
     }
 
     /// Returns a number below `bound`.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::leader::Leader;
 use crate::message::Body;
-use crate::queries::Question;
+use crate::queries::LeaderQuery;
 use crate::raft::Common;
 use crate::{Rejection, ReplicaId, codec_enum, codec_struct};
 
@@ -24,16 +24,16 @@ pub(crate) enum Reader {
     Local { ticket: u64 },
     /// A follower's [`Body::ReadIndex`] request.
     Follower { id: ReplicaId, number: u64 },
-    /// A leader query ([`Body::Ask`]).
-    Question {
+    /// A leader query ([`Body::Query`]).
+    LeaderQuery {
         from: ReplicaId,
         number: u64,
-        question: Bytes,
+        query: Bytes,
     },
 }
 
 codec_enum! {
-    Reader as "reader" { Local { ticket } = 0, Follower { id, number } = 1, Question { from, number, question } = 2 }
+    Reader as "reader" { Local { ticket } = 0, Follower { id, number } = 1, LeaderQuery { from, number, query } = 2 }
 }
 
 /// The reads that are waiting for a read index. On the leader, a round is a heartbeat round. On a
@@ -141,7 +141,7 @@ impl Leader {
 
 impl Common {
     pub(crate) fn read(&mut self, ticket: u64) {
-        let refusal = if self.config.witness {
+        let rejection = if self.config.witness {
             Rejection::Witness
         } else if self.reads.waiting.len() >= WAITING_MAX {
             // Without a limit, reads would pile up while this replica can receive from the leader
@@ -150,7 +150,7 @@ impl Common {
         } else {
             return self.reads.waiting.push(Reader::Local { ticket });
         };
-        self.out.reads.push((ticket, Err(refusal)));
+        self.out.reads.push((ticket, Err(rejection)));
     }
 
     /// Sends a follower's request for a read index, if the previous request has completed or must
@@ -183,17 +183,17 @@ impl Common {
                 Reader::Follower { id, number } => {
                     self.send(id, Body::ReadIndexReply { number, index });
                 }
-                Reader::Question {
+                Reader::LeaderQuery {
                     from,
                     number,
-                    question,
-                } => self.out.questions.push(Question {
+                    query,
+                } => self.out.queries.push(LeaderQuery {
                     from,
                     number,
                     term: self.term,
                     index,
                     time: self.log.time.max(self.now.wall),
-                    question,
+                    query,
                 }),
             }
         }

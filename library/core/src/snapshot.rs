@@ -12,7 +12,7 @@ use core::iter;
 use crate::message::{Body, InstallSnapshot};
 use crate::progress::{Progress, ProgressState};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{SnapshotMeta, Message, Position, ReplicaId};
+use crate::{Message, Position, ReplicaId, SnapshotMeta};
 
 impl Raft {
     /// Wraps a snapshot chunk, or the reply to one, in a message.
@@ -21,10 +21,10 @@ impl Raft {
     }
 
     /// Passes a snapshot chunk from the leader on to the caller, if the snapshot can be installed.
-    pub(crate) fn handle_install_snapshot(&mut self, from: ReplicaId, piece: Box<InstallSnapshot>) {
+    pub(crate) fn handle_install_snapshot(&mut self, from: ReplicaId, chunk: Box<InstallSnapshot>) {
         let is_wanted = self.common.leader == Some(from) && !self.common.config.witness;
-        if is_wanted && self.may_install(&piece.base) {
-            self.common.out.pieces.push((from, piece));
+        if is_wanted && self.may_install(&chunk.base) {
+            self.common.out.chunks.push((from, chunk));
         }
     }
 

@@ -85,7 +85,7 @@ impl Leader {
     }
 
     /// Returns the step-down reason for a message with a higher term from `from`.
-    pub(crate) fn reason_to_follow(&self, from: ReplicaId) -> StepDown {
+    pub(crate) fn higher_term_reason(&self, from: ReplicaId) -> StepDown {
         match self.transfer {
             Some(Transfer {
                 to, is_sent: true, ..

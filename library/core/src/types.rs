@@ -238,7 +238,7 @@ pub struct Identity {
     pub directory_id: u64,
     /// The incarnation number. The storage provides a counter that starts at 1 and increases with
     /// each restart, and [`number_start`](Self::number_start) derives the final value from it.
-    pub boot: u64,
+    pub incarnation: u64,
     /// The members that the cluster was bootstrapped with.
     pub initial_members: Vec<Member>,
 }

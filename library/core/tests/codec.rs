@@ -9,8 +9,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    SnapshotMeta, Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, Member,
-    Membership, Message, Position, Proposal, Rejection, ReplicaId, Role, Timing,
+    Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, Member,
+    Membership, Message, Position, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing,
 };
 
 /// A generator of random values of all types.
@@ -124,7 +124,7 @@ impl Any {
         }
     }
 
-    fn refusal(&mut self) -> Rejection {
+    fn rejection(&mut self) -> Rejection {
         let error = match self.below(13) {
             0 => ChangeError::InProgress,
             1 => ChangeError::Unknown(self.id()),
@@ -224,13 +224,13 @@ impl Any {
                     },
                 },
             }),
-            4 => Body::InstallSnapshot(self.piece().into()),
+            4 => Body::InstallSnapshot(self.chunk().into()),
             5 => Body::InstallSnapshotReply(InstallSnapshotReply {
                 number: self.number(),
                 outcome: match self.below(3) {
                     0 => SnapshotOutcome::Stored(self.number()),
                     1 => SnapshotOutcome::Received,
-                    _ => SnapshotOutcome::Refused,
+                    _ => SnapshotOutcome::Rejected,
                 },
             }),
             6 => Body::Forward(Forward {
@@ -238,7 +238,7 @@ impl Any {
                 number: self.number(),
                 proposal: self.proposal(),
             }),
-            7 => Body::ForwardRefused(self.number(), self.refusal()),
+            7 => Body::ForwardRejected(self.number(), self.rejection()),
             8 => Body::ReadIndex(self.number()),
             9 => Body::ReadIndexReply {
                 number: self.number(),
@@ -251,8 +251,8 @@ impl Any {
             }),
             12 => Body::Replaced(self.number()),
             16 => Body::BeginLogAfter(self.base().into()),
-            15 => Body::LaterStart(self.number()),
-            13 => Body::Ask(self.number(), self.payload()),
+            15 => Body::LaterIncarnation(self.number()),
+            13 => Body::Query(self.number(), self.payload()),
             14 => Body::Answer(self.number(), self.payload()),
             17 => Body::Renew {
                 of: self.number(),
@@ -262,18 +262,18 @@ impl Any {
         }
     }
 
-    fn piece(&mut self) -> InstallSnapshot {
+    fn chunk(&mut self) -> InstallSnapshot {
         InstallSnapshot {
             number: self.number(),
             base: self.base(),
             content: if self.truth() {
-Content::Streamed(self.number())
-} else {
-Content::Stored {
+                Content::Streamed(self.number())
+            } else {
+                Content::Stored {
                     length: self.number(),
                     checksum: self.number() as u32,
                 }
-},
+            },
             offset: self.number(),
             data: self.payload(),
             done: self.truth(),
@@ -288,7 +288,7 @@ Content::Stored {
             from_directory_id: self.number(),
             bound_in: self.number(),
             to_directory_id: self.maybe(Self::number),
-            boot: self.number(),
+            incarnation: self.number(),
             term: self.number(),
             body: self.body(),
         }
@@ -326,7 +326,7 @@ fn values_round_trip() {
             cluster: any.number(),
             replica: any.id(),
             directory_id: any.number(),
-            boot: any.number(),
+            incarnation: any.number(),
             initial_members: any.some(Any::member),
         });
     }
@@ -428,7 +428,7 @@ fn message_encoding_is_stable() {
         from_directory_id: 0xf0,
         bound_in: 0xb0,
         to_directory_id: Some(0xf1),
-        boot: 4,
+        incarnation: 4,
         term: 7,
         body: Body::AppendEntries(AppendEntries {
             stamp: Stamp {
@@ -452,7 +452,7 @@ fn message_encoding_is_stable() {
         "05".to_owned(),                     // version
         numbers(&[9, 2, 3, 0xf0, 0xb0]),     // cluster, from, to, from_directory_id, bound_in
         "01".to_owned() + &numbers(&[0xf1]), // to_directory_id
-        numbers(&[4, 7]),                    // boot, term
+        numbers(&[4, 7]),                    // incarnation, term
         "03".to_owned(),                     // AppendEntries
         numbers(&[0x11, 0x12, 0x13]),        // number, sent, round
         numbers(&[1, 4, 3, 2]),              // prev: term, index; committed; compact_to

@@ -12,8 +12,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    SnapshotMeta, Codec, Config, Entry, EntryKind, Fetch, Input, Member, Membership, Message, Now,
-    Position, Proposal, Raft, Rejection, ReplicaId, Restored, State, Timing,
+    Codec, Config, Entry, EntryKind, Fetch, Input, Member, Membership, Message, Now, Position,
+    Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
 };
 use peer::{identity, message};
 
@@ -26,7 +26,7 @@ struct TestReplica {
     /// All messages that the replica has sent, oldest first.
     sent: Vec<Message>,
     /// The number of snapshot chunks that the replica has accepted.
-    pieces: usize,
+    chunks: usize,
 }
 
 impl TestReplica {
@@ -51,7 +51,7 @@ impl TestReplica {
             raft: raft.expect("timeouts should be valid"),
             now: 0,
             sent: Vec::new(),
-            pieces: 0,
+            chunks: 0,
         }
     }
 
@@ -67,14 +67,16 @@ impl TestReplica {
         self.raft.step(now, input);
         loop {
             let out = self.raft.outputs(now);
-            self.sent.extend(out.messages.into_iter().map(|message| *message));
-            self.sent.extend(out.acknowledgement.map(|message| *message));
+            self.sent
+                .extend(out.messages.into_iter().map(|message| *message));
+            self.sent
+                .extend(out.acknowledgement.map(|message| *message));
             let mut inputs = Vec::new();
             inputs.extend(out.write.map(|write| Input::Flushed(write.number)));
             inputs.extend(out.apply.last().map(Input::Applied));
-            self.pieces += out.pieces.len();
-            let whole = out.pieces.into_iter().filter(|(_, piece)| piece.done);
-            inputs.extend(whole.map(|(_, piece)| Input::SnapshotStored(piece.base)));
+            self.chunks += out.chunks.len();
+            let whole = out.chunks.into_iter().filter(|(_, chunk)| chunk.done);
+            inputs.extend(whole.map(|(_, chunk)| Input::SnapshotStored(chunk.base)));
             // Every read from storage fails.
             inputs.extend(
                 out.fetch
@@ -163,13 +165,21 @@ fn malformed_entries_are_not_appended() {
     let at = Position::new;
     let cases = [
         ("a gap after prev", at(3, 5), vec![entry(5, 5)]),
-        ("a gap between entries", at(3, 5), vec![entry(4, 5), entry(6, 5)]),
+        (
+            "a gap between entries",
+            at(3, 5),
+            vec![entry(4, 5), entry(6, 5)],
+        ),
         (
             "the same index twice",
             at(3, 5),
             vec![entry(4, 5), entry(4, 5)],
         ),
-        ("a decreasing term", at(3, 5), vec![entry(4, 5), entry(5, 4)]),
+        (
+            "a decreasing term",
+            at(3, 5),
+            vec![entry(4, 5), entry(5, 4)],
+        ),
         ("a term below prev's", at(3, 5), vec![entry(4, 4)]),
         ("a term above the leader's", at(3, 5), vec![entry(4, 6)]),
         ("the maximum index", at(u64::MAX, 5), vec![entry(0, 5)]),
@@ -246,8 +256,8 @@ fn acknowledgment_beyond_the_log_is_ignored() {
 #[test]
 fn invalid_snapshot_is_not_stored() {
     let mut replica = TestReplica::following();
-    let piece = |index, term| {
-        let piece = InstallSnapshot {
+    let chunk = |index, term| {
+        let chunk = InstallSnapshot {
             number: 1,
             base: SnapshotMeta {
                 position: Position::new(index, term),
@@ -258,14 +268,18 @@ fn invalid_snapshot_is_not_stored() {
             data: Bytes::new(),
             done: true,
         };
-        Body::InstallSnapshot(piece.into())
+        Body::InstallSnapshot(chunk.into())
     };
     let mut stored = |index, term| {
-        replica.receive(2, 5, piece(index, term));
-        replica.pieces
+        replica.receive(2, 5, chunk(index, term));
+        replica.chunks
     };
     assert_eq!(stored(u64::MAX, 5), 0);
-    assert_eq!(stored(10, 6), 0, "the snapshot's term is above the sender's");
+    assert_eq!(
+        stored(10, 6),
+        0,
+        "the snapshot's term is above the sender's"
+    );
     assert_eq!(stored(10, 5), 1, "the snapshot is valid");
 }
 
@@ -338,9 +352,9 @@ impl Any {
         let number = match heard.map(|message| &message.body) {
             Some(Body::RequestVote(vote)) => vote.number,
             Some(Body::AppendEntries(append)) => append.stamp.number,
-            Some(Body::InstallSnapshot(piece)) => piece.number,
+            Some(Body::InstallSnapshot(chunk)) => chunk.number,
             Some(Body::Forward(forward)) => forward.number,
-            Some(Body::ReadIndex(number) | Body::Ask(number, _)) => *number,
+            Some(Body::ReadIndex(number) | Body::Query(number, _)) => *number,
             _ => self.number(1),
         };
         let ballots = [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer];
@@ -393,13 +407,13 @@ impl Any {
                     },
                 },
             }),
-            6 => Body::InstallSnapshot(self.piece(raft, number).into()),
+            6 => Body::InstallSnapshot(self.chunk(raft, number).into()),
             7 => Body::InstallSnapshotReply(InstallSnapshotReply {
                 number,
                 outcome: match self.below(3) {
                     0 => SnapshotOutcome::Stored(self.number(5)),
                     1 => SnapshotOutcome::Received,
-                    _ => SnapshotOutcome::Refused,
+                    _ => SnapshotOutcome::Rejected,
                 },
             }),
             8 => Body::Forward(Forward {
@@ -407,10 +421,10 @@ impl Any {
                 number,
                 proposal: Proposal::command(0, Bytes::from_static(b"x")),
             }),
-            9 => Body::ForwardRefused(number, Rejection::Busy),
+            9 => Body::ForwardRejected(number, Rejection::Busy),
             _ => match self.below(9) {
                 0 => Body::ReadIndex(number),
-                4 => Body::Ask(number, Bytes::from_static(b"?")),
+                4 => Body::Query(number, Bytes::from_static(b"?")),
                 5 => Body::Answer(number, Bytes::from_static(b"!")),
                 1 => Body::ReadIndexReply {
                     number,
@@ -424,13 +438,13 @@ impl Any {
                     },
                     committed: self.number(last),
                 }),
-                3 => Body::BeginLogAfter(self.piece(raft, number).base.into()),
+                3 => Body::BeginLogAfter(self.chunk(raft, number).base.into()),
                 _ => Body::TimeoutNow,
             },
         }
     }
 
-    fn piece(&mut self, raft: &Raft, number: u64) -> InstallSnapshot {
+    fn chunk(&mut self, raft: &Raft, number: u64) -> InstallSnapshot {
         InstallSnapshot {
             number,
             base: SnapshotMeta {

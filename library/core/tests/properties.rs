@@ -13,8 +13,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    Apply, SnapshotMeta, Config, Entry, EntryKind, HardState, Input, Member, Membership, Message, Now,
-    Outputs, Position, Proposal, Raft, Rejection, ReplicaId, Restored, State, Timing,
+    Apply, Config, Entry, EntryKind, HardState, Input, Member, Membership, Message, Now, Outputs,
+    Position, Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
 };
 use peer::{identity, message};
 
@@ -279,9 +279,9 @@ fn invalid_timeouts_are_rejected() {
     ];
     for (row, timing, works) in rows {
         assert_eq!(timing.check().is_ok(), works, "{row}");
-        let mut refusing = config(1);
-        refusing.timing = timing;
-        let made = Raft::new(refusing, Restored::default(), at(0));
+        let mut rejecting = config(1);
+        rejecting.timing = timing;
+        let made = Raft::new(rejecting, Restored::default(), at(0));
         assert_eq!(made.is_ok(), works, "{row}");
 
         let mut running = replica(1, &[1], at(0));
@@ -349,7 +349,10 @@ fn fingerprints_differ_for_states_that_behave_differently() {
     flushed.outputs(at(0));
     let states = [
         ("untouched", later(0, Input::Wake)),
-        ("closer to its election timeout", later(1_000_000, Input::Wake)),
+        (
+            "closer to its election timeout",
+            later(1_000_000, Input::Wake),
+        ),
         ("pre-candidate", later(900_000_000, Input::Wake)),
         ("with a full disk", later(0, Input::HasDiskSpace(false))),
         ("with a read", later(0, Input::Read(1))),
@@ -449,9 +452,11 @@ fn acknowledged(message: &Message) -> Option<Message> {
 #[test]
 fn p11_election_timeouts_differ_by_replica_incarnation_and_round() {
     let mut waits = BTreeSet::new();
-    for (id, boot) in (1..=3).flat_map(|id| (1..=4).map(move |boot| (id, boot))) {
+    for (id, incarnation) in
+        (1..=3).flat_map(|id| (1..=4).map(move |incarnation| (id, incarnation)))
+    {
         let config = Config {
-            boot,
+            incarnation,
             seed: 7,
             ..config(id)
         };
@@ -528,7 +533,7 @@ fn p57_wall_clock_jumps_affect_only_timestamps() {
             let out = raft.outputs(now);
             let write = out.write.expect("proposal should cause a write");
             times.extend(write.entries.iter().map(|entry| entry.time));
-            decisions.push((out.messages.len(), out.events, out.refused));
+            decisions.push((out.messages.len(), out.events, out.rejected));
             decisions.push((raft.deadline() as usize, Vec::new(), Vec::new()));
         }
         (times, decisions)
@@ -544,9 +549,9 @@ fn p57_wall_clock_jumps_affect_only_timestamps() {
 #[test]
 fn pending_reads_are_bounded() {
     let mut raft = replica(1, &[1], at(1));
-    let refused = (0..100_000).find_map(|ticket| {
+    let rejected = (0..100_000).find_map(|ticket| {
         raft.step(at(1), Input::Read(ticket));
         raft.outputs(at(1)).reads.pop()
     });
-    assert_eq!(refused, Some((1 << 16, Err(Rejection::Busy))));
+    assert_eq!(rejected, Some((1 << 16, Err(Rejection::Busy))));
 }

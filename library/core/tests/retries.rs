@@ -6,8 +6,8 @@ mod peer;
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntriesReply, AppendOutcome, Body, RequestVoteReply, Stamp};
 use little_raft_core::{
-    SnapshotMeta, Config, EntryKind, HardState, Input, Member, Membership, Message, Now, Position,
-    Proposal, Raft, Restored, State,
+    Config, EntryKind, HardState, Input, Member, Membership, Message, Now, Position, Proposal,
+    Raft, Restored, SnapshotMeta, State,
 };
 use peer::{identity, message};
 
@@ -123,5 +123,8 @@ fn leader_abandons_fetch_once_follower_has_the_entries() {
     let sent = raft.outputs(now).messages;
     let has_entries =
         |body: &Body| matches!(body, Body::AppendEntries(append) if !append.entries.is_empty());
-    assert!(sent.iter().any(|message| has_entries(&message.body)), "{sent:?}");
+    assert!(
+        sent.iter().any(|message| has_entries(&message.body)),
+        "{sent:?}"
+    );
 }

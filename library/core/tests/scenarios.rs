@@ -36,9 +36,9 @@ fn recordings_can_be_generated() {
     }
 }
 
-fn scripts_in(folder: &str) -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
-    let files = std::fs::read_dir(&folder).expect("scenario directory should be readable");
+fn scripts_in(dir: &str) -> Vec<PathBuf> {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join(dir);
+    let files = std::fs::read_dir(&dir).expect("scenario directory should be readable");
     let files = files.map(|file| file.expect("directory entry should be readable").path());
     let mut files: Vec<PathBuf> = files.collect();
     files.sort();

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntries, Body, Stamp};
 use little_raft_core::{
-    SnapshotMeta, Config, Entry, EntryKind, Input, Member, Membership, Now, Position, Raft, Restored,
+    Config, Entry, EntryKind, Input, Member, Membership, Now, Position, Raft, Restored,
+    SnapshotMeta,
 };
 use peer::{identity, message};
 
@@ -18,11 +19,13 @@ const NOW: Now = Now {
 
 /// Returns replica 1 of three, which follows 2 and has entries 1@5 to 3@5.
 fn replica(witness: bool) -> Raft {
-    let member = |id| if id == 1 && witness {
-Member::witness(id, "")
-} else {
-Member::voter(id, "")
-};
+    let member = |id| {
+        if id == 1 && witness {
+            Member::witness(id, "")
+        } else {
+            Member::voter(id, "")
+        }
+    };
     let initial_members: Vec<Member> = (1..=3).map(member).collect();
     let identity = identity(1, &initial_members);
     let mut config = Config::new(&identity);

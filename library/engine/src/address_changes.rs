@@ -39,7 +39,11 @@ impl AddressChanges {
         }
         if is_recorded(members, id, &address) {
             self.found.remove(&id);
-        } else if self.found.get(&id).is_none_or(|found| found.address != address) {
+        } else if self
+            .found
+            .get(&id)
+            .is_none_or(|found| found.address != address)
+        {
             let since = now.monotonic;
             self.found.insert(id, Found { address, since });
         }
@@ -62,11 +66,13 @@ impl AddressChanges {
             return Vec::new();
         };
         let is_alone = members.members.len() == 1;
-        let is_ours = |id: ReplicaId| if raft.state() == State::Leader {
-id != us || is_alone
-} else {
-id == leader
-};
+        let is_ours = |id: ReplicaId| {
+            if raft.state() == State::Leader {
+                id != us || is_alone
+            } else {
+                id == leader
+            }
+        };
         let is_proven = |found: &Found| found.since.saturating_add(proof(raft)) <= now.monotonic;
         let moved = self.moved(members);
         let moved = moved.filter(|(id, found)| is_ours(*id) && is_proven(found));

@@ -10,7 +10,7 @@ use little_raft_core::{Codec, Input, Now, Outputs, Raft};
 
 /// The minimum size of a recording file. Each file starts with a copy of the core's state, so that
 /// older files can be deleted.
-const PIECE_BYTES: usize = 8 << 20;
+const CHUNK_BYTES: usize = 8 << 20;
 /// The pause in recording after a chunk was lost, in nanoseconds. It limits the cost of copying the
 /// state.
 const GAP: u64 = 1_000_000_000;
@@ -20,9 +20,9 @@ const DELAY: u64 = 20_000_000;
 
 /// A chunk of the flight recording.
 #[derive(Debug)]
-pub struct Recording {
+pub struct RecordingChunk {
     /// Whether this is the first chunk of a recording file.
-    pub begins_piece: bool,
+    pub begins_chunk: bool,
     /// The encoded frames.
     pub bytes: Bytes,
 }
@@ -75,7 +75,7 @@ impl RecordedRaft {
     }
 
     /// Takes the next chunk if one is due. Call it after [`outputs`](Self::outputs).
-    pub fn take_record(&mut self, now: Now) -> Option<Recording> {
+    pub fn take_record(&mut self, now: Now) -> Option<RecordingChunk> {
         if self.recorder.is_none() && now.monotonic >= self.begins_at {
             self.record(now);
         }
@@ -83,14 +83,14 @@ impl RecordedRaft {
         if now.monotonic < recorder.due_at {
             return None;
         }
-        let recording = Recording {
-            begins_piece: recorder.begins_piece,
+        let recording = RecordingChunk {
+            begins_chunk: recorder.begins_chunk,
             bytes: recorder.out.split().freeze(),
         };
-        recorder.piece_bytes += recording.bytes.len();
-        (recorder.begins_piece, recorder.due_at) = (false, now.monotonic + DELAY);
+        recorder.chunk_bytes += recording.bytes.len();
+        (recorder.begins_chunk, recorder.due_at) = (false, now.monotonic + DELAY);
         // Keep copies of a large state from dominating the recording.
-        if recorder.piece_bytes >= recorder.state_bytes + PIECE_BYTES.max(recorder.state_bytes) {
+        if recorder.chunk_bytes >= recorder.state_bytes + CHUNK_BYTES.max(recorder.state_bytes) {
             self.record(now);
         }
         Some(recording)
@@ -112,9 +112,9 @@ struct Recorder {
     /// The time of the last frame. Frame times are delta-encoded.
     last: Now,
     due_at: u64,
-    begins_piece: bool,
+    begins_chunk: bool,
     /// The size of the current file. `state_bytes` is the size of the state at its start.
-    piece_bytes: usize,
+    chunk_bytes: usize,
     state_bytes: usize,
 }
 
@@ -125,8 +125,8 @@ impl Recorder {
             scratch: BytesMut::new(),
             last: Now::default(),
             due_at: 0,
-            begins_piece: true,
-            piece_bytes: 0,
+            begins_chunk: true,
+            chunk_bytes: 0,
             state_bytes: 0,
         };
         recorder.add(Frame::STATE, now, |out| raft.encode_as(Record, out));
@@ -162,21 +162,21 @@ impl Frame {
     const INPUT: u8 = 1;
     const OUTPUTS: u8 = 2;
 
-    /// Decodes the next frame and its time from the front of `piece`. `last` is the time of the
+    /// Decodes the next frame and its time from the front of `chunk`. `last` is the time of the
     /// previous frame, or zero for the first. Returns `None` at the end, or at a frame that was
     /// truncated by a crash.
-    pub fn take(piece: &mut Bytes, last: Now) -> Option<(Now, Self)> {
-        let kind = u8::decode_as(Record, piece).ok()?;
+    pub fn take(chunk: &mut Bytes, last: Now) -> Option<(Now, Self)> {
+        let kind = u8::decode_as(Record, chunk).ok()?;
         let now = Now {
             monotonic: last
                 .monotonic
-                .wrapping_add(u64::decode_as(Record, piece).ok()?),
-            wall: last.wall.wrapping_add(u64::decode_as(Record, piece).ok()?),
+                .wrapping_add(u64::decode_as(Record, chunk).ok()?),
+            wall: last.wall.wrapping_add(u64::decode_as(Record, chunk).ok()?),
         };
         let frame = match kind {
-            Self::STATE => Self::State(Box::new(Raft::decode_as(Record, piece).ok()?)),
-            Self::INPUT => Self::Input(Input::decode_as(Record, piece).ok()?),
-            Self::OUTPUTS => Self::Outputs(u32::decode_as(Record, piece).ok()?),
+            Self::STATE => Self::State(Box::new(Raft::decode_as(Record, chunk).ok()?)),
+            Self::INPUT => Self::Input(Input::decode_as(Record, chunk).ok()?),
+            Self::OUTPUTS => Self::Outputs(u32::decode_as(Record, chunk).ok()?),
             _ => return None,
         };
         Some((now, frame))

@@ -94,7 +94,7 @@ mod tests {
             cluster: cluster_id("token", &before),
             replica: 1.into(),
             directory_id: 1,
-            boot: 1,
+            incarnation: 1,
             initial_members: before.to_vec(),
         };
         assert!(is_bootstrapped_by(

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft_core::{SnapshotMeta, Input, Message, ReplicaId};
+use little_raft_core::{Input, Message, ReplicaId, SnapshotMeta};
 
-use crate::error::{ReadError, Refused, TransferError};
+use crate::error::{ReadError, Rejected, TransferError};
 use crate::machine::applier::Applied;
 use crate::machine::skips::SkipCommand;
 use crate::machine::versions::Versions;
 use crate::pending::Answer;
 use crate::raw::RawStateMachine;
-use crate::snapshots::files::StoredChunk;
-use crate::snapshots::snapshot_sender::Reading;
 use crate::requests::changes::ChangeRequest;
 use crate::requests::reads::ReadTask;
 use crate::requests::submission::Submission;
+use crate::snapshots::files::StoredChunk;
+use crate::snapshots::snapshot_sender::SnapshotRead;
 
 /// An input to the engine.
 pub enum EngineInput<M: RawStateMachine> {
@@ -24,7 +24,7 @@ pub enum EngineInput<M: RawStateMachine> {
     /// A linearizable read.
     Read(Box<dyn ReadTask<M>>),
     /// A query for the leader's state machine.
-    Ask(Bytes, Answer<Bytes, ReadError>),
+    Query(Bytes, Answer<Bytes, ReadError>),
     /// A read that runs once the given index is applied.
     ReadAtLeast(u64, Box<dyn ReadTask<M>>),
     /// A membership change.
@@ -40,12 +40,12 @@ pub enum EngineInput<M: RawStateMachine> {
     /// The result of storing a received snapshot chunk.
     ChunkStored(StoredChunk),
     /// The result of reading from a snapshot that is being sent to the given follower.
-    Reading(ReplicaId, Reading),
+    SnapshotRead(ReplicaId, SnapshotRead),
     /// The address at which a replica was reached. For the local replica, the address at which
     /// peers reach it.
     Found(ReplicaId, String),
     /// Another replica has rejected this one.
-    Refused(Refused),
+    Rejected(Rejected),
     /// A command about skipping an entry, which this replica proposes.
     Skip(SkipCommand),
     /// An input that only concerns the Raft core, such as a message, a completed sync or entries

@@ -13,8 +13,8 @@ pub const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns whether a join was rejected only because the id is already in the membership. An
 /// operator may have added that member in advance for the joining replica.
-pub fn may_be_expected(refused: &MembersError) -> bool {
-    matches!(refused, MembersError::Refused(ChangeError::Known(_)))
+pub fn may_be_expected(rejected: &MembersError) -> bool {
+    matches!(rejected, MembersError::Rejected(ChangeError::Known(_)))
 }
 
 /// Checks whether a joining replica may take the place of the member with the same id. Returns
@@ -34,10 +34,10 @@ pub fn check_expected(members: &[Member], newcomer: &Member) -> Option<Result<()
         ))
     } else if member.witness != newcomer.witness {
         let kind = if member.witness {
-"witness"
-} else {
-"full replica"
-};
+            "witness"
+        } else {
+            "full replica"
+        };
         Err(format!(
             "member {id} was added as a {kind}; start it as one"
         ))

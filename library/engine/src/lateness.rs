@@ -92,9 +92,17 @@ mod tests {
         };
         let late = after(deadline, heartbeat + Duration::from_nanos(1));
         step_all(&mut engine, &mut lateness, late, VecDeque::new());
-        assert_eq!(engine.raft().state(), State::Follower, "the election should be postponed");
+        assert_eq!(
+            engine.raft().state(),
+            State::Follower,
+            "the election should be postponed"
+        );
         let then = after(late, heartbeat);
         step_all(&mut engine, &mut lateness, then, VecDeque::new());
-        assert_eq!(engine.raft().state(), State::PreCandidate, "the election should be postponed only once");
+        assert_eq!(
+            engine.raft().state(),
+            State::PreCandidate,
+            "the election should be postponed only once"
+        );
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! An [`Engine`] connects the Raft algorithm to the callers that wait for it: it consumes
 //! [`EngineInput`]s and produces [`EngineOutputs`]. The driver passes the outputs to a
-//! [`LogWriter`], an [`Applier`] and [`Files`], returns their results as further inputs, and calls
+//! [`LogWriter`], an [`Applier`] and [`FileWorker`], returns their results as further inputs, and calls
 //! [`Engine::wake`] at [`Engine::deadline`].
 //!
 //! To read the source, start with `engine.rs`. `requests` tracks pending requests, `machine`
@@ -32,20 +32,20 @@ mod address_changes;
 mod backlog;
 mod config;
 mod engine;
+mod flight_recorder;
 mod inputs;
 mod joining;
 mod lateness;
 mod log_writer;
 mod machine;
-mod telemetry;
 mod outputs;
-mod flight_recorder;
+mod requests;
 mod snapshots;
 mod startup;
 mod state_machine;
+mod telemetry;
 #[cfg(test)]
 pub(crate) mod tests;
-mod requests;
 
 use std::time::Duration;
 
@@ -54,12 +54,13 @@ use little_raft_core::Now;
 pub use config::EngineConfig;
 pub use context::Context;
 pub use engine::Engine;
+pub use flight_recorder::{Frame, RecordedRaft, RecordingChunk, sum};
 pub use inputs::{EngineInput, TransferRequest};
 pub use joining::{JOIN_TIMEOUT, check_expected, may_be_expected};
 pub use lateness::{Lateness, step_all};
 pub use log_writer::{LogOutcome, LogWork, LogWriter};
 pub use machine::applier::{
-    Applied, Applier, ApplierConfig, ApplyWork, Batch, Done, Export, Job, SourceRequest,
+    Applied, Applier, ApplierConfig, ApplyOutcome, ApplyWork, Batch, Export, Job, SourceRequest,
 };
 pub use machine::digests::{DigestCommand, DigestReport};
 pub use machine::replicated::Replicated;
@@ -69,21 +70,20 @@ pub use machine::skips::Agreement;
 pub use machine::skips::SkipCommand;
 pub use machine::versions::Versions;
 pub use outputs::EngineOutputs;
-pub use flight_recorder::{Frame, RecordedRaft, Recording, sum};
-pub use snapshots::files::{FileWork, Files, StoredChunk};
-pub use snapshots::stream::read_with;
-pub use snapshots::stream::{FullSnapshot, ChunkWriter};
-pub use snapshots::snapshot_sender::Reading;
-pub use snapshots::source::{SnapshotLabel, ChunkReader, Source};
-pub use startup::missing_state::{MissingState, SnapshotRefused};
-pub use startup::reconcile::newest_membership;
-pub use startup::start::{ReplicaParts, Opening};
-pub use state_machine::StateMachine;
 pub use requests::changes::ChangeRequest;
 pub use requests::completions::Completions;
-pub use requests::outcome::{Ended, Outcome, Waiter};
+pub use requests::outcome::{Outcome, ProposalResult, Waiter};
 pub use requests::reads::ReadTask;
 pub use requests::submission::Submission;
+pub use snapshots::files::{FileWork, FileWorker, StoredChunk};
+pub use snapshots::snapshot_sender::SnapshotRead;
+pub use snapshots::source::{ChunkReader, SnapshotLabel, Source};
+pub use snapshots::stream::read_with;
+pub use snapshots::stream::{ChunkWriter, FullSnapshot};
+pub use startup::missing_state::{MissingState, SnapshotRejected};
+pub use startup::reconcile::newest_membership;
+pub use startup::start::{ReplicaParts, StartingReplica};
+pub use state_machine::StateMachine;
 
 pub use crate::pending::{Abandoned, Answer, Wait};
 

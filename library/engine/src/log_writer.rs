@@ -41,7 +41,7 @@ pub struct LogOutcome {
 
 impl LogOutcome {
     /// Passes the outcome to the Raft core as inputs.
-    pub fn tell(&self, mut step: impl FnMut(Input)) {
+    pub fn for_each_input(&self, mut step: impl FnMut(Input)) {
         // Report disk space first, so that if this write filled the disk, any proposal made after
         // its response is rejected.
         if let Some(has_disk_space) = self.has_disk_space {
@@ -167,7 +167,9 @@ mod tests {
         let mut log = LogWriter::new(Box::new(disk.clone()));
         disk.full.store(true, Ordering::SeqCst);
         for number in [1, 2] {
-            let outcome = log.run([write(number)]).expect("a full disk should not be an error");
+            let outcome = log
+                .run([write(number)])
+                .expect("a full disk should not be an error");
             assert!(outcome.retry);
             assert_eq!(outcome.flushed, None);
             assert_eq!(outcome.acknowledgement, None, "nothing is durable yet");
@@ -176,9 +178,12 @@ mod tests {
         let outcome = log.run([write(3)]).expect("append should succeed");
         assert!(!outcome.retry && outcome.acknowledgement.is_some());
         let mut inputs = Vec::new();
-        outcome.tell(|input| inputs.push(input));
+        outcome.for_each_input(|input| inputs.push(input));
         assert_eq!(inputs, [Input::HasDiskSpace(true), Input::Flushed(3)]);
         log.run([write(4)]).expect("append should succeed");
-        assert_eq!(*disk.written.lock().expect("mutex should not be poisoned"), [1, 2, 3, 4]);
+        assert_eq!(
+            *disk.written.lock().expect("mutex should not be poisoned"),
+            [1, 2, 3, 4]
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{self, Cursor, Write as IoWrite};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use little_raft_core::{SnapshotMeta, Chunks, Entry, Identity, Position, Restored, Write};
+use little_raft_core::{Chunks, Entry, Identity, Position, Restored, SnapshotMeta, Write};
 
 use crate::error::StorageError;
 use crate::storage::{
@@ -63,7 +63,7 @@ impl Storage for MemoryStorage {
                 identity.replica
             )));
         }
-        identity.boot += 1;
+        identity.incarnation += 1;
         Ok(Opened {
             identity: identity.clone(),
             snapshots: disk
@@ -147,13 +147,14 @@ impl LogReader for MemoryStorage {
         let mut disk = self.disk();
         let (begin, end) = (disk.base.position.index + 1, disk.last());
         if first < begin || last > end {
-            let text =
-                format!("entries {first} to {last} are out of range: the log contains {begin} to {end}");
+            let text = format!(
+                "entries {first} to {last} are out of range: the log contains {begin} to {end}"
+            );
             return Err(if first < begin {
-StorageError::Compacted(text.into())
-} else {
-StorageError::fatal(text)
-});
+                StorageError::Compacted(text.into())
+            } else {
+                StorageError::fatal(text)
+            });
         }
         Ok(disk.entries.get(first, last, bytes_max).to_vec())
     }

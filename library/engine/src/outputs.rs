@@ -4,12 +4,12 @@ use little_raft_core::{Message, RaftEvent};
 
 use crate::error::StopReason;
 use crate::event::Event;
+use crate::flight_recorder::RecordingChunk;
 use crate::log_writer::LogWork;
 use crate::machine::applier::ApplyWork;
 use crate::raw::RawStateMachine;
-use crate::flight_recorder::Recording;
-use crate::snapshots::files::FileWork;
 use crate::requests::completions::Completions;
+use crate::snapshots::files::FileWork;
 
 /// The work that results from the engine's inputs.
 ///
@@ -25,7 +25,7 @@ pub struct EngineOutputs<M: RawStateMachine> {
     /// File I/O for lagging replicas.
     pub files: Vec<FileWork>,
     /// A chunk of the flight recording. Chunks must be stored in order.
-    pub record: Option<Recording>,
+    pub record: Option<RecordingChunk>,
     /// Events for the log and the observer.
     pub events: Vec<Event>,
     /// Completed requests whose callers must be woken.
@@ -54,7 +54,7 @@ impl<M: RawStateMachine> Default for EngineOutputs<M> {
 pub(super) fn reason_to_stop(event: &RaftEvent) -> Option<StopReason> {
     match *event {
         RaftEvent::Removed => Some(StopReason::Removed),
-        RaftEvent::Diverged(at) => Some(StopReason::GroupLostEntries { at }),
+        RaftEvent::Diverged(at) => Some(StopReason::ClusterLostEntries { at }),
         RaftEvent::WitnessMismatch => Some(StopReason::RoleMismatch),
         _ => None,
     }

@@ -65,7 +65,10 @@ impl<T, E> Pending<T, E> {
 
     /// Returns whether the operation has completed, so that waiting would not block.
     pub fn is_ready(&self) -> bool {
-        matches!(*self.slot.lock(), SlotState::Done(_) | SlotState::Expired(_))
+        matches!(
+            *self.slot.lock(),
+            SlotState::Done(_) | SlotState::Expired(_)
+        )
     }
 }
 
@@ -116,10 +119,7 @@ impl<T, E> Future for Pending<T, E> {
     type Output = Result<T, E>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        match self
-            .slot
-            .take_or(|| Wakeup::Task(context.waker().clone()))
-        {
+        match self.slot.take_or(|| Wakeup::Task(context.waker().clone())) {
             Some(outcome) => Poll::Ready(outcome),
             None => Poll::Pending,
         }
@@ -370,11 +370,11 @@ mod tests {
     /// A waker may poll the future immediately, on the same thread.
     #[test]
     fn no_lock_is_held_while_a_task_is_woken() {
-        struct Looks {
+        struct LockProbe {
             pending: Mutex<Option<Pending<u8, Gone>>>,
             saw: std::sync::mpsc::Sender<bool>,
         }
-        impl std::task::Wake for Looks {
+        impl std::task::Wake for LockProbe {
             fn wake(self: Arc<Self>) {
                 let pending = self.pending.lock().expect("mutex should not be poisoned");
                 let is_ready = pending.as_ref().is_some_and(Pending::is_ready);
@@ -382,15 +382,15 @@ mod tests {
             }
         }
         let (saw, seen) = std::sync::mpsc::channel();
-        let looks = Arc::new(Looks {
+        let probe = Arc::new(LockProbe {
             pending: Mutex::new(None),
             saw,
         });
-        let waker = Waker::from(looks.clone());
+        let waker = Waker::from(probe.clone());
         let (answer, mut pending) = Answer::<u8, Gone>::new();
         let polled = Pin::new(&mut pending).poll(&mut Context::from_waker(&waker));
         assert!(polled.is_pending());
-        *looks.pending.lock().expect("mutex should not be poisoned") = Some(pending);
+        *probe.pending.lock().expect("mutex should not be poisoned") = Some(pending);
         thread::spawn(move || answer.send(Ok(1)));
         let is_ready = seen.recv_timeout(Duration::from_secs(20));
         assert_eq!(is_ready, Ok(true), "the waker should not block");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use little_raft_core::{Position, Question, ReplicaId};
+use little_raft_core::{LeaderQuery, Position, ReplicaId};
 
 use crate::context::Context;
 use crate::encoding::Encoding;
@@ -116,8 +116,8 @@ pub trait RawStateMachine: Sized + Send + 'static {
     }
 
     /// Answers a leader query, which bypasses the log.
-    fn answer(&self, question: &Question) -> Bytes {
-        let _ = question;
+    fn answer(&self, query: &LeaderQuery) -> Bytes {
+        let _ = query;
         Bytes::new()
     }
 }

@@ -9,16 +9,16 @@ use crate::pending::{Answer, Wait};
 /// A read that runs a closure on the state machine.
 pub struct ClosureRead<F, T> {
     /// Receives the state machine and its applied index.
-    pub look: F,
+    pub read_fn: F,
     /// Receives the result.
     pub answer: Answer<T, ReadError>,
 }
 
 impl<M, T: Send + 'static, F: FnOnce(&M, u64) -> T + Send> ReadTask<M> for ClosureRead<F, T> {
     fn run(self: Box<Self>, machine: &M, applied: u64) {
-        let Self { look, answer } = *self;
+        let Self { read_fn, answer } = *self;
         // A panic in the caller's closure only fails this read.
-        let seen = catch_unwind(AssertUnwindSafe(|| look(machine, applied)));
+        let seen = catch_unwind(AssertUnwindSafe(|| read_fn(machine, applied)));
         answer.send(seen.map_err(|_| ReadError::Panicked));
     }
 

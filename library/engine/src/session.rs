@@ -68,7 +68,10 @@ impl Session {
         Once {
             session: self.id,
             number,
-            settled: *self.open.first().expect("set should contain the new number"),
+            settled: *self
+                .open
+                .first()
+                .expect("set should contain the new number"),
         }
     }
 

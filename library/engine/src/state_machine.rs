@@ -4,7 +4,7 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use little_raft_core::Question;
+use little_raft_core::LeaderQuery;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -136,11 +136,11 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
         None
     }
 
-    /// Answers a leader query (`Replica::ask_leader`), which bypasses the log.
+    /// Answers a leader query (`Replica::query_leader`), which bypasses the log.
     ///
     /// Only the leader is queried, so the answer may depend on data that is not replicated.
-    fn answer(&self, question: &Question) -> Bytes {
-        let _ = question;
+    fn answer(&self, query: &LeaderQuery) -> Bytes {
+        let _ = query;
         Bytes::new()
     }
 
@@ -195,8 +195,8 @@ impl<M: StateMachine> raw::RawStateMachine for M {
         StateMachine::digest(self)
     }
 
-    fn answer(&self, question: &Question) -> Bytes {
-        StateMachine::answer(self, question)
+    fn answer(&self, query: &LeaderQuery) -> Bytes {
+        StateMachine::answer(self, query)
     }
 }
 

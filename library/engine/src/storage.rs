@@ -7,7 +7,7 @@ use little_raft_core::Position;
 
 use crate::error::StorageError;
 
-pub use little_raft_core::{SnapshotMeta, Entry, EntryKind, HardState, Identity, Restored, Write};
+pub use little_raft_core::{Entry, EntryKind, HardState, Identity, Restored, SnapshotMeta, Write};
 
 /// The storage backend of a replica.
 ///
@@ -22,7 +22,7 @@ pub trait Storage: Send + 'static {
     /// [`identity`](Self::identity).
     ///
     /// A new storage records `bootstrap` as its identity, and an existing one keeps its own. In
-    /// both cases, it durably increments [`Identity::boot`], which is 0 in `bootstrap`.
+    /// both cases, it durably increments [`Identity::incarnation`], which is 0 in `bootstrap`.
     ///
     /// A new storage returns `Restored::default()`. If [`tail`](Restored::tail) is the whole log,
     /// an existing one only needs to add the hard state and the base. A replica refuses to start if
@@ -60,7 +60,7 @@ pub trait Storage: Send + 'static {
     ///
     /// # Errors
     ///
-    /// Any error stops the replica. Return [`StorageError::Damaged`] if stored data was lost.
+    /// Any error stops the replica. Return [`StorageError::Corrupt`] if stored data was lost.
     fn maintain(&mut self) -> Result<(), StorageError> {
         Ok(())
     }
@@ -75,7 +75,7 @@ pub trait Storage: Send + 'static {
 /// The contents of a storage when it is opened.
 #[derive(Clone, Debug)]
 pub struct Opened {
-    /// The replica's identity, with `boot` already incremented.
+    /// The replica's identity, with `incarnation` already incremented.
     pub identity: Identity,
     /// The log.
     pub restored: Restored,
@@ -129,9 +129,9 @@ pub trait SnapshotFiles: Send + Sync + 'static {
     /// # Errors
     ///
     /// See [`create`](Self::create).
-    fn receive(&self, base: &SnapshotMeta, content: &str) -> Result<Arriving, StorageError> {
+    fn receive(&self, base: &SnapshotMeta, content: &str) -> Result<PartialSnapshot, StorageError> {
         let _ = content;
-        self.create(base).map(Arriving::begin)
+        self.create(base).map(PartialSnapshot::begin)
     }
 
     /// Opens the snapshot at `position`. The stream must report corruption no later than when it is
@@ -158,7 +158,7 @@ pub trait SnapshotFiles: Send + Sync + 'static {
 }
 
 /// A partially received snapshot.
-pub struct Arriving {
+pub struct PartialSnapshot {
     /// The sink for the remaining data.
     pub sink: Box<dyn SnapshotSink>,
     /// The number of bytes received so far.
@@ -167,7 +167,7 @@ pub struct Arriving {
     pub checksum: u32,
 }
 
-impl Arriving {
+impl PartialSnapshot {
     /// Creates a transfer that has received no data yet.
     pub fn begin(sink: Box<dyn SnapshotSink>) -> Self {
         Self {
@@ -208,8 +208,6 @@ pub fn save(
     let mut buffer = io::BufWriter::with_capacity(256 * 1024, &mut sink);
     let written = view.write_to(&mut buffer).and_then(|()| buffer.flush());
     drop(buffer);
-    written.map_err(|error| {
-        StorageError::fatal(format!("cannot write a snapshot: {error}"))
-    })?;
+    written.map_err(|error| StorageError::fatal(format!("cannot write a snapshot: {error}")))?;
     sink.finish()
 }

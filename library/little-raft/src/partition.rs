@@ -9,7 +9,7 @@ use bytes::Bytes;
 use little_raft_core::{Member, Message, ReplicaId};
 
 use crate::transport::{Cluster, Deliver, Inbox};
-use little_raft_engine::error::Refused;
+use little_raft_engine::error::Rejected;
 use little_raft_engine::event::Event;
 
 /// A simulated network partition between a replica and its peers. See
@@ -96,8 +96,8 @@ impl Deliver for PartitionedInbox {
         self.inbox.unreachable(peer);
     }
 
-    fn refused(&self, refused: Refused) {
-        self.inbox.refused(refused.by, refused.reason);
+    fn rejected(&self, rejected: Rejected) {
+        self.inbox.rejected(rejected.by, rejected.reason);
     }
 
     #[cfg(feature = "net")]
@@ -111,8 +111,8 @@ impl Deliver for PartitionedInbox {
         Some(self.inbox.respond(request))
     }
 
-    fn tell(&self, event: &Event) {
-        self.inbox.tell(event);
+    fn emit(&self, event: &Event) {
+        self.inbox.emit(event);
     }
 }
 

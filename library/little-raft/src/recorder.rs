@@ -11,7 +11,7 @@ use little_raft_wal::{Disk, DiskFile};
 use miniz_oxide::deflate::compress_to_vec;
 use miniz_oxide::inflate::decompress_to_vec_with_limit;
 
-use little_raft_engine::Recording;
+use little_raft_engine::RecordingChunk;
 
 /// The recorder's subdirectory in the data directory.
 const DIR_NAME: &str = "record";
@@ -61,8 +61,8 @@ impl RecordFiles {
     ///
     /// # Errors
     /// Returns an error if the write fails. Recording resumes with the next file.
-    pub fn keep(&mut self, part: &Recording) -> io::Result<()> {
-        if part.begins_piece {
+    pub fn keep(&mut self, part: &RecordingChunk) -> io::Result<()> {
+        if part.begins_chunk {
             self.file = None;
             self.file = Some((self.begin_file()?, HEAD.len() as u64));
         }
@@ -111,10 +111,10 @@ impl RecordFiles {
         if file.read_at(&mut head, 0)? < head.len() || head != HEAD.as_bytes() {
             return Ok(());
         }
-        let Some(piece) = content(&*file)? else {
+        let Some(chunk) = content(&*file)? else {
             return Ok(());
         };
-        let packed = compress_to_vec(&piece, LEVEL);
+        let packed = compress_to_vec(&chunk, LEVEL);
         let new = self.dir.join(PACKING);
         let file = self.disk.create(&new)?;
         file.write_at(&[PACKED.as_bytes(), &packed].concat(), 0)?;
@@ -151,27 +151,27 @@ fn content(file: &dyn DiskFile) -> io::Result<Option<Bytes>> {
 )]
 pub fn read(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<Vec<Bytes>>> {
     let dir = data_dir.join(DIR_NAME);
-    let mut pieces = Vec::new();
+    let mut chunks = Vec::new();
     let names = disk.list(&dir)?.into_iter();
     for name in names.filter(|name| name != PACKING) {
         let file = disk.open(&dir.join(name))?;
-        if let Some(mut piece) = content(&*file)? {
-            pieces.push(iter::from_fn(|| next_part(&mut piece)).collect());
+        if let Some(mut chunk) = content(&*file)? {
+            chunks.push(iter::from_fn(|| next_part(&mut chunk)).collect());
         }
     }
-    if pieces.is_empty() {
+    if chunks.is_empty() {
         let text = "the recording was written by a different version of this binary";
         return Err(Error::new(ErrorKind::InvalidData, text));
     }
-    Ok(pieces)
+    Ok(chunks)
 }
 
-fn next_part(piece: &mut Bytes) -> Option<Bytes> {
+fn next_part(chunk: &mut Bytes) -> Option<Bytes> {
     let (length, checksum) = (
-        piece.try_get_u32_le().ok()? as usize,
-        piece.try_get_u32_le().ok()?,
+        chunk.try_get_u32_le().ok()? as usize,
+        chunk.try_get_u32_le().ok()?,
     );
-    let part = (length <= piece.len()).then(|| piece.split_to(length))?;
+    let part = (length <= chunk.len()).then(|| chunk.split_to(length))?;
     (crc32c::crc32c(&part) == checksum).then_some(part)
 }
 
@@ -181,10 +181,10 @@ mod tests {
 
     use super::*;
 
-    fn part(begins_piece: bool, bytes: &'static str) -> Recording {
+    fn part(begins_chunk: bool, bytes: &'static str) -> RecordingChunk {
         let bytes = bytes.into();
-        Recording {
-            begins_piece,
+        RecordingChunk {
+            begins_chunk,
             bytes,
         }
     }
@@ -196,22 +196,24 @@ mod tests {
         let bytes_max = 2 * (PACKED.len() + 2 * (PART_HEAD + 1) + 8) as u64;
         let mut files = RecordFiles::new(Arc::new(RealDisk), &data_dir, bytes_max);
         for bytes in ["a", "b", "c", "d"] {
-            files.keep(&part(true, bytes)).expect("write should succeed");
+            files
+                .keep(&part(true, bytes))
+                .expect("write should succeed");
             files.keep(&part(false, "+")).expect("write should succeed");
         }
-        let pieces = read(&RealDisk, &data_dir).expect("recording should be readable");
+        let chunks = read(&RealDisk, &data_dir).expect("recording should be readable");
         assert_eq!(
-            pieces,
+            chunks,
             [["b", "+"], ["c", "+"], ["d", "+"]],
             "two completed files and the current one"
         );
         let path = |name| data_dir.join(DIR_NAME).join(name);
         std::fs::write(path("0000000002"), "another").expect("write should succeed");
-        let mut damaged = std::fs::read(path("0000000004")).expect("recording should be readable");
-        *damaged.last_mut().expect("file should not be empty") ^= 1;
-        std::fs::write(path("0000000004"), damaged).expect("write should succeed");
-        let pieces = read(&RealDisk, &data_dir).expect("recording should be readable");
-        assert_eq!(pieces, [vec!["c", "+"], vec!["d"]]);
+        let mut corrupt = std::fs::read(path("0000000004")).expect("recording should be readable");
+        *corrupt.last_mut().expect("file should not be empty") ^= 1;
+        std::fs::write(path("0000000004"), corrupt).expect("write should succeed");
+        let chunks = read(&RealDisk, &data_dir).expect("recording should be readable");
+        assert_eq!(chunks, [vec!["c", "+"], vec!["d"]]);
         std::fs::remove_dir_all(data_dir).expect("temp dir should be removable");
     }
 }

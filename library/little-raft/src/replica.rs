@@ -25,7 +25,7 @@ use little_raft_engine::{
 };
 
 /// The size limit of a leader query, which travels with heartbeats and must not delay them.
-const QUESTION_BYTES_MAX: usize = 16 << 10;
+const QUERY_BYTES_MAX: usize = 16 << 10;
 
 /// A handle to a running replica of the state machine `M`.
 ///
@@ -227,8 +227,8 @@ impl<M: RawStateMachine> Replica<M> {
         f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<T, ReadError> {
         let (answer, pending) = Answer::new();
-        let look = |machine: &M, _| f(machine);
-        let task = Box::new(ClosureRead { look, answer });
+        let read_fn = |machine: &M, _| f(machine);
+        let task = Box::new(ClosureRead { read_fn, answer });
         self.runtime().input(EngineInput::Read(task));
         pending
     }
@@ -257,8 +257,8 @@ impl<M: RawStateMachine> Replica<M> {
         f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<T, ReadError> {
         let (answer, pending) = Answer::new();
-        let look = |machine: &M, _| f(machine);
-        let task = Box::new(ClosureRead { look, answer });
+        let read_fn = |machine: &M, _| f(machine);
+        let task = Box::new(ClosureRead { read_fn, answer });
         self.runtime().input(EngineInput::ReadAtLeast(index, task));
         pending
     }
@@ -285,12 +285,12 @@ impl<M: RawStateMachine> Replica<M> {
     ) -> Pending<Stale<T>, ReadError> {
         let (answer, pending) = Answer::new();
         let out_of_contact = self.runtime().status.out_of_contact();
-        let look = move |machine: &M, applied| Stale {
+        let read_fn = move |machine: &M, applied| Stale {
             value: f(machine),
             applied,
             out_of_contact,
         };
-        let task = Box::new(ClosureRead { look, answer });
+        let task = Box::new(ClosureRead { read_fn, answer });
         self.runtime().serve_read(task);
         pending
     }
@@ -304,7 +304,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     /// # use little_raft::cluster::MemoryCluster;
     /// # use little_raft::storage::MemoryStorage;
-    /// use little_raft::raw::{Bytes, Question};
+    /// use little_raft::raw::{Bytes, LeaderQuery};
     /// use little_raft::{Context, Replica, StateMachine};
     ///
     /// #[derive(Clone, serde::Serialize, serde::Deserialize)]
@@ -315,30 +315,30 @@ impl<M: RawStateMachine> Replica<M> {
     /// #   type Response = ();
     /// #   fn apply(&mut self, (): (), _: &Context) {}
     ///     // ...
-    ///     fn answer(&self, question: &Question) -> Bytes {
-    ///         format!("term {}", question.term).into()
+    ///     fn answer(&self, query: &LeaderQuery) -> Bytes {
+    ///         format!("term {}", query.term).into()
     ///     }
     /// }
     ///
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let replica = Replica::builder(1).members([(1, "")]).storage(MemoryStorage::new())
     /// #     .cluster(MemoryCluster::new().link(1)).start(|| Terms)?;
-    /// assert_eq!(replica.ask_leader("which term?").wait()?, "term 1");
+    /// assert_eq!(replica.query_leader("which term?").wait()?, "term 1");
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     /// Returns an error if the query exceeds 16 KiB, and in the same cases as [`read`](Self::read).
-    pub fn ask_leader(&self, question: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
+    pub fn query_leader(&self, query: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
         let (answer, pending) = Answer::new();
-        let question = question.into();
-        let (bytes, bytes_max) = (question.len(), QUESTION_BYTES_MAX);
+        let query = query.into();
+        let (bytes, bytes_max) = (query.len(), QUERY_BYTES_MAX);
         if bytes > bytes_max {
-answer.send(Err(ReadError::TooLong { bytes, bytes_max }))
-} else {
-self.runtime().input(EngineInput::Ask(question, answer))
-}
+            answer.send(Err(ReadError::TooLong { bytes, bytes_max }))
+        } else {
+            self.runtime().input(EngineInput::Query(query, answer))
+        }
         pending
     }
 
@@ -545,8 +545,8 @@ self.runtime().input(EngineInput::Ask(question, answer))
     /// `find` runs on the apply thread and inspects the current state machine, so a late report
     /// about a previous state machine has no effect.
     #[cfg(feature = "internals")]
-    pub fn report_damage(&self, find: impl FnOnce(&M) -> Option<String> + Send + 'static) {
-        self.runtime().report_damage(find);
+    pub fn report_corruption(&self, find: impl FnOnce(&M) -> Option<String> + Send + 'static) {
+        self.runtime().report_corruption(find);
     }
 
     /// Returns whether requests are currently rejected because of a repair. Each change increments

@@ -39,7 +39,7 @@ impl SkipNote {
 /// The notes in one data directory. Each change is durable by the time its method returns.
 pub struct SkipNotes {
     data_dir: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl SkipNotes {
@@ -47,13 +47,13 @@ impl SkipNotes {
     pub fn new(data_dir: &Path) -> Self {
         Self {
             data_dir: data_dir.into(),
-            folder: data_dir.join("skips"),
+            dir: data_dir.join("skips"),
         }
     }
 
     /// Returns all notes, in log order.
     pub fn all(&self) -> io::Result<BTreeMap<EntryId, SkipNote>> {
-        let files = match fs::read_dir(&self.folder) {
+        let files = match fs::read_dir(&self.dir) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
             files => files?,
         };
@@ -71,11 +71,11 @@ impl SkipNotes {
 
     /// Records that the state machine has failed at an entry.
     pub fn add_failed(&self, entry: EntryId) -> io::Result<()> {
-        fs::create_dir_all(&self.folder)?;
+        fs::create_dir_all(&self.dir)?;
         let path = self.path(entry, SkipNote::Failed);
         let mut file = File::options();
         file.append(true).create(true).mode(0o600).open(path)?;
-        flush(&self.folder).and_then(|()| flush(&self.data_dir))
+        flush(&self.dir).and_then(|()| flush(&self.data_dir))
     }
 
     /// Changes a note from `old` to `new`. Returns whether the note existed.
@@ -91,7 +91,7 @@ impl SkipNotes {
     fn finish(&self, change: io::Result<()>) -> io::Result<bool> {
         match change {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-            change => change.and_then(|()| flush(&self.folder)).map(|()| true),
+            change => change.and_then(|()| flush(&self.dir)).map(|()| true),
         }
     }
 
@@ -99,13 +99,15 @@ impl SkipNotes {
     /// them.
     fn path(&self, entry: EntryId, note: SkipNote) -> PathBuf {
         let name = format!("{entry}.{}", note.extension());
-        self.folder.join(name.replace(':', "-"))
+        self.dir.join(name.replace(':', "-"))
     }
 }
 
 fn parse(name: &str) -> Option<(EntryId, SkipNote)> {
     let (entry, extension) = name.split_once('.')?;
-    let note = SkipNote::ALL.iter().find(|note| note.extension() == extension)?;
+    let note = SkipNote::ALL
+        .iter()
+        .find(|note| note.extension() == extension)?;
     Some((entry.replace('-', ":").parse().ok()?, *note))
 }
 

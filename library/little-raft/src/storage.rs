@@ -2,6 +2,6 @@
 
 pub use little_raft_engine::memory_storage::MemoryStorage;
 pub use little_raft_engine::storage::{
-    Arriving, SnapshotMeta, Entry, EntryKind, HardState, Identity, LogReader, Opened, Restored,
-    SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage, Write,
+    Entry, EntryKind, HardState, Identity, LogReader, Opened, PartialSnapshot, Restored,
+    SnapshotFiles, SnapshotMeta, SnapshotSink, SnapshotStream, Space, Storage, Write,
 };

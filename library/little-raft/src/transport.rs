@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{Member, Message, ReplicaId};
-use little_raft_engine::error::Refused;
+use little_raft_engine::error::Rejected;
 use little_raft_engine::event::Event;
 
 /// The transport between replicas. TCP is built in, and other transports can implement this trait.
@@ -115,9 +115,9 @@ impl Inbox {
 
     /// Reports that the peer `by` has rejected this replica. While the replica has no leader, its
     /// status and errors include the reason.
-    pub fn refused(&self, by: ReplicaId, reason: impl Into<Arc<str>>) {
+    pub fn rejected(&self, by: ReplicaId, reason: impl Into<Arc<str>>) {
         let reason = reason.into();
-        self.target.refused(Refused { by, reason });
+        self.target.rejected(Rejected { by, reason });
     }
 
     /// Reports that a replica was reached at this address. If the replica has moved, the membership
@@ -128,8 +128,8 @@ impl Inbox {
     }
 
     /// Passes an event to the observer.
-    pub(crate) fn tell(&self, event: &Event) {
-        self.target.tell(event);
+    pub(crate) fn emit(&self, event: &Event) {
+        self.target.emit(event);
     }
 
     pub(crate) fn new(target: Arc<dyn Deliver>) -> Self {
@@ -146,12 +146,15 @@ impl fmt::Debug for Inbox {
 /// The transport-facing interface of a replica.
 #[cfg_attr(
     not(feature = "net"),
-    expect(dead_code, reason = "only the TCP transport uses some of these methods")
+    expect(
+        dead_code,
+        reason = "only the TCP transport uses some of these methods"
+    )
 )]
 pub(crate) trait Deliver: Send + Sync {
     fn message(&self, message: Box<Message>);
     fn unreachable(&self, peer: ReplicaId);
-    fn refused(&self, refused: Refused);
+    fn rejected(&self, rejected: Rejected);
     fn found(&self, id: ReplicaId, address: &str) {
         let _ = (id, address);
     }
@@ -160,5 +163,5 @@ pub(crate) trait Deliver: Send + Sync {
         let _ = request;
         None
     }
-    fn tell(&self, event: &Event);
+    fn emit(&self, event: &Event);
 }

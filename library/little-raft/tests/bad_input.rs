@@ -10,7 +10,7 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use common::{TIMEOUT, Watchdog, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Dir, Journal, TIMEOUT, Watchdog, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, Witness};
 use little_raft::config::Tls;
 use little_raft::request::{Once, ProposeOptions};
@@ -43,16 +43,18 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         builder.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO)
     };
 
-    let group = [1, 2, 3].map(|id| {
+    let cluster = [1, 2, 3].map(|id| {
         let initial_member = builder(id, &dir).members(initial_members.clone());
-        initial_member.start(Journal::default).expect("replica should start")
+        initial_member
+            .start(Journal::default)
+            .expect("replica should start")
     });
     until("all members are bound to their directories", || {
-        let members = group[0].status().members;
+        let members = cluster[0].status().members;
         let mut bound = members.iter().map(|member| member.directory_id.is_some());
         bound.all(|is_bound| is_bound).then_some(())
     });
-    let version = group[0].status().members_version;
+    let version = cluster[0].status().members_version;
     let client = Client::<Witness>::new([first.as_str()]);
     let change = |change: MemberChange| {
         let changed = outcome(client.change_members(change));
@@ -145,7 +147,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             "use an unknown session",
             &|| {
                 let options = ProposeOptions::new().once(unknown_session);
-                let proposed = outcome(group[0].propose_with("x".into(), options));
+                let proposed = outcome(cluster[0].propose_with("x".into(), options));
                 proposed.expect_err("the attempt should fail").to_string()
             },
             "register a new session",
@@ -153,20 +155,30 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         ("connect without a certificate", &without_certificate, "TLS"),
     ];
     for (what, attempt, text) in rows {
-        let said = attempt();
-        assert!(said.contains(text), "{what}: unexpected error: {said}");
-        assert_eq!(group[0].status().members_version, version, "{what}: the membership changed");
+        let message = attempt();
+        assert!(
+            message.contains(text),
+            "{what}: unexpected error: {message}"
+        );
+        assert_eq!(
+            cluster[0].status().members_version,
+            version,
+            "{what}: the membership changed"
+        );
     }
     assert!(!other.0.join("2").exists() && !other.0.join("4").exists());
-    let commands = outcome(group[0].read(|journal| journal.commands.len()));
+    let commands = outcome(cluster[0].read(|journal| journal.commands.len()));
     assert_eq!(commands, Ok(0));
-    stop(group);
+    stop(cluster);
 }
 
 /// Starts a server that speaks HTTP, and returns its address.
 fn web_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
-    let address = listener.local_addr().expect("listener should be bound").to_string();
+    let address = listener
+        .local_addr()
+        .expect("listener should be bound")
+        .to_string();
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
@@ -183,9 +195,13 @@ fn greet_as_version(version: u16, address: &str) -> String {
     greeting.extend(4_u16.to_le_bytes());
     greeting.extend([0; 4]);
     stream.write_all(&greeting).expect("write should succeed");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("timeout should be valid");
+    stream
+        .set_read_timeout(Some(TIMEOUT))
+        .expect("timeout should be valid");
     let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).expect("replica should respond");
+    stream
+        .read_to_end(&mut answer)
+        .expect("replica should respond");
     String::from_utf8_lossy(&answer).into_owned()
 }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use common::{TIMEOUT, Watchdog, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Dir, Journal, TIMEOUT, Watchdog, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, ReplicaId};
 use little_raft::error::ClientError;
 use little_raft::{Builder, Client, Replica};
@@ -25,18 +25,20 @@ struct TestCluster {
 impl TestCluster {
     fn new(name: &str, count: u64) -> Self {
         let (dir, members) = (Dir::new(name), members(count));
-        let mut group = Self {
+        let mut cluster = Self {
             dir,
             members,
             replicas: Vec::new(),
             _watchdog: Watchdog::new(),
         };
         for id in 1..=count {
-            let replica = group.builder(id).members(group.members.clone());
-            let replica = replica.start(Journal::default).expect("replica should start");
-            group.replicas.push(Some(replica));
+            let replica = cluster.builder(id).members(cluster.members.clone());
+            let replica = replica
+                .start(Journal::default)
+                .expect("replica should start");
+            cluster.replicas.push(Some(replica));
         }
-        group
+        cluster
     }
 
     fn builder(&self, id: u64) -> Builder<Journal> {
@@ -65,7 +67,9 @@ impl TestCluster {
 
     fn restart(&mut self, id: u64) {
         let replica = self.builder(id).members(self.members.clone());
-        let replica = replica.start(Journal::default).expect("replica should restart");
+        let replica = replica
+            .start(Journal::default)
+            .expect("replica should restart");
         self.replicas[id as usize - 1] = Some(replica);
     }
 }
@@ -73,8 +77,8 @@ impl TestCluster {
 /// The client starts with only one address, and that replica can fail too.
 #[test]
 fn client_commands_apply_once_across_failovers() {
-    let mut group = TestCluster::new("outside", 3);
-    let client = Client::<Journal>::new([group.address(1)]);
+    let mut cluster = TestCluster::new("outside", 3);
+    let client = Client::<Journal>::new([cluster.address(1)]);
     outcome(client.propose("first".into())).expect("proposal should succeed");
     thread::scope(|scope| {
         for thread in 0..4 {
@@ -87,13 +91,13 @@ fn client_commands_apply_once_across_failovers() {
             });
         }
         for _ in 0..4 {
-            let leader = group.leader();
-            group.stop(leader);
-            group.leader();
-            group.restart(leader);
+            let leader = cluster.leader();
+            cluster.stop(leader);
+            cluster.leader();
+            cluster.restart(leader);
         }
     });
-    let read = group.running().next().expect("replica should be running");
+    let read = cluster.running().next().expect("replica should be running");
     let commands = outcome(read.read(|journal| journal.commands.clone()));
     let mut commands = commands.expect("read should succeed");
     assert_eq!(commands.len(), 401);
@@ -106,21 +110,21 @@ fn client_commands_apply_once_across_failovers() {
 /// applied the command.
 #[test]
 fn command_with_lost_outcome_is_not_applied_again() {
-    let mut group = TestCluster::new("outside-lost", 3);
-    group.stop(1);
+    let mut cluster = TestCluster::new("outside-lost", 3);
+    cluster.stop(1);
     let stuck = Arc::new(AtomicBool::new(true));
     let machine = Journal {
         stuck: stuck.clone(),
         ..Journal::default()
     };
-    let first = group.builder(1).members(group.members.clone());
+    let first = cluster.builder(1).members(cluster.members.clone());
     let first = first
         .start(common::prepared(machine))
         .expect("replica should restart");
-    let client = Client::<Journal>::new([group.address(1)]);
+    let client = Client::<Journal>::new([cluster.address(1)]);
     let done = outcome(client.propose("stuck".into()));
     assert_eq!(done.expect("another replica should report the outcome"), 1);
-    let commands = group.running().next().expect("replica should be running");
+    let commands = cluster.running().next().expect("replica should be running");
     let commands = outcome(commands.read(|journal| journal.commands.clone()));
     assert_eq!(commands.expect("read should succeed"), ["stuck"]);
     stuck.store(false, Ordering::SeqCst);
@@ -129,47 +133,56 @@ fn command_with_lost_outcome_is_not_applied_again() {
 
 #[test]
 fn leader_answers_client_queries() {
-    let mut group = TestCluster::new("questions", 3);
+    let mut cluster = TestCluster::new("questions", 3);
     let (leader, term) = (
-        group.leader(),
-        group.running().next().map(|replica| replica.status().term),
+        cluster.leader(),
+        cluster
+            .running()
+            .next()
+            .map(|replica| replica.status().term),
     );
-    let client = Client::<Journal>::new([group.address(leader)]);
-    let answer = outcome(client.ask_leader("who leads")).expect("leader should respond");
-    let expected = format!("{leader} asks who leads in term {}", term.expect("replica should be running"));
+    let client = Client::<Journal>::new([cluster.address(leader)]);
+    let answer = outcome(client.query_leader("who leads")).expect("leader should respond");
+    let expected = format!(
+        "{leader} asks who leads in term {}",
+        term.expect("replica should be running")
+    );
     assert_eq!(answer, expected);
-    let too_long = outcome(client.ask_leader(vec![0; (16 << 10) + 1]));
+    let too_long = outcome(client.query_leader(vec![0; (16 << 10) + 1]));
     assert!(
-        matches!(too_long, Err(ClientError::Refused(_))),
+        matches!(too_long, Err(ClientError::Rejected(_))),
         "{too_long:?}"
     );
-    group.stop(leader);
-    outcome(client.ask_leader("who leads")).expect("new leader should respond");
+    cluster.stop(leader);
+    outcome(client.query_leader("who leads")).expect("new leader should respond");
 }
 
 #[test]
 fn client_changes_members_across_failover() {
-    let mut group = TestCluster::new("outside-members", 3);
+    let mut cluster = TestCluster::new("outside-members", 3);
     let new = members(4).pop().expect("member list should not be empty").1;
-    let lost = 1 + group.leader() % 3;
-    group.stop(lost);
-    let client = Client::<Journal>::new(group.members.iter().map(|(_, address)| address.as_str()));
+    let lost = 1 + cluster.leader() % 3;
+    cluster.stop(lost);
+    let client =
+        Client::<Journal>::new(cluster.members.iter().map(|(_, address)| address.as_str()));
 
-    let joins = group
+    let joins = cluster
         .builder(4)
-        .members((group.members.iter().cloned()).chain([(4, new.clone())]))
+        .members((cluster.members.iter().cloned()).chain([(4, new.clone())]))
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let joined = joins.start(Journal::default).expect("replica should start");
     let change = MemberChange::new().replace(lost, 4, &new).within(TIMEOUT);
     let changed = client.change_members(change);
-    let leader = group.leader();
-    group.stop(leader);
-    group.restart(leader);
+    let leader = cluster.leader();
+    cluster.stop(leader);
+    cluster.restart(leader);
     let members = outcome(changed).expect("replacement should succeed");
     assert!(members.is_voter(joined.id()) && members.member(ReplicaId(lost)).is_none());
     // Removing a non-member is an error, because it cannot be distinguished from a mistyped id.
     let again = outcome(client.change_members(MemberChange::new().remove(lost)));
-    let text = again.expect_err("removing a non-member should fail").to_string();
+    let text = again
+        .expect_err("removing a non-member should fail")
+        .to_string();
     assert!(
         text.contains(&format!("replica {lost} is not a member")),
         "{text}"
@@ -192,16 +205,18 @@ fn client_without_quorum_fails_as_unavailable() {
     let soon = Duration::from_millis(300);
     let nobody = Client::<Journal>::new(["127.0.0.1:1"]).timeout(soon);
     let nobody = outcome(nobody.propose("x".into()));
-    let text = nobody.expect_err("connection should be refused").to_string();
+    let text = nobody
+        .expect_err("connection should be refused")
+        .to_string();
     assert!(text.contains("127.0.0.1:1: "), "{text}");
 
-    let mut group = TestCluster::new("no-majority", 3);
-    let client = Client::<Journal>::new([group.address(1)]);
+    let mut cluster = TestCluster::new("no-majority", 3);
+    let client = Client::<Journal>::new([cluster.address(1)]);
     outcome(client.propose("x".into())).expect("proposal should succeed");
-    group.stop(2);
-    group.stop(3);
+    cluster.stop(2);
+    cluster.stop(3);
     until("the leader steps down", || {
-        group
+        cluster
             .running()
             .all(|replica| replica.status().leader.is_none())
             .then_some(())
@@ -209,7 +224,7 @@ fn client_without_quorum_fails_as_unavailable() {
     let client = client.timeout(soon);
     let lost = outcome(client.propose("y".into()));
     assert!(matches!(lost, Err(ClientError::Unavailable(_))), "{lost:?}");
-    let asked = outcome(client.ask_leader("who leads"));
+    let asked = outcome(client.query_leader("who leads"));
     assert!(
         matches!(asked, Err(ClientError::Unavailable(_))),
         "{asked:?}"
@@ -239,17 +254,18 @@ fn witness_redirects_clients() {
         .timing(timing());
     let _witness = third.start_witness().expect("replica should start");
     let client = Client::<Journal>::new([members[2].1.as_str()]);
-    let counted = outcome(client.propose("x".into())).expect("a full replica should serve the proposal");
+    let counted =
+        outcome(client.propose("x".into())).expect("a full replica should serve the proposal");
     assert_eq!(counted, 1);
 }
 
 /// The client's idle connection is closed, so a request on it would have an unknown outcome.
 #[test]
 fn request_to_a_stopped_replica_is_definitely_not_executed() {
-    let mut group = TestCluster::new("stopped-replica", 1);
-    let client = Client::<Journal>::new([group.address(1)]);
+    let mut cluster = TestCluster::new("stopped-replica", 1);
+    let client = Client::<Journal>::new([cluster.address(1)]);
     assert_eq!(outcome(client.propose("x".into())), Ok(1));
-    group.stop(1);
+    cluster.stop(1);
     let client = client.timeout(Duration::from_millis(100));
     let failed = outcome(client.propose("y".into()));
     assert!(

@@ -32,7 +32,10 @@ fn built_in_implementations_pass() {
     testing::cluster(["one", "two"], |id| hub.link(id)).expect("memory transport should conform");
     let ports = [1, 2].map(|id| {
         let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-        (ReplicaId(id), free.expect("a port should be free").to_string())
+        (
+            ReplicaId(id),
+            free.expect("a port should be free").to_string(),
+        )
     });
     let addresses = BTreeMap::from(ports);
     let tcp = |id: ReplicaId| {
@@ -40,12 +43,14 @@ fn built_in_implementations_pass() {
             cluster: 1,
             replica: id,
             directory_id: id.0,
-            boot: 1,
+            incarnation: 1,
             initial_members: Vec::new(),
         };
-        TcpCluster::bind(&addresses[&id], &identity, addresses.clone()).expect("a port should be free")
+        TcpCluster::bind(&addresses[&id], &identity, addresses.clone())
+            .expect("a port should be free")
     };
-    testing::cluster([1, 2].map(|id| addresses[&ReplicaId(id)].as_str()), tcp).expect("TCP transport should conform");
+    testing::cluster([1, 2].map(|id| addresses[&ReplicaId(id)].as_str()), tcp)
+        .expect("TCP transport should conform");
     let commands = (0..50).map(|number| format!("command {number}").into());
     testing::state_machine(Journal::default, commands).expect("test state machine should conform");
 }
@@ -65,7 +70,10 @@ impl std::fmt::Debug for Journal {
 /// Asserts that the check has detected this violation.
 fn assert_detected(checked: Result<(), Violation>, requirement: &str, found: &str) {
     let error = checked.expect_err("the check should fail").to_string();
-    assert!(error.contains(requirement) && error.contains(found), "{error}");
+    assert!(
+        error.contains(requirement) && error.contains(found),
+        "{error}"
+    );
 }
 
 /// A storage with an injected bug.
@@ -83,7 +91,7 @@ impl Storage for Wrong {
         let mut opened = Storage::open(&mut self.0, bootstrap)?;
         match self.1 {
             Mistake::ForgetsVotes => opened.restored.hard_state.vote = None,
-            Mistake::CountsNoStarts => opened.identity.boot = 1,
+            Mistake::CountsNoStarts => opened.identity.incarnation = 1,
             Mistake::AppendsBackwards => {}
         }
         Ok(opened)
@@ -109,7 +117,11 @@ impl Storage for Wrong {
 fn faulty_storage_is_detected() {
     for (mistake, requirement, found) in [
         (Mistake::ForgetsVotes, "survive a restart", "vote"),
-        (Mistake::CountsNoStarts, "increases durably", "was 1 and is now"),
+        (
+            Mistake::CountsNoStarts,
+            "increases durably",
+            "was 1 and is now",
+        ),
         (Mistake::AppendsBackwards, "applied in order", "from 1 to 5"),
     ] {
         let disk = MemoryStorage::new();

@@ -7,7 +7,7 @@ mod common;
 use std::fs;
 use std::path::Path;
 
-use common::{Watchdog, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
 use little_raft::status::State;
 use little_raft::{Builder, Replica};
 
@@ -22,10 +22,10 @@ fn copy(from: &Path, to: &Path) {
         let entry = entry.expect("directory should be readable");
         let (from, to) = (entry.path(), to.join(entry.file_name()));
         if from.is_dir() {
-copy(&from, &to)
-} else {
-drop(fs::copy(&from, &to).expect("temp dir should be writable"))
-}
+            copy(&from, &to)
+        } else {
+            drop(fs::copy(&from, &to).expect("temp dir should be writable"))
+        }
     }
 }
 
@@ -46,22 +46,24 @@ impl Three {
         let three = &members[..3];
         let start = |id: u64| {
             let started = builder(id, three, &dir.0.join(id.to_string()));
-            started.start(Journal::default).expect("replica should start")
+            started
+                .start(Journal::default)
+                .expect("replica should start")
         };
-        let mut group: Vec<_> = (1..=3).map(start).collect();
-        outcome(group[0].propose("a".into())).expect("proposal should succeed");
-        let leader = until("a leader", || group[0].status().leader);
-        let at = group.iter().position(|replica| replica.id() == leader);
-        let leader = group.remove(at.expect("leader should be a member"));
-        let id = group[0].id().0;
-        stop([group.remove(0)]);
+        let mut cluster: Vec<_> = (1..=3).map(start).collect();
+        outcome(cluster[0].propose("a".into())).expect("proposal should succeed");
+        let leader = until("a leader", || cluster[0].status().leader);
+        let at = cluster.iter().position(|replica| replica.id() == leader);
+        let leader = cluster.remove(at.expect("leader should be a member"));
+        let id = cluster[0].id().0;
+        stop([cluster.remove(0)]);
         copy(&dir.0.join(id.to_string()), &dir.0.join("copy"));
         let follower = start(id);
         outcome(follower.propose("b".into())).expect("proposal should succeed");
         Self {
             leader,
             follower,
-            other: group.remove(0),
+            other: cluster.remove(0),
             members,
             dir,
             _watchdog: bound,
@@ -85,7 +87,11 @@ fn p69_member_restored_from_copy_catches_up() {
     outcome(three.leader.propose("c".into())).expect("proposal should succeed");
     let commands = outcome(restored.read(|journal| journal.commands.clone()));
     assert_eq!(commands.expect("read should succeed"), ["a", "b", "c"]);
-    assert_eq!(three.leader.status().term, term, "the leader should not change");
+    assert_eq!(
+        three.leader.status().term,
+        term,
+        "the leader should not change"
+    );
 }
 
 #[test]

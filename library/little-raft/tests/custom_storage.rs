@@ -5,7 +5,7 @@ mod common;
 
 use std::sync::Arc;
 
-use common::{Watchdog, Journal, outcome, stop, timing};
+use common::{Journal, Watchdog, outcome, stop, timing};
 use little_raft::Replica;
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::{StartError, StorageError};
@@ -68,9 +68,15 @@ fn inconsistent_storage_is_rejected_with_field_name() {
     }
     stop([replica]);
     let cases: [(&str, fn(&mut Opened)); 11] = [
-        ("identity.replica", |opened| opened.identity.replica = 2.into()),
-        ("identity.directory_id", |opened| opened.identity.directory_id = 0),
-        ("identity.boot", |opened| opened.identity.boot = 0),
+        ("identity.replica", |opened| {
+            opened.identity.replica = 2.into()
+        }),
+        ("identity.directory_id", |opened| {
+            opened.identity.directory_id = 0
+        }),
+        ("identity.incarnation", |opened| {
+            opened.identity.incarnation = 0
+        }),
         ("restored.base.membership", |opened| {
             opened.restored.base.position = Position::new(2, 1);
         }),

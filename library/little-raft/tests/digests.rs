@@ -131,39 +131,40 @@ impl TestCluster {
 }
 
 fn assert_flipped_bit_stops_replica(is_the_leaders: bool) {
-    let group = TestCluster::new(3);
-    let leader = group.leader();
-    let term = group.replicas[leader].status().term;
-    let answer = group.replicas[leader].propose(Bytes::from_static(b"three"));
+    let cluster = TestCluster::new(3);
+    let leader = cluster.leader();
+    let term = cluster.replicas[leader].status().term;
+    let answer = cluster.replicas[leader].propose(Bytes::from_static(b"three"));
     assert_eq!(outcome(answer), Ok(5));
-    (0..3).for_each(|at| _ = group.compare(at));
+    (0..3).for_each(|at| _ = cluster.compare(at));
     let damaged = if is_the_leaders {
         leader
     } else {
         (leader + 1) % 3
     };
-    group.flip_a_bit(damaged);
-    group.write_nothing((damaged + 1) % 3);
-    let reason = until("the divergence is detected", || group.replicas[damaged].status().stopped);
+    cluster.flip_a_bit(damaged);
+    cluster.write_nothing((damaged + 1) % 3);
+    let reason = until("the divergence is detected", || {
+        cluster.replicas[damaged].status().stopped
+    });
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
-    assert!(
-        reason
-            .to_string()
-            .contains("diverged from the majority")
-    );
+    assert!(reason.to_string().contains("diverged from the majority"));
     // A leader transfers leadership before it stops, unless an election has intervened.
-    if is_the_leaders && group.replicas[damaged].status().term == term {
-        let has_handed_over = || group.transfers.load(Ordering::SeqCst) > 0;
+    if is_the_leaders && cluster.replicas[damaged].status().term == term {
+        let has_handed_over = || cluster.transfers.load(Ordering::SeqCst) > 0;
         until("a successor", || has_handed_over().then_some(()));
     }
     // The other replicas are intact and continue.
     let other = (damaged + 1) % 3;
     until("an intact replica is the leader", || {
-        let leader = group.replicas[other].status().leader?;
-        (leader != group.replicas[damaged].status().id).then_some(())
+        let leader = cluster.replicas[other].status().leader?;
+        (leader != cluster.replicas[damaged].status().id).then_some(())
     });
-    assert_eq!(outcome(group.replicas[other].propose("more".into())), Ok(9));
-    group.compare(other);
+    assert_eq!(
+        outcome(cluster.replicas[other].propose("more".into())),
+        Ok(9)
+    );
+    cluster.compare(other);
 }
 
 #[test]
@@ -179,14 +180,16 @@ fn p58_flipped_bit_stops_leader() {
 /// Members may have been restored from different backups while there was no leader.
 #[test]
 fn p58_new_leader_compares_digests_immediately() {
-    let group = TestCluster::with(3, Duration::from_secs(3600), |storage| storage);
-    let leader = group.leader();
-    outcome(group.replicas[leader].propose("three".into())).expect("a majority should be up");
+    let cluster = TestCluster::with(3, Duration::from_secs(3600), |storage| storage);
+    let leader = cluster.leader();
+    outcome(cluster.replicas[leader].propose("three".into())).expect("a majority should be up");
     let (damaged, next) = ((leader + 1) % 3, (leader + 2) % 3);
-    group.flip_a_bit(damaged);
-    let next = Some(group.replicas[next].status().id);
-    outcome(group.replicas[leader].transfer_leadership(next)).expect("transfer should succeed");
-    let reason = until("the divergence is detected", || group.replicas[damaged].status().stopped);
+    cluster.flip_a_bit(damaged);
+    let next = Some(cluster.replicas[next].status().id);
+    outcome(cluster.replicas[leader].transfer_leadership(next)).expect("transfer should succeed");
+    let reason = until("the divergence is detected", || {
+        cluster.replicas[damaged].status().stopped
+    });
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
 }
 
@@ -194,14 +197,14 @@ fn p58_new_leader_compares_digests_immediately() {
 /// neither reports a matching digest.
 #[test]
 fn p58_two_diverged_replicas_report_no_match() {
-    let group = TestCluster::new(2);
-    let leader = group.leader();
-    (0..2).for_each(|at| _ = group.compare(at));
-    group.flip_a_bit(leader);
-    let replica = &group.replicas[leader];
+    let cluster = TestCluster::new(2);
+    let leader = cluster.leader();
+    (0..2).for_each(|at| _ = cluster.compare(at));
+    cluster.flip_a_bit(leader);
+    let replica = &cluster.replicas[leader];
     let compare_some = || {
         let last = replica.status().last;
-        group.write_nothing(leader);
+        cluster.write_nothing(leader);
         // Wait for that command and for two comparisons between two replicas.
         until("the digests are compared", || {
             (replica.status().applied >= last + 7).then_some(())
@@ -243,14 +246,14 @@ impl Storage for Counted {
 #[test]
 fn idle_cluster_writes_nothing() {
     let writes = Arc::new(AtomicU64::new(0));
-    let group = TestCluster::with(3, INTERVAL, |storage| Counted {
+    let cluster = TestCluster::with(3, INTERVAL, |storage| Counted {
         storage,
         writes: writes.clone(),
     });
-    let leader = group.leader();
-    outcome(group.replicas[leader].propose("three".into())).expect("a majority should be up");
+    let leader = cluster.leader();
+    outcome(cluster.replicas[leader].propose("three".into())).expect("a majority should be up");
     let entries_and_writes = || {
-        let entries = group.replicas.iter().map(|replica| replica.status().last);
+        let entries = cluster.replicas.iter().map(|replica| replica.status().last);
         (entries.max(), writes.load(Ordering::SeqCst))
     };
     let (mut before, mut since) = (entries_and_writes(), Instant::now());
@@ -261,7 +264,7 @@ fn idle_cluster_writes_nothing() {
         }
         (since.elapsed() > 20 * INTERVAL).then_some(())
     });
-    for replica in &group.replicas {
+    for replica in &cluster.replicas {
         assert!(
             replica.status().last_matching_digest > 0,
             "the final state should have been compared"

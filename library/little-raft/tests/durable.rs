@@ -6,12 +6,12 @@ mod common;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use common::{Watchdog, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, StartError, UnknownCause};
 use little_raft::status::State;
 use little_raft::{Builder, Replica};
-use little_raft_tools::recover::inspect_group;
+use little_raft_tools::recover::inspect_cluster;
 
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
     Replica::<Journal>::builder(id)
@@ -37,18 +37,18 @@ fn three_replicas_agree_and_survive_restart() {
     let members = members(3);
     let expected: Vec<String> = (0..50).map(|i| format!("command {i}")).collect();
     {
-        let group: Vec<_> = (1..=3).map(|id| start(id, &members, &dir.0)).collect();
+        let cluster: Vec<_> = (1..=3).map(|id| start(id, &members, &dir.0)).collect();
         for (i, command) in expected.iter().enumerate() {
-            let applied = outcome(group[i % 3].propose(command.clone().into()));
+            let applied = outcome(cluster[i % 3].propose(command.clone().into()));
             assert_eq!(applied, Ok(i + 1));
         }
-        for replica in &group {
+        for replica in &cluster {
             assert_eq!(commands(replica), expected);
         }
-        stop(group);
+        stop(cluster);
     }
-    let group: Vec<_> = (1..=3).map(|id| start(id, &members, &dir.0)).collect();
-    for replica in &group {
+    let cluster: Vec<_> = (1..=3).map(|id| start(id, &members, &dir.0)).collect();
+    for replica in &cluster {
         assert_eq!(commands(replica), expected);
     }
 }
@@ -137,7 +137,7 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
         .collect();
     for _ in 0..2 {
         let error = start().expect_err("start should fail without an intact snapshot");
-        assert!(matches!(error, StartError::Damaged(_)), "{error}");
+        assert!(matches!(error, StartError::Corrupt(_)), "{error}");
         let text = error.to_string();
         assert!(text.contains("a snapshot is missing or corrupt"), "{text}");
         let named = all
@@ -162,7 +162,9 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
     all.iter()
         .for_each(|path| std::fs::remove_file(path).expect("file should be removable"));
     flip_a_byte(&newest);
-    let text = start().expect_err("start should fail without an intact snapshot").to_string();
+    let text = start()
+        .expect_err("start should fail without an intact snapshot")
+        .to_string();
     assert!(text.contains(newest.to_str().expect("ASCII")), "{text}");
 }
 
@@ -172,8 +174,9 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
 fn foreign_snapshot_is_rejected_without_data_loss() {
     let _watchdog = Watchdog::new();
     let dirs = [Dir::new("group-a"), Dir::new("group-b")];
-    let start = |group: &Dir, members: &[(u64, String)]| {
-        let builder = builder(1, members, &group.0).options(|options| options.snapshot_entries = 20);
+    let start = |cluster: &Dir, members: &[(u64, String)]| {
+        let builder =
+            builder(1, members, &cluster.0).options(|options| options.snapshot_entries = 20);
         builder.start(Journal::default)
     };
     let (ours, theirs) = (members(1), members(1));
@@ -189,13 +192,17 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
     }
     stop([replica]);
 
-    let foreign = snapshots(&dirs[1].0).pop().expect("a snapshot should exist");
+    let foreign = snapshots(&dirs[1].0)
+        .pop()
+        .expect("a snapshot should exist");
     let name = foreign.file_name().expect("path should have a file name");
     let misplaced = dirs[0].0.join("1/snapshots").join(name);
     std::fs::copy(&foreign, &misplaced).expect("copy should succeed");
-    let refused = start(&dirs[0], &ours).map(drop).expect_err("start should fail");
-    let looked_at = inspect_group(dirs[0].0.join("1")).expect_err("inspection should fail");
-    for said in [refused.to_string(), looked_at.to_string()] {
+    let rejected = start(&dirs[0], &ours)
+        .map(drop)
+        .expect_err("start should fail");
+    let looked_at = inspect_cluster(dirs[0].0.join("1")).expect_err("inspection should fail");
+    for said in [rejected.to_string(), looked_at.to_string()] {
         let file = misplaced.to_str().expect("ASCII");
         assert!(said.contains(&format!("{file} belongs to data directory ")));
         assert!(said.contains("move it out of this directory"), "{said}");
@@ -245,7 +252,10 @@ fn invalid_settings_are_rejected_before_creating_directory() {
     let dir = Dir::new("settings");
     let place = dir.0.join("1");
     let of = |members: &[(u64, &str)]| {
-        let members: Vec<(u64, String)> = members.iter().map(|member| (member.0, member.1.into())).collect();
+        let members: Vec<(u64, String)> = members
+            .iter()
+            .map(|member| (member.0, member.1.into()))
+            .collect();
         Replica::builder(1).members(members).data_dir(&place)
     };
     let two = [(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")];
@@ -255,7 +265,10 @@ fn invalid_settings_are_rejected_before_creating_directory() {
     };
     for (builder, text) in [
         (of(&two[1..]), "replica 1 is not among the members"),
-        (of(&[two[0], two[0]]), "member id 1 is zero or appears twice"),
+        (
+            of(&[two[0], two[0]]),
+            "member id 1 is zero or appears twice",
+        ),
         (of(&[two[0], (0, "127.0.0.1:7002")]), "member 0"),
         (
             of(&[two[0], (2, "http://two")]),
@@ -318,21 +331,30 @@ fn cluster_survives_leader_failure() {
     let _watchdog = Watchdog::new();
     let dir = Dir::new("failover");
     let members = members(3);
-    let mut group: Vec<_> = (1..=3)
+    let mut cluster: Vec<_> = (1..=3)
         .map(|id| Some(start(id, &members, &dir.0)))
         .collect();
     assert_eq!(
-        outcome(group[0].as_ref().expect("replica should be running").propose("a".into())),
+        outcome(
+            cluster[0]
+                .as_ref()
+                .expect("replica should be running")
+                .propose("a".into())
+        ),
         Ok(1)
     );
     let leader = until("a leader", || {
-        group.iter().position(|replica| {
+        cluster.iter().position(|replica| {
             let replica = replica.as_ref().expect("replica should be running");
             replica.status().state == State::Leader
         })
     });
-    stop(group[leader].take());
-    let other = group.iter().flatten().next().expect("replica should be running");
+    stop(cluster[leader].take());
+    let other = cluster
+        .iter()
+        .flatten()
+        .next()
+        .expect("replica should be running");
     // A proposal that is forwarded to a failed leader has an unknown outcome, so wait for the next
     // leader.
     until("another leader", || {
@@ -340,7 +362,7 @@ fn cluster_survives_leader_failure() {
         (leads.0 != leader as u64 + 1).then_some(())
     });
     assert_eq!(outcome(other.propose("b".into())), Ok(2));
-    group[leader] = Some(start(leader as u64 + 1, &members, &dir.0));
-    let back = group[leader].as_ref().expect("replica should be running");
+    cluster[leader] = Some(start(leader as u64 + 1, &members, &dir.0));
+    let back = cluster[leader].as_ref().expect("replica should be running");
     assert_eq!(commands(back), ["a", "b"]);
 }

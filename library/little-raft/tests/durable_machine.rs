@@ -10,16 +10,16 @@ use std::process::Command;
 use std::sync::Arc;
 
 use common::durable::{Counter, Disk};
-use common::{Watchdog, Dir, outcome, stop, timing, until};
+use common::{Dir, Watchdog, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{Codec, MemoryCluster, ReplicaId};
 use little_raft::error::{StartError, StorageError};
 use little_raft::internals::WalStorage;
 use little_raft::raw::{Position, Stager};
 use little_raft::status::State;
-use little_raft::storage::{SnapshotMeta, Identity, MemoryStorage, Storage};
+use little_raft::storage::{Identity, MemoryStorage, SnapshotMeta, Storage};
 use little_raft_core::{Config, Member, Membership, Now};
-use little_raft_engine::{ApplyWork, FullSnapshot, Opening, Sessions};
+use little_raft_engine::{ApplyWork, FullSnapshot, Sessions, StartingReplica};
 
 #[test]
 fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
@@ -60,9 +60,19 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
     let seen = outcome(third.read(|counter| (counter.count, counter.applied_here)));
     let (count, applied) = seen.expect("read should succeed");
     assert_eq!(count, total);
-    assert!(applied < total, "the replica should have caught up from a snapshot");
-    let recipients = |counter: &Counter| counter.recipients.lock().expect("lock should not be poisoned").clone();
-    let recipients = [&first, &second].map(|replica| outcome(replica.read(recipients)).expect("read should succeed"));
+    assert!(
+        applied < total,
+        "the replica should have caught up from a snapshot"
+    );
+    let recipients = |counter: &Counter| {
+        counter
+            .recipients
+            .lock()
+            .expect("lock should not be poisoned")
+            .clone()
+    };
+    let recipients = [&first, &second]
+        .map(|replica| outcome(replica.read(recipients)).expect("read should succeed"));
     assert!(recipients.concat().contains(&third.id()));
     // The received snapshot is deleted once the state machine reports its durable position.
     for _ in 0..100 {
@@ -88,7 +98,7 @@ fn snapshots_in(storage: &MemoryStorage, cluster: u64) -> usize {
         replica: ReplicaId(3),
         directory_id: 1,
         initial_members: Vec::new(),
-        boot: 0,
+        incarnation: 0,
     };
     let opened = Storage::open(&mut storage.clone(), &bootstrap);
     opened.expect("storage should open").snapshots.len()
@@ -127,10 +137,13 @@ fn durable_state_machine_restarts_after_compaction() {
         replica: ReplicaId(1),
         directory_id: 1,
         initial_members: Vec::new(),
-        boot: 0,
+        incarnation: 0,
     };
     let log = Storage::open(&mut WalStorage::new(&dir.0), &bootstrap).expect("storage should open");
-    assert!(log.restored.base.position.index > 1, "the log was not compacted");
+    assert!(
+        log.restored.base.position.index > 1,
+        "the log was not compacted"
+    );
     assert!(log.snapshots.is_empty());
 }
 
@@ -183,9 +196,11 @@ fn state_ahead_of_its_own_log_is_corruption() {
     assert!(copied.expect("copies").success());
     add_one(2);
 
-    let error = start(&old_log).map(drop).expect_err("the log should be too short");
+    let error = start(&old_log)
+        .map(drop)
+        .expect_err("the log should be too short");
     assert!(
-        matches!(error, StartError::Storage(StorageError::Damaged(_))),
+        matches!(error, StartError::Storage(StorageError::Corrupt(_))),
         "{error}"
     );
     // A repair replaces the log with an empty one, and keeps the state.
@@ -213,13 +228,13 @@ fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption()
         replica: member.id,
         directory_id: 1,
         initial_members: vec![member.clone()],
-        boot: 0,
+        incarnation: 0,
     };
     let start = || {
         let mut machine = Counter::open(&disk);
         machine.stager = Some(Arc::new(UnusedStager));
         let (storage, now) = (Box::new(storage.clone()), Now::default());
-        let opening = Opening::open(storage, &bootstrap, &mut machine, now)?;
+        let opening = StartingReplica::open(storage, &bootstrap, &mut machine, now)?;
         let config = Config::new(opening.identity());
         opening.begin(machine, config, Default::default(), Default::default(), now)
     };

@@ -41,7 +41,8 @@ fn round_trips<T: Value>(value: &T, blank: T) -> [io::Result<T>; 3] {
         Cell::<T>::COMMAND_ENCODING,
         Cell::<T>::RESPONSE_ENCODING.unwrap(),
     ];
-    let [command, response] = encodings.map(|encoding| (encoding.decode)(&(encoding.encode)(value)?));
+    let [command, response] =
+        encodings.map(|encoding| (encoding.decode)(&(encoding.encode)(value)?));
     let state = || {
         let (mut bytes, mut restored) = (Vec::new(), Cell(blank));
         Cell(value.clone()).snapshot()?.write_to(&mut bytes)?;
@@ -174,7 +175,10 @@ enum Supported {
 fn common_types_and_attributes_round_trip() {
     for_all(|value: Supported| {
         for result in round_trips(&value, Supported::Wide(0, 0)) {
-            assert_eq!(result.map_err(|error| error.to_string()).as_ref(), Ok(&value));
+            assert_eq!(
+                result.map_err(|error| error.to_string()).as_ref(),
+                Ok(&value)
+            );
         }
     });
 }
@@ -257,7 +261,9 @@ fn assert_depth_limits<T: Value>(nested: fn(usize) -> T) {
 #[test]
 fn values_up_to_the_depth_limits_fit_on_the_stack() {
     with_default_stack(|| {
-        assert_depth_limits(|depth| (0..depth).fold(Chain::End, |inner, _| Chain::Link(inner.into())));
+        assert_depth_limits(|depth| {
+            (0..depth).fold(Chain::End, |inner, _| Chain::Link(inner.into()))
+        });
         assert_depth_limits(|depth| {
             let link = |next, _| Some(Box::new(TaggedChain::Link { next }));
             (0..depth).fold(None, link)

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use common::{Watchdog, Dir, TestCluster, Journal, members, outcome, stop, timing, until};
+use common::{Dir, Journal, TestCluster, Watchdog, members, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::error::{StopReason, StorageError};
@@ -25,7 +25,12 @@ struct EventLog(Arc<Mutex<Vec<(u64, Event)>>>);
 impl EventLog {
     fn listener(&self, id: u64) -> impl Fn(&Event) + Send + Sync + 'static {
         let events = self.0.clone();
-        move |event| events.lock().expect("lock should not be poisoned").push((id, event.clone()))
+        move |event| {
+            events
+                .lock()
+                .expect("lock should not be poisoned")
+                .push((id, event.clone()))
+        }
     }
 
     /// Waits until the replica has reported a matching event.
@@ -45,29 +50,31 @@ impl EventLog {
 }
 
 fn three(events: &EventLog) -> TestCluster {
-    let mut group = TestCluster::new(3);
+    let mut cluster = TestCluster::new(3);
     for id in 1..=3 {
-        group.kill(id);
+        cluster.kill(id);
     }
     for id in 1..=3 {
         let listener = events.listener(id);
         let machine = Journal::default();
-        let replica = group
+        let replica = cluster
             .builder(id)
             .observer(listener)
             .start(common::prepared(machine));
-        group.replicas[id as usize - 1] = Some(replica.expect("replica should start"));
+        cluster.replicas[id as usize - 1] = Some(replica.expect("replica should start"));
     }
-    group
+    cluster
 }
 
 #[test]
 fn election_events_report_their_causes() {
     let events = EventLog::default();
-    let group = three(&events);
+    let cluster = three(&events);
     let (first, next) = until("a transfer", || {
-        let leader = group.leader();
-        let next = outcome(group.at(leader).transfer_leadership(None)).ok()?.0;
+        let leader = cluster.leader();
+        let next = outcome(cluster.at(leader).transfer_leadership(None))
+            .ok()?
+            .0;
         // On a busy host, the leader may have timed out before its successor was elected.
         let is_told = events.has(|by, event| {
             by == leader && matches!(event, Event::Raft(RaftEvent::SteppedDown(StepDown::Transferred(to))) if to.0 == next)
@@ -79,8 +86,8 @@ fn election_events_report_their_causes() {
     });
 
     // On a busy host, another replica may be the leader by now.
-    let next = group.leader();
-    group.hub.isolate(next);
+    let next = cluster.leader();
+    cluster.hub.isolate(next);
     events.await_from(next, "the loss of quorum", |event| {
         matches!(
             event,
@@ -96,12 +103,13 @@ fn election_events_report_their_causes() {
 
     // The old leader can now send but not receive, so it requests votes from replicas that have a
     // leader.
-    group.hub.heal();
+    cluster.hub.heal();
     for other in (1..=3).filter(|id| *id != next) {
-        group.hub.cut(other, next);
+        cluster.hub.cut(other, next);
     }
     events.await_any("a rejected vote", |by, event| {
-        let Event::Raft(RaftEvent::VoteRejected(to, VoteRejection::HasLeader(Some(leader)))) = event
+        let Event::Raft(RaftEvent::VoteRejected(to, VoteRejection::HasLeader(Some(leader)))) =
+            event
         else {
             return false;
         };
@@ -112,14 +120,16 @@ fn election_events_report_their_causes() {
 #[test]
 fn writes_report_latency_of_each_stage() {
     let (_watchdog, dir, events) = (Watchdog::new(), Dir::new("events"), EventLog::default());
-    let group = members(3);
-    let replicas = group.iter().map(|(id, _)| {
+    let cluster = members(3);
+    let replicas = cluster.iter().map(|(id, _)| {
         let builder = Replica::<Journal>::builder(*id)
-            .members(group.clone())
+            .members(cluster.clone())
             .timing(timing())
             .data_dir(dir.0.join(id.to_string()));
         let builder = builder.observer(events.listener(*id));
-        builder.start(Journal::default).expect("replica should start")
+        builder
+            .start(Journal::default)
+            .expect("replica should start")
     });
     let replicas: Vec<_> = replicas.collect();
     outcome(replicas[0].propose("a".into())).expect("proposal should succeed");
@@ -159,18 +169,20 @@ fn writes_report_latency_of_each_stage() {
 #[test]
 fn panicking_observer_stops_replica() {
     let (_watchdog, dir) = (Watchdog::new(), Dir::new("panics"));
-    let group = members(3);
-    let replicas = group.iter().map(|(id, _)| {
+    let cluster = members(3);
+    let replicas = cluster.iter().map(|(id, _)| {
         let is_first = *id == 1;
         let builder = Replica::<Journal>::builder(*id)
-            .members(group.clone())
+            .members(cluster.clone())
             .timing(timing())
             .data_dir(dir.0.join(id.to_string()));
         let builder = builder.observer(move |event| {
             let is_received = matches!(event, Event::Received(..));
             assert!(!is_first || !is_received, "no observer");
         });
-        builder.start(Journal::default).expect("replica should start")
+        builder
+            .start(Journal::default)
+            .expect("replica should start")
     });
     let replicas: Vec<_> = replicas.collect();
     let reason = until("the replica stops", || replicas[0].status().stopped);
@@ -219,7 +231,7 @@ fn join_reports_membership_and_snapshot_events() {
     events.await_from(
         1,
         "the membership change",
-        |event| matches!(event, Event::Members(group) if group.members.len() == 2),
+        |event| matches!(event, Event::Members(cluster) if cluster.members.len() == 2),
     );
     events.await_from(
         2,
@@ -243,10 +255,10 @@ impl Storage for FillableStorage {
     }
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
         if self.1.load(Ordering::SeqCst) {
-Err(StorageError::no_space("not a byte is left"))
-} else {
-self.0.append(writes)
-}
+            Err(StorageError::no_space("not a byte is left"))
+        } else {
+            self.0.append(writes)
+        }
     }
     fn reader(&self) -> Arc<dyn LogReader> {
         self.0.reader()
@@ -289,13 +301,15 @@ fn flight_recordings_merge_into_one_timeline() {
     let start = |id: u64| {
         let replica = Replica::builder(id).members(members.clone());
         let replica = replica.data_dir(data_dir(id)).timing(timing());
-        replica.start(Journal::default).expect("replica should start")
+        replica
+            .start(Journal::default)
+            .expect("replica should start")
     };
     let first_leader_after = |before: u64| {
         until("the timeline shows another leader", || {
-            let story = record::timeline(&[1, 2, 3].map(data_dir)).ok()?;
-            assert!(story.is_sorted_by_key(|timed| timed.time));
-            story.iter().find_map(|timed| match timed.event {
+            let timeline_text = record::timeline(&[1, 2, 3].map(data_dir)).ok()?;
+            assert!(timeline_text.is_sorted_by_key(|timed| timed.time));
+            timeline_text.iter().find_map(|timed| match timed.event {
                 Event::Raft(RaftEvent::Leadership {
                     term,
                     state: State::Leader,

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::str;
 use std::time::Duration;
 
-use common::{Watchdog, Dir, outcome, response};
+use common::{Dir, Watchdog, outcome, response};
 use little_raft::cluster::{Codec, MemoryCluster, Message, ReplicaId, Role};
 use little_raft::error::DecodeError;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
@@ -75,7 +75,14 @@ fn data_directory_fixture_is_readable() {
     let status = replica.status();
     let members = status.members.iter();
     let members: Vec<_> = members
-        .map(|member| (member.id, member.address.as_str(), member.role, member.priority))
+        .map(|member| {
+            (
+                member.id,
+                member.address.as_str(),
+                member.role,
+                member.priority,
+            )
+        })
         .collect();
     let expected = [
         (ReplicaId(1), "one:7001", Some(Role::Voter), 3),
@@ -153,18 +160,22 @@ fn values_of(message: &Message) -> String {
 /// followed by its bytes as hex digits or as counts of zeros.
 fn write_files(text: &str, dir: &Path) {
     for file in text.split("file ").skip(1) {
-        let (name, lines) = file.split_once('\n').expect("name should be on its own line");
+        let (name, lines) = file
+            .split_once('\n')
+            .expect("name should be on its own line");
         let mut bytes = Vec::new();
         for line in lines.lines() {
             match line.strip_prefix("zeros ") {
-                Some(count) => {
-                    bytes.resize(bytes.len() + count.parse::<usize>().expect("count should be a number"), 0)
-                }
+                Some(count) => bytes.resize(
+                    bytes.len() + count.parse::<usize>().expect("count should be a number"),
+                    0,
+                ),
                 None => bytes.extend(from_hex(line)),
             }
         }
         let path = dir.join(name);
-        fs::create_dir_all(path.parent().expect("path should have a parent")).expect("temp dir should be writable");
+        fs::create_dir_all(path.parent().expect("path should have a parent"))
+            .expect("temp dir should be writable");
         fs::write(path, bytes).expect("temp dir should be writable");
     }
 }
@@ -172,5 +183,7 @@ fn write_files(text: &str, dir: &Path) {
 fn from_hex(digits: &str) -> Vec<u8> {
     let pairs = digits.as_bytes().chunks(2);
     let bytes = pairs.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
-    bytes.collect::<Option<_>>().expect("fixture should be valid hex")
+    bytes
+        .collect::<Option<_>>()
+        .expect("fixture should be valid hex")
 }

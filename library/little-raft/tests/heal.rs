@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
-use common::{Watchdog, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, ReplicaId, Role};
 use little_raft::config::HealingOptions;
 use little_raft::error::{StartError, StopReason, StorageError};
@@ -19,7 +19,7 @@ use little_raft::raw::RawStateMachine;
 use little_raft::status::Event;
 use little_raft::storage::{Identity, Storage, Write};
 use little_raft::{Builder, Replica};
-use little_raft_tools::recover::inspect_group;
+use little_raft_tools::recover::inspect_cluster;
 
 /// The first command, whose text is used to locate it in the log.
 const FIRST: &str = "the first command";
@@ -42,7 +42,7 @@ impl TestCluster {
 
     /// Starts a cluster with two commands, and waits until all member files exist.
     fn with(name: &str, count: u64, adjust: fn(&mut HealingOptions)) -> Self {
-        let mut group = Self {
+        let mut cluster = Self {
             replicas: (0..count).map(|_| None).collect(),
             members: members(count),
             told: Arc::default(),
@@ -50,11 +50,11 @@ impl TestCluster {
             dir: Dir::new(name),
             _watchdog: Watchdog::new(),
         };
-        (1..=count).for_each(|id| group.start(id));
-        group.propose(1, FIRST);
-        group.propose(1, "the second");
-        (1..=count).for_each(|id| group.await_healthy(id));
-        group
+        (1..=count).for_each(|id| cluster.start(id));
+        cluster.propose(1, FIRST);
+        cluster.propose(1, "the second");
+        (1..=count).for_each(|id| cluster.await_healthy(id));
+        cluster
     }
 
     fn data(&self, id: u64) -> PathBuf {
@@ -71,7 +71,9 @@ impl TestCluster {
         let told = self.told.clone();
         let hear = move |event: &Event| {
             if matches!(event, Event::Healing(_) | Event::Warning(_)) {
-                told.lock().expect("lock should not be poisoned").push(event.to_string());
+                told.lock()
+                    .expect("lock should not be poisoned")
+                    .push(event.to_string());
             }
         };
         let builder = Replica::builder(id)
@@ -94,7 +96,9 @@ impl TestCluster {
     }
 
     fn at(&self, id: u64) -> &Replica<Journal> {
-        self.replicas[id as usize - 1].as_ref().expect("replica should be running")
+        self.replicas[id as usize - 1]
+            .as_ref()
+            .expect("replica should be running")
     }
 
     fn propose(&self, id: u64, command: &'static str) {
@@ -105,14 +109,18 @@ impl TestCluster {
 
     /// Flips a bit in the first command of a replica's log.
     fn damage(&self, id: u64) {
-        let files = fs::read_dir(self.data(id)).expect("directory should be readable").flatten();
-        let is_segment = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
+        let files = fs::read_dir(self.data(id))
+            .expect("directory should be readable")
+            .flatten();
+        let is_segment =
+            |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
         let first = files.map(|file| file.path()).filter(is_segment).min();
         flip_a_bit(&first.expect("a log segment should exist"));
     }
 
     fn snapshots(&self, id: u64) -> Vec<PathBuf> {
-        let files = fs::read_dir(self.data(id).join("snapshots")).expect("directory should be readable");
+        let files =
+            fs::read_dir(self.data(id).join("snapshots")).expect("directory should be readable");
         let mut files: Vec<_> = files.flatten().map(|file| file.path()).collect();
         files.sort();
         files
@@ -141,8 +149,8 @@ impl TestCluster {
             assert_eq!(first.as_deref(), Some(FIRST));
             let status = replica.status();
             let mut members = status.members.iter();
-            let all_vote =
-                members.all(|member| member.role == Some(Role::Voter) && member.directory_id.is_some());
+            let all_vote = members
+                .all(|member| member.role == Some(Role::Voter) && member.directory_id.is_some());
             let is_alone = status.members.len() == 1;
             let has_mark = is_alone || self.dir.0.join(format!("{id}.member")).exists();
             (all_vote && has_mark && status.repair.is_none_or(|repair| repair.ended.is_some()))
@@ -170,77 +178,91 @@ fn flip_a_bit(path: &Path) {
 }
 
 fn is_damage(started: Result<Replica<Journal>, StartError>) -> bool {
-    matches!(started, Err(StartError::Storage(StorageError::Damaged(_))))
+    matches!(started, Err(StartError::Storage(StorageError::Corrupt(_))))
 }
 
 #[test]
 fn corrupt_log_is_repaired_at_startup() {
-    let mut group = TestCluster::new("heal-log");
-    group.stop(3);
-    group.damage(3);
-    group.start(3);
-    group.await_healthy(3);
-    let repair = group.at(3).status().repair.expect("status should show the repair");
+    let mut cluster = TestCluster::new("heal-log");
+    cluster.stop(3);
+    cluster.damage(3);
+    cluster.start(3);
+    cluster.await_healthy(3);
+    let repair = cluster
+        .at(3)
+        .status()
+        .repair
+        .expect("status should show the repair");
     assert!(repair.cause.contains("is corrupt at byte"), "{repair:?}");
-    assert!(!repair.old_data.expect("old data should have been moved aside").exists());
-    assert!(group.has_reported("repair started") && group.has_reported("repair finished after"));
+    assert!(
+        !repair
+            .old_data
+            .expect("old data should have been moved aside")
+            .exists()
+    );
+    assert!(
+        cluster.has_reported("repair started") && cluster.has_reported("repair finished after")
+    );
     // The repaired member's vote counts again.
-    group.stop(1);
-    group.propose(3, "without the first member");
+    cluster.stop(1);
+    cluster.propose(3, "without the first member");
 }
 
 #[test]
 fn corrupt_data_is_kept_while_cluster_needs_it() {
-    let mut group = TestCluster::new("heal-needed");
-    group.propose(3, "the third");
-    group.stop(2);
-    group.stop(3);
-    group.damage(3);
-    assert!(is_damage(group.try_to_start(3)));
-    assert!(!group.data(3).join("damaged").exists());
-    assert!(group.data(3).join("manifest").exists());
-    group.start(2);
-    group.start(3);
-    group.await_healthy(3);
+    let mut cluster = TestCluster::new("heal-needed");
+    cluster.propose(3, "the third");
+    cluster.stop(2);
+    cluster.stop(3);
+    cluster.damage(3);
+    assert!(is_damage(cluster.try_to_start(3)));
+    assert!(!cluster.data(3).join("damaged").exists());
+    assert!(cluster.data(3).join("manifest").exists());
+    cluster.start(2);
+    cluster.start(3);
+    cluster.await_healthy(3);
 }
 
 #[test]
 fn repairs_have_a_daily_limit() {
-    let mut group = TestCluster::with("heal-limit", 3, |options| options.repairs_per_day = 1);
+    let mut cluster = TestCluster::with("heal-limit", 3, |options| options.repairs_per_day = 1);
     for is_repaired in [true, false] {
-        group.propose(3, "one more");
-        group.stop(3);
-        group.damage(3);
+        cluster.propose(3, "one more");
+        cluster.stop(3);
+        cluster.damage(3);
         if is_repaired {
-            group.start(3);
-            group.await_healthy(3);
+            cluster.start(3);
+            cluster.await_healthy(3);
         }
     }
-    assert!(is_damage(group.try_to_start(3)));
-    let refused = group.healing(3).repair(&Damage::Log("a test".into()));
+    assert!(is_damage(cluster.try_to_start(3)));
+    let rejected = cluster.healing(3).repair(&Damage::Log("a test".into()));
     assert!(
-        matches!(refused, Err(HealError::TooOften(1))),
-        "{refused:?}"
+        matches!(rejected, Err(HealError::TooOften(1))),
+        "{rejected:?}"
     );
 }
 
 #[test]
 fn copy_of_running_member_is_not_readmitted() {
-    let group = TestCluster::new("heal-copy");
-    let copy = group.dir.0.join("copy");
+    let cluster = TestCluster::new("heal-copy");
+    let copy = cluster.dir.0.join("copy");
     fs::copy(
-        group.dir.0.join("3.member"),
-        group.dir.0.join("copy.member"),
+        cluster.dir.0.join("3.member"),
+        cluster.dir.0.join("copy.member"),
     )
     .expect("copy should succeed");
-    let refused = Healing::new(&copy).repair(&Damage::Log("a test".into()));
+    let rejected = Healing::new(&copy).repair(&Damage::Log("a test".into()));
     assert!(
-        matches!(refused, Err(HealError::NotRenewed(_))),
-        "{refused:?}"
+        matches!(rejected, Err(HealError::NotRenewed(_))),
+        "{rejected:?}"
     );
-    assert!(!copy.exists(), "a rejected repair should not create a directory");
     assert!(
-        group
+        !copy.exists(),
+        "a rejected repair should not create a directory"
+    );
+    assert!(
+        cluster
             .at(1)
             .status()
             .members
@@ -252,39 +274,43 @@ fn copy_of_running_member_is_not_readmitted() {
 #[test]
 fn scrub_detects_corrupt_log() {
     let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
-    let mut group = TestCluster::with("heal-rot", 3, often);
-    group.propose(3, "the third");
+    let mut cluster = TestCluster::with("heal-rot", 3, often);
+    cluster.propose(3, "the third");
     // The cluster now needs this member, so it keeps running.
-    group.stop(2);
-    group.damage(3);
+    cluster.stop(2);
+    cluster.damage(3);
     until("a warning", || {
-        group.has_reported("is corrupt at byte").then_some(())
+        cluster.has_reported("is corrupt at byte").then_some(())
     });
-    group.propose(3, "it still votes");
+    cluster.propose(3, "it still votes");
 
-    group.start(2);
-    until("a repair", || group.at(3).status().repair);
-    group.await_healthy(3);
+    cluster.start(2);
+    until("a repair", || cluster.at(3).status().repair);
+    cluster.await_healthy(3);
 }
 
 #[test]
 fn diverged_state_is_discarded_only_for_same_version() {
-    let mut group = TestCluster::new("heal-differs");
-    group.stop(3);
+    let mut cluster = TestCluster::new("heal-differs");
+    cluster.stop(3);
     let differs = Damage::Differs("a test".into());
-    let refused = group.healing(3).version("2").repair(&differs);
+    let rejected = cluster.healing(3).version("2").repair(&differs);
     assert!(
-        matches!(refused, Err(HealError::OtherVersion(_))),
-        "{refused:?}"
+        matches!(rejected, Err(HealError::OtherVersion(_))),
+        "{rejected:?}"
     );
-    group
+    cluster
         .healing(3)
         .version(Journal::VERSION.to_string())
         .repair(&differs)
         .expect("repair should succeed");
-    group.start(3);
-    group.await_healthy(3);
-    let repair = group.at(3).status().repair.expect("status should show the repair");
+    cluster.start(3);
+    cluster.await_healthy(3);
+    let repair = cluster
+        .at(3)
+        .status()
+        .repair
+        .expect("status should show the repair");
     assert!(
         repair
             .old_data
@@ -297,233 +323,253 @@ fn diverged_state_is_discarded_only_for_same_version() {
 /// Based on its settings alone, the member would immediately bootstrap a new cluster.
 #[test]
 fn wiped_sole_initial_member_does_not_bootstrap_again() {
-    let mut group = TestCluster::new("heal-founder");
-    let all = group.members.clone();
-    (1..=3).for_each(|id| group.stop(id));
-    fs::remove_dir_all(&group.dir.0).expect("delete should succeed");
-    group.members.truncate(1);
-    group.start(1);
-    group.propose(1, FIRST);
-    let join = |group: &TestCluster, id: u64| {
-        let builder = group
+    let mut cluster = TestCluster::new("heal-founder");
+    let all = cluster.members.clone();
+    (1..=3).for_each(|id| cluster.stop(id));
+    fs::remove_dir_all(&cluster.dir.0).expect("delete should succeed");
+    cluster.members.truncate(1);
+    cluster.start(1);
+    cluster.propose(1, FIRST);
+    let join = |cluster: &TestCluster, id: u64| {
+        let builder = cluster
             .builder(id)
             .join([&all[0].1])
             .address(&all[id as usize - 1].1);
-        Some(builder.start(Journal::default).expect("replica should join"))
+        Some(
+            builder
+                .start(Journal::default)
+                .expect("replica should join"),
+        )
     };
-    group.replicas[1] = join(&group, 2);
-    group.replicas[2] = join(&group, 3);
-    (1..=3).for_each(|id| group.await_healthy(id));
-    (1..=3).for_each(|id| group.stop(id));
+    cluster.replicas[1] = join(&cluster, 2);
+    cluster.replicas[2] = join(&cluster, 3);
+    (1..=3).for_each(|id| cluster.await_healthy(id));
+    (1..=3).for_each(|id| cluster.stop(id));
 
-    fs::remove_dir_all(group.data(1)).expect("delete should succeed");
-    let alone = group.try_to_start(1).map(drop);
+    fs::remove_dir_all(cluster.data(1)).expect("delete should succeed");
+    let alone = cluster.try_to_start(1).map(drop);
     assert!(
         matches!(alone, Err(StartError::FormerMember { .. })),
         "{alone:?}"
     );
-    group.replicas[1] = join(&group, 2);
-    group.replicas[2] = join(&group, 3);
-    group.start(1);
-    group.await_healthy(1);
-    group.stop(1);
-    group.start(1);
+    cluster.replicas[1] = join(&cluster, 2);
+    cluster.replicas[2] = join(&cluster, 3);
+    cluster.start(1);
+    cluster.await_healthy(1);
+    cluster.stop(1);
+    cluster.start(1);
 
     // A member that has joined is also repaired with its original settings.
-    group.stop(3);
-    fs::remove_dir_all(group.data(3)).expect("delete should succeed");
-    group.replicas[2] = join(&group, 3);
-    group.await_healthy(3);
+    cluster.stop(3);
+    fs::remove_dir_all(cluster.data(3)).expect("delete should succeed");
+    cluster.replicas[2] = join(&cluster, 3);
+    cluster.await_healthy(3);
 }
 
 #[test]
 fn removed_member_deletes_its_member_file() {
-    let group = TestCluster::new("heal-removed");
-    outcome(group.at(1).change_members(MemberChange::new().remove(3))).expect("removal should succeed");
-    let mark = group.dir.0.join("3.member");
-    until("the member file is deleted", || (!mark.exists()).then_some(()));
+    let cluster = TestCluster::new("heal-removed");
+    outcome(cluster.at(1).change_members(MemberChange::new().remove(3)))
+        .expect("removal should succeed");
+    let mark = cluster.dir.0.join("3.member");
+    until("the member file is deleted", || {
+        (!mark.exists()).then_some(())
+    });
 }
 
 /// The other members have lost their disks and member files, and have bootstrapped a second cluster
 /// at the same addresses.
 #[test]
 fn last_copy_is_not_discarded_for_second_cluster() {
-    let mut group = TestCluster::new("heal-second");
-    (1..=3).for_each(|id| group.stop(id));
+    let mut cluster = TestCluster::new("heal-second");
+    (1..=3).for_each(|id| cluster.stop(id));
     for id in [1, 2] {
-        fs::remove_dir_all(group.data(id)).expect("delete should succeed");
-        fs::remove_file(group.dir.0.join(format!("{id}.member"))).expect("delete should succeed");
-        let hasty = group
+        fs::remove_dir_all(cluster.data(id)).expect("delete should succeed");
+        fs::remove_file(cluster.dir.0.join(format!("{id}.member"))).expect("delete should succeed");
+        let hasty = cluster
             .builder(id)
             .adjust(|config| config.bootstrap_wait = Duration::ZERO);
-        let started = hasty.members(group.members.clone()).start(Journal::default);
-        group.replicas[id as usize - 1] = Some(started.expect("replica should start"));
+        let started = hasty
+            .members(cluster.members.clone())
+            .start(Journal::default);
+        cluster.replicas[id as usize - 1] = Some(started.expect("replica should start"));
     }
     for _ in 0..10 {
-        group.propose(1, "of the second group");
+        cluster.propose(1, "of the second group");
     }
-    let refused = group.healing(3).repair(&Damage::Log("a test".into()));
+    let rejected = cluster.healing(3).repair(&Damage::Log("a test".into()));
     assert!(
-        matches!(refused, Err(HealError::NotRenewed(_))),
-        "{refused:?}"
+        matches!(rejected, Err(HealError::NotRenewed(_))),
+        "{rejected:?}"
     );
-    assert!(group.data(3).join("manifest").exists());
+    assert!(cluster.data(3).join("manifest").exists());
 }
 
 /// The other logs still start at index 1, so no snapshot overwrites the state machine's earlier
 /// state.
 #[test]
 fn repair_leaves_no_state_from_older_snapshot() {
-    let mut group = TestCluster::new("heal-snapshot");
-    group.propose(3, "one more");
-    outcome(group.at(3).take_snapshot()).expect("snapshot should succeed");
-    let oldest = group.snapshots(3).remove(0);
+    let mut cluster = TestCluster::new("heal-snapshot");
+    cluster.propose(3, "one more");
+    outcome(cluster.at(3).take_snapshot()).expect("snapshot should succeed");
+    let oldest = cluster.snapshots(3).remove(0);
     let bytes = fs::read(&oldest).expect("file should be readable");
-    group.compact(3);
-    group.stop(3);
-    fs::remove_dir_all(group.data(3).join("snapshots")).expect("delete should succeed");
-    fs::create_dir(group.data(3).join("snapshots")).expect("temp dir should be writable");
+    cluster.compact(3);
+    cluster.stop(3);
+    fs::remove_dir_all(cluster.data(3).join("snapshots")).expect("delete should succeed");
+    fs::create_dir(cluster.data(3).join("snapshots")).expect("temp dir should be writable");
     fs::write(oldest, bytes).expect("write should succeed");
-    group.start(3);
-    group.await_healthy(3);
-    assert!(group.at(3).status().repair.is_some());
-    assert_eq!(group.commands(3), group.commands(1));
+    cluster.start(3);
+    cluster.await_healthy(3);
+    assert!(cluster.at(3).status().repair.is_some());
+    assert_eq!(cluster.commands(3), cluster.commands(1));
 }
 
 /// Only the corrupt member has the newest entry, so the cluster has no leader until that member
 /// returns with its log and its vote.
 #[test]
 fn snapshot_repair_keeps_vote_and_needs_no_majority() {
-    let mut group = TestCluster::new("heal-state");
-    group.compact(3);
-    group.commands(1);
-    group.stop(1);
-    group.propose(3, "only 2 and 3 have this");
-    let (commands, members) = (group.commands(3), group.at(3).status().members_version);
-    group.stop(2);
-    group.stop(3);
-    group.snapshots(3).iter().for_each(|path| flip_a_bit(path));
-    group.start(1);
-    group.start(3);
-    assert_eq!(group.commands(3), commands);
-    group.await_healthy(3);
-    let status = group.at(3).status();
+    let mut cluster = TestCluster::new("heal-state");
+    cluster.compact(3);
+    cluster.commands(1);
+    cluster.stop(1);
+    cluster.propose(3, "only 2 and 3 have this");
+    let (commands, members) = (cluster.commands(3), cluster.at(3).status().members_version);
+    cluster.stop(2);
+    cluster.stop(3);
+    cluster
+        .snapshots(3)
+        .iter()
+        .for_each(|path| flip_a_bit(path));
+    cluster.start(1);
+    cluster.start(3);
+    assert_eq!(cluster.commands(3), commands);
+    cluster.await_healthy(3);
+    let status = cluster.at(3).status();
     assert!(status.repair.is_some());
     assert_eq!(status.members_version, members);
 }
 
 #[test]
 fn outdated_state_is_rejected_and_corrupt_data_is_kept() {
-    let mut group = TestCluster::new("heal-old-state");
-    let state = group.dir.0.join("state");
+    let mut cluster = TestCluster::new("heal-old-state");
+    let state = cluster.dir.0.join("state");
     fs::write(&state, "the file of a durable machine").expect("write should succeed");
-    group.stop(1);
-    group.compact(3);
-    group.stop(2);
-    group.stop(3);
-    let snapshots = group.snapshots(3);
+    cluster.stop(1);
+    cluster.compact(3);
+    cluster.stop(2);
+    cluster.stop(3);
+    let snapshots = cluster.snapshots(3);
     snapshots.iter().for_each(|path| flip_a_bit(path));
-    group.start(1);
+    cluster.start(1);
 
-    let healing = group.healing(3).state(&state);
-    let refused = healing.repair(&Damage::State("a test".into()));
-    assert!(matches!(refused, Err(HealError::NoState(_))), "{refused:?}");
-    assert!(state.exists());
-    let started = group.try_to_start(3).map(drop);
+    let healing = cluster.healing(3).state(&state);
+    let rejected = healing.repair(&Damage::State("a test".into()));
     assert!(
-        matches!(started, Err(StartError::Damaged(_))),
+        matches!(rejected, Err(HealError::NoState(_))),
+        "{rejected:?}"
+    );
+    assert!(state.exists());
+    let started = cluster.try_to_start(3).map(drop);
+    assert!(
+        matches!(started, Err(StartError::Corrupt(_))),
         "{started:?}"
     );
-    assert_eq!(group.snapshots(3), snapshots);
+    assert_eq!(cluster.snapshots(3), snapshots);
 
-    group.start(2);
-    group.start(3);
-    group.await_healthy(3);
+    cluster.start(2);
+    cluster.start(3);
+    cluster.await_healthy(3);
 }
 
 #[test]
 fn scrub_detects_corrupt_snapshot() {
     let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
-    let group = TestCluster::with("heal-rotten-snapshot", 3, often);
-    group.compact(3);
-    let members = group.at(3).status().members_version;
-    let [older, newest] = &group.snapshots(3)[..] else {
+    let cluster = TestCluster::with("heal-rotten-snapshot", 3, often);
+    cluster.compact(3);
+    let members = cluster.at(3).status().members_version;
+    let [older, newest] = &cluster.snapshots(3)[..] else {
         panic!("expected two snapshots");
     };
     flip_a_bit(older);
-    until("the older snapshot is deleted", || (!older.exists()).then_some(()));
-    group.propose(3, "it runs on");
+    until("the older snapshot is deleted", || {
+        (!older.exists()).then_some(())
+    });
+    cluster.propose(3, "it runs on");
 
     flip_a_bit(newest);
-    until("a repair", || group.at(3).status().repair);
-    group.await_healthy(3);
-    assert_eq!(group.commands(3), group.commands(1));
-    assert_eq!(group.at(3).status().members_version, members);
+    until("a repair", || cluster.at(3).status().repair);
+    cluster.await_healthy(3);
+    assert_eq!(cluster.commands(3), cluster.commands(1));
+    assert_eq!(cluster.at(3).status().members_version, members);
 }
 
 /// The other members were restored from old copies, and have since committed different entries.
 #[test]
 fn log_with_entries_lost_by_cluster_is_kept_without_state() {
-    let mut group = TestCluster::new("heal-other-history");
+    let mut cluster = TestCluster::new("heal-other-history");
     let copy = |from: PathBuf, to: PathBuf| {
         let copied = Command::new("cp").arg("-a").args([from, to]).status();
         assert!(copied.is_ok_and(|status| status.success()));
     };
-    (1..=3).for_each(|id| group.stop(id));
+    (1..=3).for_each(|id| cluster.stop(id));
     for id in [1, 2] {
-        copy(group.data(id), group.data(id).with_extension("copy"));
+        copy(cluster.data(id), cluster.data(id).with_extension("copy"));
     }
     // Entries with the same term look alike in both histories, so give the lost history a much
     // later term.
     for _ in 0..5 {
-        (1..=3).for_each(|id| group.start(id));
-        group.propose(3, "of the lost history");
-        (1..=3).for_each(|id| group.stop(id));
+        (1..=3).for_each(|id| cluster.start(id));
+        cluster.propose(3, "of the lost history");
+        (1..=3).for_each(|id| cluster.stop(id));
     }
-    (1..=3).for_each(|id| group.start(id));
-    group.compact(3);
-    (1..=3).for_each(|id| group.stop(id));
+    (1..=3).for_each(|id| cluster.start(id));
+    cluster.compact(3);
+    (1..=3).for_each(|id| cluster.stop(id));
     for id in [1, 2] {
-        fs::remove_dir_all(group.data(id)).expect("delete should succeed");
-        copy(group.data(id).with_extension("copy"), group.data(id));
-        group.start(id);
+        fs::remove_dir_all(cluster.data(id)).expect("delete should succeed");
+        copy(cluster.data(id).with_extension("copy"), cluster.data(id));
+        cluster.start(id);
     }
-    (0..60).for_each(|_| group.propose(1, "of the other history"));
-    group.commands(2);
+    (0..60).for_each(|_| cluster.propose(1, "of the other history"));
+    cluster.commands(2);
 
-    group.snapshots(3).iter().for_each(|path| flip_a_bit(path));
-    let started = group.try_to_start(3).map(drop);
+    cluster
+        .snapshots(3)
+        .iter()
+        .for_each(|path| flip_a_bit(path));
+    let started = cluster.try_to_start(3).map(drop);
     assert!(
-        matches!(started, Err(StartError::Damaged(_))),
+        matches!(started, Err(StartError::Corrupt(_))),
         "{started:?}"
     );
-    assert!(group.data(3).join("manifest").exists());
+    assert!(cluster.data(3).join("manifest").exists());
 }
 
 #[test]
 fn zeroed_log_tail_is_detected_after_a_clean_stop() {
-    let mut group = TestCluster::with("heal-zeroed", 1, |_| {});
-    group.stop(1);
-    zero_from_first_command(&group.data(1).join(FIRST_SEGMENT));
-    assert!(is_damage(group.try_to_start(1)));
+    let mut cluster = TestCluster::with("heal-zeroed", 1, |_| {});
+    cluster.stop(1);
+    zero_from_first_command(&cluster.data(1).join(FIRST_SEGMENT));
+    assert!(is_damage(cluster.try_to_start(1)));
 }
 
 /// The copy simulates a crash while the log is under load.
 #[test]
 fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
-    let group = TestCluster::with("heal-zeroed-busy", 1, |_| {});
+    let cluster = TestCluster::with("heal-zeroed-busy", 1, |_| {});
     until("a checkpoint covers the first command", || {
-        group.propose(1, "one more");
+        cluster.propose(1, "one more");
         let copy = Dir::new("heal-zeroed-copy");
         fs::create_dir(&copy.0).expect("creates");
-        let copy_file = |name: &str| fs::copy(group.data(1).join(name), copy.0.join(name));
+        let copy_file = |name: &str| fs::copy(cluster.data(1).join(name), copy.0.join(name));
         // The manifest is copied first, so that the segments are at least as new.
         for name in ["manifest", "identity", FIRST_SEGMENT] {
             copy_file(name).expect("copies");
         }
         let _may_not_exist_yet = copy_file("0000000000000002.log");
         zero_from_first_command(&copy.0.join(FIRST_SEGMENT));
-        let error = inspect_group(&copy.0).err()?;
+        let error = inspect_cluster(&copy.0).err()?;
         error.to_string().contains("synced up to").then_some(())
     });
 }
@@ -560,7 +606,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
         assert_eq!(outcome(replica.propose(FIRST.into())), Ok(1));
         fault(&data, &data.with_extension("other")).expect("fault injection should succeed");
         let reason = until("the replica stops", || replica.status().stopped);
-        assert!(matches!(reason, StopReason::Damaged(_)), "{reason}");
+        assert!(matches!(reason, StopReason::Corrupt(_)), "{reason}");
         stop([replica]);
     }
 }
@@ -574,7 +620,7 @@ fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
         replica: ReplicaId(1),
         directory_id: 1,
         initial_members: Vec::new(),
-        boot: 0,
+        incarnation: 0,
     };
     storage.open(&bootstrap).expect("opens");
     fs::remove_dir_all(&dir.0).expect("deletes");
@@ -585,9 +631,13 @@ fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
         base: Some(Box::default()),
         entries: [].into(),
     }];
-    storage.append(&writes).expect("the segment should still be open");
-    let error = storage.append(&writes).expect_err("the log should be closed");
-    assert!(matches!(error, StorageError::Damaged(_)), "{error}");
+    storage
+        .append(&writes)
+        .expect("the segment should still be open");
+    let error = storage
+        .append(&writes)
+        .expect_err("the log should be closed");
+    assert!(matches!(error, StorageError::Corrupt(_)), "{error}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind, Read};
 use std::sync::{Arc, Mutex};
 
 use common::durable::{Counter, Disk};
-use common::{TIMEOUT, Watchdog, Dir, outcome, stop, timing, until};
+use common::{Dir, TIMEOUT, Watchdog, outcome, stop, timing, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::{ProposeError, StopReason};
 use little_raft::raw::{
@@ -193,7 +193,7 @@ fn corruption_and_failed_sync_stop_the_replica_without_a_skip() {
         until("the replica to stop", || replica.status().stopped);
         let reason = outcome(replica.stop());
         match kind {
-            ErrorKind::InvalidData => assert!(matches!(reason, Err(StopReason::DamagedState(_)))),
+            ErrorKind::InvalidData => assert!(matches!(reason, Err(StopReason::CorruptState(_)))),
             _ => assert!(matches!(reason, Err(StopReason::Machine(_))), "{reason:?}"),
         }
         assert!(!dir.0.join("skips").exists());
@@ -232,7 +232,10 @@ fn snapshot_is_restored_once_there_is_space() {
     let is_compacted = |host: &Host| host.log.reader().entries(1, 1, 1).is_err();
     let total = until("compacted logs", || {
         let commands: Vec<_> = (0..1_000).map(|_| first.propose("write".into())).collect();
-        let total = commands.into_iter().map(|pending| outcome(pending).unwrap()).max();
+        let total = commands
+            .into_iter()
+            .map(|pending| outcome(pending).unwrap())
+            .max();
         total.filter(|_| hosts[..2].iter().all(is_compacted))
     });
     hosts[2]

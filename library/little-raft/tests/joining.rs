@@ -3,7 +3,7 @@
 
 mod common;
 
-use common::{Watchdog, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, ReplicaId};
 use little_raft::error::StartError;
 use little_raft::{Builder, Replica};
@@ -17,7 +17,9 @@ fn builder(id: u64, dir: &Dir) -> Builder<Journal> {
 
 fn bootstrap(id: u64, initial_members: &Members, dir: &Dir) -> Replica<Journal> {
     let initial_member = builder(id, dir).members(initial_members.clone());
-    initial_member.start(Journal::default).expect("replica should start")
+    initial_member
+        .start(Journal::default)
+        .expect("replica should start")
 }
 
 fn join(id: u64, address: &str, at: &str, dir: &Dir) -> Result<Replica<Journal>, StartError> {
@@ -27,7 +29,10 @@ fn join(id: u64, address: &str, at: &str, dir: &Dir) -> Result<Replica<Journal>,
 
 fn address_of(id: u64, by: &Replica<Journal>) -> Option<String> {
     let status = by.status();
-    let member = status.members.iter().find(|member| member.id == ReplicaId(id));
+    let member = status
+        .members
+        .iter()
+        .find(|member| member.id == ReplicaId(id));
     member.map(|member| member.address.clone())
 }
 
@@ -47,9 +52,9 @@ fn replica_joins_through_any_member() {
     let (_, fourth) = initial_members
         .pop()
         .expect("member list should not be empty");
-    let group = [1, 2, 3].map(|id| bootstrap(id, &initial_members, &dir));
-    outcome(group[0].propose("x".into())).expect("a majority should be up");
-    let leader = until("a leader", || group[0].status().leader);
+    let cluster = [1, 2, 3].map(|id| bootstrap(id, &initial_members, &dir));
+    outcome(cluster[0].propose("x".into())).expect("a majority should be up");
+    let leader = until("a leader", || cluster[0].status().leader);
     let follower = initial_members
         .iter()
         .find(|(id, _)| ReplicaId(*id) != leader);
@@ -57,7 +62,12 @@ fn replica_joins_through_any_member() {
     let newcomer = join(4, &fourth, asked, &dir).expect("replica should join");
     until("the new replica is a voter", || {
         let status = newcomer.status();
-        let votes = status.members.iter().filter(|member| member.role.is_some()).count() == 4;
+        let votes = status
+            .members
+            .iter()
+            .filter(|member| member.role.is_some())
+            .count()
+            == 4;
         votes.then_some(())
     });
     outcome(newcomer.propose("y".into())).expect("proposal should succeed");
@@ -82,7 +92,10 @@ fn previously_added_member_can_join() {
     let version_when_bound = |replica: &Replica<Journal>| {
         until("the data directory is bound", || {
             let status = replica.status();
-            let own = status.members.iter().find(|member| member.id == replica.id())?;
+            let own = status
+                .members
+                .iter()
+                .find(|member| member.id == replica.id())?;
             own.directory_id.map(|_| status.members_version)
         })
     };
@@ -140,7 +153,9 @@ fn moved_member_finds_leader_that_joined_later() {
         .members(initial_members.clone())
         .address(&new[1].1);
     let third = moved.start(Journal::default).expect("replica should start");
-    until("the moved replica reconnects", || outcome(third.propose("y".into())).ok());
+    until("the moved replica reconnects", || {
+        outcome(third.propose("y".into())).ok()
+    });
 }
 
 /// No third replica can supply the addresses. Recording them one at a time would fail, because each
@@ -150,9 +165,9 @@ fn two_replicas_swap_addresses() {
     let _watchdog = Watchdog::new();
     let dir = Dir::new("swapped");
     let initial_members = members(2);
-    let group = [1, 2].map(|id| bootstrap(id, &initial_members, &dir));
-    outcome(group[0].propose("x".into())).expect("both replicas should be up");
-    stop(group);
+    let cluster = [1, 2].map(|id| bootstrap(id, &initial_members, &dir));
+    outcome(cluster[0].propose("x".into())).expect("both replicas should be up");
+    stop(cluster);
     let swapped = [(1, &initial_members[1].1), (2, &initial_members[0].1)];
     let [first, second] = swapped.map(|(id, address)| {
         let moved = builder(id, &dir)

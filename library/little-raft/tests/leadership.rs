@@ -4,28 +4,32 @@ mod common;
 
 use std::sync::atomic::Ordering;
 
-use common::{TestCluster, Journal, outcome, until};
+use common::{Journal, TestCluster, outcome, until};
 use little_raft::error::{ProposeError, StopReason};
 use little_raft::status::State;
 
 #[test]
 fn leadership_waits_until_earlier_terms_are_applied() {
-    let mut group = TestCluster::new(3);
-    let (old, new) = (group.leader(), group.follower());
+    let mut cluster = TestCluster::new(3);
+    let (old, new) = (cluster.leader(), cluster.follower());
     let slow = Journal::default();
     let (stuck, is_stuck) = (slow.stuck.clone(), slow.is_stuck.clone());
     stuck.store(true, Ordering::SeqCst);
-    group.kill(new);
-    group.start_with(new, slow, |builder| builder);
-    outcome(group.at(old).propose("stuck".into())).expect("proposal should succeed");
-    until("the state machine is blocked", || is_stuck.load(Ordering::SeqCst).then_some(()));
+    cluster.kill(new);
+    cluster.start_with(new, slow, |builder| builder);
+    outcome(cluster.at(old).propose("stuck".into())).expect("proposal should succeed");
+    until("the state machine is blocked", || {
+        is_stuck.load(Ordering::SeqCst).then_some(())
+    });
 
-    let leadership = group.at(new).leadership();
-    let elected = group.at(new).status_when(|status| status.state == State::Leader);
+    let leadership = cluster.at(new).leadership();
+    let elected = cluster
+        .at(new)
+        .status_when(|status| status.state == State::Leader);
     let elect = || {
         _ = outcome(
-            group
-                .at(group.leader())
+            cluster
+                .at(cluster.leader())
                 .transfer_leadership(Some(new.into())),
         )
     };
@@ -40,16 +44,16 @@ fn leadership_waits_until_earlier_terms_are_applied() {
         elect();
         leadership.is_ready().then_some(())
     });
-    let seen = outcome(group.at(new).read_stale(|journal| journal.commands.len()));
+    let seen = outcome(cluster.at(new).read_stale(|journal| journal.commands.len()));
     assert_eq!(seen.expect("read should succeed").value, 1);
 }
 
 #[test]
 fn deposed_leader_is_notified_and_fenced() {
-    let group = TestCluster::new(3);
+    let cluster = TestCluster::new(3);
     let (old, leadership) = until("a leader applies a command", || {
-        let id = group.leader();
-        let leadership = group.at(id).leadership();
+        let id = cluster.leader();
+        let leadership = cluster.at(id).leadership();
         let leadership = leadership
             .wait_timeout(common::timing().election)
             .ok()?
@@ -58,16 +62,16 @@ fn deposed_leader_is_notified_and_fenced() {
         Some((id, leadership))
     });
     let lost = leadership.lost();
-    group.hub.isolate(old);
+    cluster.hub.isolate(old);
     assert_eq!(outcome(lost), Ok(()));
     until("a later term", || {
-        let is_later = |id| id != old && group.at(id).status().term > leadership.term();
+        let is_later = |id| id != old && cluster.at(id).status().term > leadership.term();
         (1..=3).any(is_later).then_some(())
     });
-    group.hub.heal();
+    cluster.hub.heal();
     let knows_successor = {
         let term = leadership.term();
-        group
+        cluster
             .at(old)
             .status_when(move |status| status.term > term && status.leader.is_some())
     };
@@ -82,12 +86,12 @@ fn deposed_leader_is_notified_and_fenced() {
 
 #[test]
 fn stop_ends_leadership_with_its_reason() {
-    let group = TestCluster::new(1);
-    let leadership = outcome(group.at(1).leadership()).expect("replica should be elected");
+    let cluster = TestCluster::new(1);
+    let leadership = outcome(cluster.at(1).leadership()).expect("replica should be elected");
     let lost = leadership.lost();
     assert!(!lost.is_ready());
-    outcome(group.at(1).stop()).expect("replica should stop cleanly");
+    outcome(cluster.at(1).stop()).expect("replica should stop cleanly");
     assert_eq!(outcome(lost), Err(StopReason::Requested));
-    let again = outcome(group.at(1).leadership());
+    let again = outcome(cluster.at(1).leadership());
     assert_eq!(again.err(), Some(StopReason::Requested));
 }

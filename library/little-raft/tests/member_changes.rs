@@ -5,7 +5,7 @@ mod common;
 
 use std::time::Duration;
 
-use common::{Dir, TestCluster, Journal, members, outcome, timing, until};
+use common::{Dir, Journal, TestCluster, members, outcome, timing, until};
 use little_raft::cluster::{MemberChange, Membership, ReplicaId};
 use little_raft::error::{ChangeError, MembersError, StopReason};
 use little_raft::storage::{MemoryStorage, Storage};
@@ -20,15 +20,17 @@ fn voters(membership: &Membership) -> Vec<u64> {
 }
 
 /// Starts a new replica, which becomes a member once it is added.
-fn joining(group: &TestCluster, id: u64) -> Replica<Journal> {
-    let cluster = group.at(group.leader()).status().cluster_id;
+fn joining(test_cluster: &TestCluster, id: u64) -> Replica<Journal> {
+    let cluster = test_cluster.at(test_cluster.leader()).status().cluster_id;
     let builder = Replica::builder(id)
         .members([(id, "")])
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(cluster));
     let builder = builder.storage(MemoryStorage::new()).timing(timing());
-    let builder = builder.cluster(group.hub.link(id));
-    builder.start(Journal::default).expect("replica should start")
+    let builder = builder.cluster(test_cluster.hub.link(id));
+    builder
+        .start(Journal::default)
+        .expect("replica should start")
 }
 
 /// Returns all memberships in a log, in order.
@@ -40,9 +42,9 @@ fn history(storage: &MemoryStorage) -> Vec<Membership> {
 
 /// Waits until the leader has completed its automatic membership changes, and returns the
 /// membership version.
-fn settled(group: &TestCluster) -> u64 {
+fn settled(test_cluster: &TestCluster) -> u64 {
     until("the data directories are bound", || {
-        let statuses: Vec<_> = group.running().map(Replica::status).collect();
+        let statuses: Vec<_> = test_cluster.running().map(Replica::status).collect();
         let version = statuses[0].members_version;
         let is_settled = statuses.iter().all(|status| {
             let is_bound = status
@@ -56,17 +58,19 @@ fn settled(group: &TestCluster) -> u64 {
 }
 
 /// Partitions the leader, appends the change to its log only, and waits for a new leader.
-fn cut_off(group: &TestCluster, change: MemberChange) -> Lost {
-    settled(group);
-    let old = group.leader();
-    group.hub.isolate(old);
+fn cut_off(test_cluster: &TestCluster, change: MemberChange) -> Lost {
+    settled(test_cluster);
+    let old = test_cluster.leader();
+    test_cluster.hub.isolate(old);
     // The commands before the change make the old log longer than the new one.
     let lost: Vec<_> = (0..10)
-        .map(|_| group.at(old).propose("lost".into()))
+        .map(|_| test_cluster.at(old).propose("lost".into()))
         .collect();
-    let change = group.at(old).change_members(change);
+    let change = test_cluster.at(old).change_members(change);
     let new = until("another replica is the leader", || {
-        let mut others = group.running().filter(|replica| replica.id().0 != old);
+        let mut others = test_cluster
+            .running()
+            .filter(|replica| replica.id().0 != old);
         let leader = others.find_map(|replica| replica.status().leader)?.0;
         (leader != old).then_some(leader)
     });
@@ -82,46 +86,48 @@ struct Lost {
 /// The old leader catches up from a snapshot, which does not show whether the change was committed.
 #[test]
 fn p54_change_covered_by_snapshot_has_unknown_outcome() {
-    let group = TestCluster::with(3, |builder| builder.options(|options| options.snapshot_entries = 20));
-    let Lost { new, change } = cut_off(&group, MemberChange::new().add(4, "four"));
-    let log = group.storages[new as usize - 1].reader();
+    let test_cluster = TestCluster::with(3, |builder| {
+        builder.options(|options| options.snapshot_entries = 20)
+    });
+    let Lost { new, change } = cut_off(&test_cluster, MemberChange::new().add(4, "four"));
+    let log = test_cluster.storages[new as usize - 1].reader();
     until("the log is compacted past the change", || {
-        outcome(group.at(new).propose("more".into())).expect("a majority should be up");
-        let last = group.at(new).status().last;
+        outcome(test_cluster.at(new).propose("more".into())).expect("a majority should be up");
+        let last = test_cluster.at(new).status().last;
         (last > 20 && log.entries(20, 20, 1).is_err()).then_some(())
     });
-    group.hub.heal();
+    test_cluster.hub.heal();
     assert_eq!(outcome(change), Err(MembersError::Unknown));
-    assert_eq!(group.at(new).status().members.len(), 3);
+    assert_eq!(test_cluster.at(new).status().members.len(), 3);
 }
 
 /// If another entry was committed in place of the change, or the new leader's log is shorter, the
 /// change was definitely not applied and is proposed again.
 #[test]
 fn p54_change_replaced_by_new_leader_is_retried() {
-    let group = TestCluster::new(3);
+    let test_cluster = TestCluster::new(3);
     let change = MemberChange::new().add_learner(4, "four");
-    let Lost { new, change } = cut_off(&group, change);
-    group.hub.heal();
+    let Lost { new, change } = cut_off(&test_cluster, change);
+    test_cluster.hub.heal();
     let members = outcome(change).expect("change should eventually succeed");
     assert!(members.member(ReplicaId(4)).is_some());
     until("the new leader has applied the change", || {
-        (group.at(new).status().members.len() == 4).then_some(())
+        (test_cluster.at(new).status().members.len() == 4).then_some(())
     });
 }
 
 #[test]
 fn add_fails_if_member_is_removed_before_promotion() {
-    let group = TestCluster::new(3);
-    let (leader, follower) = (group.leader(), group.follower());
-    let joins = group
+    let test_cluster = TestCluster::new(3);
+    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
+    let joins = test_cluster
         .at(follower)
         .change_members(MemberChange::new().add(9, "nobody"));
     until("the member is added", || {
-        (group.at(leader).status().members.len() == 4).then_some(())
+        (test_cluster.at(leader).status().members.len() == 4).then_some(())
     });
     outcome(
-        group
+        test_cluster
             .at(leader)
             .change_members(MemberChange::new().remove(9)),
     )
@@ -138,18 +144,25 @@ fn add_fails_if_member_is_removed_before_promotion() {
 
 #[test]
 fn add_reports_member_that_never_starts() {
-    let group = TestCluster::new(3);
-    for (id, by) in [(4, group.leader()), (5, group.follower())] {
-        let error = outcome(group.at(by).change_members(soon().add(id, format!("{id}"))));
+    let test_cluster = TestCluster::new(3);
+    for (id, by) in [(4, test_cluster.leader()), (5, test_cluster.follower())] {
+        let error = outcome(
+            test_cluster
+                .at(by)
+                .change_members(soon().add(id, format!("{id}"))),
+        );
         let error = error.expect_err("the new replica should never start");
         let (id, why) = (ReplicaId(id), ChangeError::Lagging(ReplicaId(id), None));
         let members = vec![id];
         assert_eq!(error, MembersError::NotCaughtUp { members, why });
-        let error = outcome(group.at(by).change_members(soon().promote(id)));
-        let error = error.expect_err("a lagging learner should not be promoted").to_string();
+        let error = outcome(test_cluster.at(by).change_members(soon().promote(id)));
+        let error = error
+            .expect_err("a lagging learner should not be promoted")
+            .to_string();
         let text = format!("replica {id} is unreachable");
         assert!(error.contains(&text), "{error}");
-        outcome(group.at(by).change_members(soon().remove(id))).expect("removal should succeed");
+        outcome(test_cluster.at(by).change_members(soon().remove(id)))
+            .expect("removal should succeed");
     }
 }
 
@@ -157,24 +170,27 @@ fn add_reports_member_that_never_starts() {
 #[test]
 fn no_quorum_error_names_unreachable_members() {
     let error = ChangeError::NoQuorum(vec![ReplicaId(3), ReplicaId(5)]);
-    let text = MembersError::Refused(error).to_string();
+    let text = MembersError::Rejected(error).to_string();
     let begin = "there would be no quorum without replica 3, replica 5 (currently unreachable)";
     assert!(text.starts_with(begin), "{text}");
 }
 
 #[test]
 fn replacement_swaps_voters_in_one_step() {
-    let group = TestCluster::new(3);
-    let (leader, old) = (group.leader(), group.follower());
-    let new = joining(&group, 4);
+    let test_cluster = TestCluster::new(3);
+    let (leader, old) = (test_cluster.leader(), test_cluster.follower());
+    let new = joining(&test_cluster, 4);
     let change = MemberChange::new().replace(old, 4, "four");
-    let members = outcome(group.at(leader).change_members(change)).expect("replacement should succeed");
+    let members = outcome(test_cluster.at(leader).change_members(change))
+        .expect("replacement should succeed");
     let rest = (1..=4).filter(|id| *id != old).collect::<Vec<u64>>();
     assert_eq!(voters(&members), rest);
-    let reason = until("the replaced replica stops", || group.at(old).status().stopped);
+    let reason = until("the replaced replica stops", || {
+        test_cluster.at(old).status().stopped
+    });
     assert_eq!(reason, StopReason::Removed);
     outcome(new.propose("on".into())).expect("proposal should succeed");
-    for members in history(&group.storages[leader as usize - 1]) {
+    for members in history(&test_cluster.storages[leader as usize - 1]) {
         let count = voters(&members).len();
         assert!(
             members.is_joint() || count == 3,
@@ -185,70 +201,82 @@ fn replacement_swaps_voters_in_one_step() {
 
 #[test]
 fn follower_can_remove_itself() {
-    let group = TestCluster::new(3);
-    let follower = group.follower();
+    let test_cluster = TestCluster::new(3);
+    let follower = test_cluster.follower();
     let away = MemberChange::new().remove(follower);
-    let left = outcome(group.at(follower).change_members(away)).expect("removal should succeed");
+    let left =
+        outcome(test_cluster.at(follower).change_members(away)).expect("removal should succeed");
     let others: Vec<u64> = (1..=3).filter(|id| *id != follower).collect();
     assert_eq!(voters(&left), others);
-    let reason = until("the removed replica stops", || group.at(follower).status().stopped);
+    let reason = until("the removed replica stops", || {
+        test_cluster.at(follower).status().stopped
+    });
     assert_eq!(reason, StopReason::Removed);
-    let members = group.at(others[0]).status().members;
+    let members = test_cluster.at(others[0]).status().members;
     let stay: Vec<u64> = members.iter().map(|member| member.id.0).collect();
     assert_eq!(stay, others);
 }
 
 #[test]
 fn single_voter_is_replaced() {
-    let group = TestCluster::new(1);
-    let new = joining(&group, 2);
+    let test_cluster = TestCluster::new(1);
+    let new = joining(&test_cluster, 2);
     let change = MemberChange::new().replace(1, 2, "two");
-    let members = outcome(group.at(1).change_members(change)).expect("replacement should succeed");
+    let members =
+        outcome(test_cluster.at(1).change_members(change)).expect("replacement should succeed");
     assert_eq!(voters(&members), [2]);
     outcome(new.propose("on".into())).expect("proposal should succeed");
 }
 
 #[test]
 fn replaced_member_votes_until_new_one_catches_up() {
-    let group = TestCluster::new(3);
-    let (leader, old) = (group.leader(), group.follower());
+    let test_cluster = TestCluster::new(3);
+    let (leader, old) = (test_cluster.leader(), test_cluster.follower());
     let change = soon().replace(old, 4, "four");
-    let error = outcome(group.at(leader).change_members(change)).expect_err("replica 4 should not be running");
+    let error = outcome(test_cluster.at(leader).change_members(change))
+        .expect_err("replica 4 should not be running");
     let (members, why) = (vec![ReplicaId(4)], ChangeError::Lagging(ReplicaId(4), None));
     assert_eq!(error, MembersError::NotCaughtUp { members, why });
     let error = error.to_string();
     assert!(error.contains("replica 4 is unreachable"), "{error}");
-    let newest = history(&group.storages[leader as usize - 1]).pop();
-    assert_eq!(voters(&newest.expect("log should contain a membership")), [1, 2, 3]);
-    let _new = joining(&group, 4);
-    let reason = until("the replaced replica stops", || group.at(old).status().stopped);
+    let newest = history(&test_cluster.storages[leader as usize - 1]).pop();
+    assert_eq!(
+        voters(&newest.expect("log should contain a membership")),
+        [1, 2, 3]
+    );
+    let _new = joining(&test_cluster, 4);
+    let reason = until("the replaced replica stops", || {
+        test_cluster.at(old).status().stopped
+    });
     assert_eq!(reason, StopReason::Removed);
 }
 
 #[test]
 fn replacement_continues_after_requesting_replica_stops() {
-    let mut group = TestCluster::new(3);
-    let (leader, asked) = (group.leader(), group.follower());
+    let mut test_cluster = TestCluster::new(3);
+    let (leader, asked) = (test_cluster.leader(), test_cluster.follower());
     let old = (1..=3)
         .find(|id| ![leader, asked].contains(id))
         .expect("a third replica should exist");
     let change = MemberChange::new().replace(old, 4, "four");
-    let replaced = group.at(asked).change_members(change);
+    let replaced = test_cluster.at(asked).change_members(change);
     until("replica 4 is added", || {
-        (group.at(leader).status().members.len() == 4).then_some(())
+        (test_cluster.at(leader).status().members.len() == 4).then_some(())
     });
-    group.kill(asked);
+    test_cluster.kill(asked);
     assert_eq!(outcome(replaced), Err(MembersError::Unknown));
-    let _new = joining(&group, 4);
-    let reason = until("the replaced replica stops", || group.at(old).status().stopped);
+    let _new = joining(&test_cluster, 4);
+    let reason = until("the replaced replica stops", || {
+        test_cluster.at(old).status().stopped
+    });
     assert_eq!(reason, StopReason::Removed);
 }
 
 #[test]
 fn invalid_replacement_is_rejected_without_changes() {
-    let group = TestCluster::new(3);
-    let version = settled(&group);
-    let refused = [
+    let test_cluster = TestCluster::new(3);
+    let version = settled(&test_cluster);
+    let rejected = [
         (soon().replace(9, 4, "four"), "replica 9 is not a member"),
         (
             soon().replace(1, 3, "three"),
@@ -263,15 +291,15 @@ fn invalid_replacement_is_rejected_without_changes() {
             "no voter would remain",
         ),
     ];
-    for (change, text) in refused {
-        for id in [group.leader(), group.follower()] {
-            let error = outcome(group.at(id).change_members(change.clone()));
+    for (change, text) in rejected {
+        for id in [test_cluster.leader(), test_cluster.follower()] {
+            let error = outcome(test_cluster.at(id).change_members(change.clone()));
             let error = error.expect_err("change should be rejected").to_string();
             assert!(error.contains(text), "{error}");
             assert!(error.contains("nothing was changed"), "{error}");
         }
     }
-    assert_eq!(settled(&group), version);
+    assert_eq!(settled(&test_cluster), version);
 }
 
 #[test]
@@ -289,7 +317,7 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
         let address = address.into();
         MembersError::BadAddress { address }
     };
-    let refused = [
+    let rejected = [
         (soon(), MembersError::Empty),
         (
             soon().add_learner(0, "localhost:7001"),
@@ -304,7 +332,7 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
             bad_address("http://a:1"),
         ),
     ];
-    for (change, error) in refused {
+    for (change, error) in rejected {
         assert_eq!(outcome(replica.change_members(change)), Err(error));
     }
     assert_eq!(replica.status().members_version, version);

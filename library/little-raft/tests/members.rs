@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use common::{Dir, TestCluster, Journal, members, outcome, stop, timing, until};
+use common::{Dir, Journal, TestCluster, members, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{MemberChange, ReplicaId, Role};
 use little_raft::error::{ProposeError, StopReason};
@@ -18,7 +18,9 @@ use little_raft::status::State;
 fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = Replica::builder(id).members(members.to_vec());
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
-    builder.start(Journal::default).expect("replica should start")
+    builder
+        .start(Journal::default)
+        .expect("replica should start")
 }
 
 fn join(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
@@ -26,7 +28,9 @@ fn join(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
         .members(members.to_vec())
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
-    builder.start(Journal::default).expect("replica should start")
+    builder
+        .start(Journal::default)
+        .expect("replica should start")
 }
 
 fn commands(replica: &Replica<Journal>) -> Vec<String> {
@@ -40,9 +44,9 @@ fn voters(replica: &Replica<Journal>) -> Vec<u64> {
     voters.map(|member| member.id.0).collect()
 }
 
-fn leader(group: &[&Replica<Journal>]) -> ReplicaId {
+fn leader(cluster: &[&Replica<Journal>]) -> ReplicaId {
     until("a leader", || {
-        group.iter().find_map(|replica| replica.status().leader)
+        cluster.iter().find_map(|replica| replica.status().leader)
     })
 }
 
@@ -54,15 +58,15 @@ fn all_members_are_replaced_under_load() {
     let dir = Dir::new("rolled");
     let everybody = members(2 * COUNT as u64);
     let mut members = everybody[..COUNT].to_vec();
-    let mut group: Vec<Replica<Journal>> = members
+    let mut cluster: Vec<Replica<Journal>> = members
         .iter()
         .map(|(id, _)| bootstrap(*id, &members, &dir.0))
         .collect();
-    leader(&group.iter().collect::<Vec<_>>());
+    leader(&cluster.iter().collect::<Vec<_>>());
 
     members.push(everybody[COUNT].clone());
     let newest = join(COUNT as u64 + 1, &members, &dir.0);
-    group.push(newest.clone());
+    cluster.push(newest.clone());
     let stop = Arc::new(AtomicBool::new(false));
     let load = {
         let stop = stop.clone();
@@ -71,25 +75,27 @@ fn all_members_are_replaced_under_load() {
     for old in 1..=COUNT {
         let (new, at) = &everybody[old + COUNT - 1];
         let another = MemberChange::new().add(*new, at.clone());
-        outcome(group[1].change_members(another)).expect("replica should be added");
+        outcome(cluster[1].change_members(another)).expect("replica should be added");
         let away = MemberChange::new().remove(old as u64);
-        let left = outcome(group[COUNT].change_members(away)).expect("removal should succeed");
+        let left = outcome(cluster[COUNT].change_members(away)).expect("removal should succeed");
         assert!(left.member(ReplicaId(old as u64)).is_none());
-        let gone = group.remove(0);
+        let gone = cluster.remove(0);
         let reason = until("the removed replica stops", || gone.status().stopped);
         assert_eq!(reason, StopReason::Removed);
         members.remove(0);
         if let Some(next) = everybody.get(old + COUNT) {
             members.push(next.clone());
-            group.push(join(next.0, &members, &dir.0));
+            cluster.push(join(next.0, &members, &dir.0));
         }
     }
     stop.store(true, Ordering::Relaxed);
     let acknowledged = load.join().expect("thread should not panic");
     assert!(acknowledged.len() > 10, "{} commands", acknowledged.len());
     let ids: Vec<u64> = everybody[COUNT..].iter().map(|(id, _)| *id).collect();
-    for replica in &group {
-        until("all new members are voters", || (voters(replica) == ids).then_some(()));
+    for replica in &cluster {
+        until("all new members are voters", || {
+            (voters(replica) == ids).then_some(())
+        });
         let mut there = commands(replica);
         let count = there.len();
         there.sort();
@@ -103,10 +109,10 @@ fn all_members_are_replaced_under_load() {
     }
     // The replicas have stored their identity and their cluster, so they can restart without any
     // initial member.
-    common::stop(group);
-    let group: Vec<_> = ids.iter().map(|id| join(*id, &members, &dir.0)).collect();
-    assert_eq!(voters(&group[0]), ids);
-    outcome(group[0].propose("on".into())).expect("cluster should accept writes");
+    common::stop(cluster);
+    let cluster: Vec<_> = ids.iter().map(|id| join(*id, &members, &dir.0)).collect();
+    assert_eq!(voters(&cluster[0]), ids);
+    outcome(cluster[0].propose("on".into())).expect("cluster should accept writes");
 }
 
 /// Proposes commands until `stop` is set. Returns the acknowledged ones.
@@ -128,37 +134,42 @@ fn propose_until(stop: &AtomicBool, replica: &Replica<Journal>) -> Vec<String> {
 
 #[test]
 fn leader_that_removes_itself_transfers_leadership_and_stops() {
-    let group = TestCluster::new(3);
-    let leader = group.leader();
-    let removed = group
+    let cluster = TestCluster::new(3);
+    let leader = cluster.leader();
+    let removed = cluster
         .at(leader)
         .change_members(MemberChange::new().remove(leader));
     let left = outcome(removed).expect("removal should succeed");
     assert_eq!(left.members.len(), 2);
-    let reason = until("the removed leader stops", || group.at(leader).status().stopped);
+    let reason = until("the removed leader stops", || {
+        cluster.at(leader).status().stopped
+    });
     assert_eq!(reason, StopReason::Removed);
     assert!(!reason.is_failure());
     assert_eq!(
-        outcome(group.at(leader).propose("x".into())),
+        outcome(cluster.at(leader).propose("x".into())),
         Err(ProposeError::Stopped)
     );
     let other = if leader == 1 { 2 } else { 1 };
     // A proposal that is forwarded to the old leader while it stops has an unknown outcome.
     until("there is a new leader", || {
-        let followed = group.at(other).status().leader;
+        let followed = cluster.at(other).status().leader;
         followed.filter(|id| id.0 != leader)
     });
-    outcome(group.at(other).propose("on".into())).expect("cluster should accept writes");
+    outcome(cluster.at(other).propose("on".into())).expect("cluster should accept writes");
 }
 
 #[test]
 fn invalid_changes_are_rejected_with_reason() {
-    let group = TestCluster::new(3);
-    let (leader, follower) = (group.leader(), group.follower());
-    outcome(group.at(leader).propose("x".into())).expect("proposal should succeed");
+    let cluster = TestCluster::new(3);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     let version = until("the data directories are bound", || {
-        let status = group.at(follower).status();
-        let bound = status.members.iter().all(|member| member.directory_id.is_some());
+        let status = cluster.at(follower).status();
+        let bound = status
+            .members
+            .iter()
+            .all(|member| member.directory_id.is_some());
         bound.then_some(status.members_version)
     });
     let soon = || MemberChange::new().within(Duration::from_secs(5));
@@ -180,41 +191,43 @@ fn invalid_changes_are_rejected_with_reason() {
         ),
         (soon().add(7, ""), "is the address of replica 1"),
     ];
-    let rejected = outcome(group.at(1).set_timing(alike)).expect_err("timing should be rejected");
+    let rejected = outcome(cluster.at(1).set_timing(alike)).expect_err("timing should be rejected");
     assert!(rejected.to_string().contains("heartbeat 1s"), "{rejected}");
     for (change, text) in refused {
         for id in [leader, follower] {
-            let error = outcome(group.at(id).change_members(change.clone()));
+            let error = outcome(cluster.at(id).change_members(change.clone()));
             let error = error.expect_err("change should be rejected");
             assert!(error.to_string().contains(text), "{error}");
             assert!(error.to_string().contains("nothing was changed"), "{error}");
         }
     }
-    assert_eq!(group.at(leader).status().members_version, version);
+    assert_eq!(cluster.at(leader).status().members_version, version);
 }
 
 #[test]
 fn leadership_returns_to_preferred_member_and_timing_is_shared() {
-    let mut group = TestCluster::new(3);
-    let (leader, preferred) = (group.leader(), group.follower());
+    let mut cluster = TestCluster::new(3);
+    let (leader, preferred) = (cluster.leader(), cluster.follower());
     let prefer = MemberChange::new().set_priority(preferred, 5);
-    outcome(group.at(leader).change_members(prefer)).expect("change should succeed");
-    until("the preferred member is the leader", || (group.leader() == preferred).then_some(()));
-    group.kill(preferred);
-    let other = group.leader();
-    outcome(group.at(other).propose("x".into())).expect("cluster should accept writes");
-    group.start(preferred);
+    outcome(cluster.at(leader).change_members(prefer)).expect("change should succeed");
+    until("the preferred member is the leader", || {
+        (cluster.leader() == preferred).then_some(())
+    });
+    cluster.kill(preferred);
+    let other = cluster.leader();
+    outcome(cluster.at(other).propose("x".into())).expect("cluster should accept writes");
+    cluster.start(preferred);
     until("the preferred member is the leader again", || {
-        let status = group.at(preferred).status();
+        let status = cluster.at(preferred).status();
         (status.state == State::Leader).then_some(())
     });
     let slow = little_raft::config::Timing {
         heartbeat: Duration::from_millis(70),
         election: Duration::from_millis(900),
     };
-    let changed = outcome(group.at(other).set_timing(slow)).expect("change should succeed");
+    let changed = outcome(cluster.at(other).set_timing(slow)).expect("change should succeed");
     assert_eq!(changed.timing, Some(slow));
-    for replica in group.running() {
+    for replica in cluster.running() {
         let uses_it = || (replica.status().timing == slow).then_some(());
         until("all replicas use the new timing", uses_it);
     }
@@ -250,25 +263,31 @@ fn stopping_leader_transfers_leadership() {
         heartbeat: Duration::from_millis(100),
         election: Duration::from_secs(8),
     };
-    let mut group = TestCluster::new(3);
-    let leader = group.leader();
-    outcome(group.at(leader).set_timing(slow)).expect("change should succeed");
+    let mut cluster = TestCluster::new(3);
+    let leader = cluster.leader();
+    outcome(cluster.at(leader).set_timing(slow)).expect("change should succeed");
     let begun = Instant::now();
-    group.kill(leader);
-    let successor = group.leader();
+    cluster.kill(leader);
+    let successor = cluster.leader();
     assert_ne!(successor, leader);
-    outcome(group.at(successor).propose("on".into())).expect("proposal should succeed");
+    outcome(cluster.at(successor).propose("on".into())).expect("proposal should succeed");
     let took = begun.elapsed();
-    assert!(took < slow.election, "the transfer was as slow as an election: {took:?}");
+    assert!(
+        took < slow.election,
+        "the transfer was as slow as an election: {took:?}"
+    );
 }
 
 /// A caller that adds a member before starting it cannot wait for the promotion.
 #[test]
 fn addition_can_complete_once_committed() {
-    let group = TestCluster::new(3);
+    let cluster = TestCluster::new(3);
     let change = MemberChange::new().add(4, "nobody").once_committed();
-    let joined = outcome(group.at(group.follower()).change_members(change)).expect("replica should be added");
-    let member = joined.member(ReplicaId(4)).expect("replica should be a member");
+    let joined = outcome(cluster.at(cluster.follower()).change_members(change))
+        .expect("replica should be added");
+    let member = joined
+        .member(ReplicaId(4))
+        .expect("replica should be a member");
     assert!(member.promote_when_caught_up);
     assert!(!joined.is_voter(ReplicaId(4)));
 }

@@ -6,7 +6,7 @@ mod common;
 use std::io::{self, Read};
 use std::time::Duration;
 
-use common::{TIMEOUT, Watchdog, TestCluster, Journal, outcome, timing, until};
+use common::{Journal, TIMEOUT, TestCluster, Watchdog, outcome, timing, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::{ProposeError, UnknownCause};
 use little_raft::internals::to_unix_nanos;
@@ -23,27 +23,27 @@ fn within(time: Duration) -> ProposeOptions {
 /// Each leader is partitioned while commands are in flight. Every command is applied exactly once.
 #[test]
 fn command_is_retried_until_outcome_is_known() {
-    let group = TestCluster::new(3);
+    let cluster = TestCluster::new(3);
     for round in 0..5 {
-        let leader = group.leader();
+        let leader = cluster.leader();
         let proposed = (0..30).map(|number| {
             let command = format!("{round}: {number}");
-            group
+            cluster
                 .at(1 + number % 3)
                 .propose_with(command.into(), within(TIMEOUT))
         });
         let proposed: Vec<_> = proposed.collect();
-        group.hub.isolate(leader);
+        cluster.hub.isolate(leader);
         // Commands on the partitioned replica resume once it reconnects.
         let elected = move |status: &Status| status.leader.is_some_and(|id| id.0 != leader);
-        let other = group.at(1 + leader % 3);
+        let other = cluster.at(1 + leader % 3);
         outcome(other.status_when(elected)).expect("the others should elect a leader");
-        group.hub.heal();
+        cluster.hub.heal();
         for pending in proposed {
             outcome(pending).expect("proposal should eventually succeed");
         }
     }
-    let read = group.at(1).read(|journal| journal.commands.clone());
+    let read = cluster.at(1).read(|journal| journal.commands.clone());
     let mut commands = outcome(read).expect("read should succeed");
     commands.sort();
     assert_eq!(commands.len(), 5 * 30);
@@ -53,28 +53,32 @@ fn command_is_retried_until_outcome_is_known() {
 
 #[test]
 fn command_without_leader_times_out() {
-    let group = TestCluster::new(3);
-    let leader = group.leader();
-    let first = outcome(group.at(leader).propose_with("first".into(), within(TIMEOUT)))
-        .expect("proposal should succeed");
+    let cluster = TestCluster::new(3);
+    let leader = cluster.leader();
+    let first = outcome(
+        cluster
+            .at(leader)
+            .propose_with("first".into(), within(TIMEOUT)),
+    )
+    .expect("proposal should succeed");
     assert_eq!(first.response, 1);
     let status = outcome(
-        group
+        cluster
             .at(leader)
             .status_when(move |status| status.applied >= first.index),
     );
     assert!(status.is_ok());
-    group.hub.isolate(leader);
+    cluster.hub.isolate(leader);
     let soon = Duration::from_millis(100);
-    let lost = outcome(group.at(leader).propose_with("lost".into(), within(soon)));
+    let lost = outcome(cluster.at(leader).propose_with("lost".into(), within(soon)));
     assert_eq!(
         lost,
-        Err(ProposeError::Unknown(UnknownCause::TimeLimit)),
+        Err(ProposeError::Unknown(UnknownCause::Timeout)),
         "the entry is already in the log"
     );
     let alone = |status: &Status| status.leader.is_none();
-    outcome(group.at(leader).status_when(alone)).expect("leader should step down");
-    let none = outcome(group.at(leader).propose_with("none".into(), within(soon)));
+    outcome(cluster.at(leader).status_when(alone)).expect("leader should step down");
+    let none = outcome(cluster.at(leader).propose_with("none".into(), within(soon)));
     assert_eq!(none, Err(ProposeError::NoLeader));
 }
 
@@ -84,7 +88,9 @@ fn stop_completes_all_pending_operations() {
     let alone = Replica::builder(1).members([(1, ""), (2, "")]);
     let alone = alone.storage(MemoryStorage::new()).timing(timing());
     let replica = alone.cluster(MemoryCluster::new().link(1));
-    let replica = replica.start(Journal::default).expect("replica should start");
+    let replica = replica
+        .start(Journal::default)
+        .expect("replica should start");
     let proposed = replica.propose_with("x".into(), within(TIMEOUT));
     let never = replica.status_when(|status| status.leader.is_some());
     outcome(replica.stop()).expect("replica should stop cleanly");
@@ -94,18 +100,18 @@ fn stop_completes_all_pending_operations() {
 
 #[test]
 fn snapshot_is_taken_on_request() {
-    let group = TestCluster::new(1);
+    let cluster = TestCluster::new(1);
     let mut index = 0;
     for count in 1..=3 {
-        let applied =
-            outcome(group.at(1).propose_with("x".into(), within(TIMEOUT))).expect("proposal should succeed");
-        let snapshots = [(); 2].map(|()| group.at(1).take_snapshot());
+        let applied = outcome(cluster.at(1).propose_with("x".into(), within(TIMEOUT)))
+            .expect("proposal should succeed");
+        let snapshots = [(); 2].map(|()| cluster.at(1).take_snapshot());
         for snapshot in snapshots {
             let taken = outcome(snapshot).expect("snapshot should succeed");
             assert!(taken >= applied.index && taken > index);
         }
         index = applied.index;
-        let taken = group
+        let taken = cluster
             .at(1)
             .read(|journal| journal.taken.load(std::sync::atomic::Ordering::SeqCst));
         assert_eq!(
@@ -132,7 +138,9 @@ impl RawStateMachine for Alarms {
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<u64> {
-        let millis: u64 = String::from_utf8_lossy(&command).parse().expect("command should be a number");
+        let millis: u64 = String::from_utf8_lossy(&command)
+            .parse()
+            .expect("command should be a number");
         let at = to_unix_nanos(context.time) + millis * 1_000_000;
         self.set.push(at);
         self.set.sort();
@@ -181,7 +189,11 @@ fn timers_fire_identically_on_all_replicas() {
         })
     };
     let first = rung(0, 1);
-    let leader = replicas[0].status().leader.expect("leader should be known").0;
+    let leader = replicas[0]
+        .status()
+        .leader
+        .expect("leader should be known")
+        .0;
     hub.isolate(leader);
     let others = (0..3).filter(|at| *at as u64 + 1 != leader);
     let rung_there: Vec<_> = others.map(|at| rung(at, 3)).collect();
@@ -189,6 +201,9 @@ fn timers_fire_identically_on_all_replicas() {
     let all = rung(leader as usize - 1, 3);
     assert!(rung_there.iter().all(|times| *times == all) && all[0] == first[0]);
     for ((at, rang), set) in all.into_iter().zip(set) {
-        assert!(at == set && rang >= at, "the alarm for {at} fired at {rang}");
+        assert!(
+            at == set && rang >= at,
+            "the alarm for {at} fired at {rang}"
+        );
     }
 }

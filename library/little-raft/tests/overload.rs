@@ -116,7 +116,9 @@ fn builder<M: RawStateMachine>(hub: &MemoryCluster, id: u64, size: u64) -> Build
 
 fn start(builder: Builder<Slow>, machine: &Slow) -> Replica<Slow> {
     let machine = machine.clone();
-    builder.start(move || machine.clone()).expect("replica should start")
+    builder
+        .start(move || machine.clone())
+        .expect("replica should start")
 }
 
 fn single(machine: &Slow) -> Replica<Slow> {
@@ -164,7 +166,10 @@ fn hung_leader_transfers_leadership_and_reports_why() {
         let observer = move |event: &Event| {
             if let Event::ApplyStalled { successor, .. } = event {
                 let report = (id, *successor, event.to_string());
-                reports.lock().expect("lock should not be poisoned").push(report);
+                reports
+                    .lock()
+                    .expect("lock should not be poisoned")
+                    .push(report);
             }
         };
         let builder = builder(&hub, id, 3).observer(observer);
@@ -188,7 +193,8 @@ fn hung_leader_transfers_leadership_and_reports_why() {
         text.contains("state machine has made no progress"),
         "{text}"
     );
-    let has_other_leader = replicas[0].status_when(|status| status.leader.is_some_and(|id| id != status.id));
+    let has_other_leader =
+        replicas[0].status_when(|status| status.leader.is_some_and(|id| id != status.id));
     outcome(has_other_leader).expect("replica should be running");
     machines[0].is_hung.store(false, SeqCst);
     stop(replicas);
@@ -272,19 +278,20 @@ fn concurrent_waiters_receive_the_final_status() {
 
 #[test]
 fn unrealistically_short_timeouts_are_rejected() {
-    let group = TestCluster::new(1);
+    let cluster = TestCluster::new(1);
     for (heartbeat, election) in [(50, 400), (999, 100_000), (1_000, 9_999)] {
         let timing = Timing {
             heartbeat: Duration::from_micros(heartbeat),
             election: Duration::from_micros(election),
         };
-        let error = outcome(group.at(1).set_timing(timing)).expect_err("timing should be rejected");
+        let error =
+            outcome(cluster.at(1).set_timing(timing)).expect_err("timing should be rejected");
         assert!(error.to_string().contains("at least 10ms"), "{error}");
         let builder = builder(&MemoryCluster::new(), 1, 1).timing(timing);
         let started = builder.start(Slow::default);
         assert!(matches!(started, Err(StartError::Config(_))));
     }
-    assert_eq!(group.at(1).status().timing, timing());
+    assert_eq!(cluster.at(1).status().timing, timing());
 }
 
 #[test]

@@ -3,16 +3,16 @@
 use little_raft::cluster::{ReplicaId, Witness};
 use little_raft::internals::WalStorage;
 use little_raft::raw::{Bytes, Position, Snapshot};
-use little_raft::storage::{SnapshotMeta, Identity, Storage};
+use little_raft::storage::{Identity, SnapshotMeta, Storage};
 use little_raft_core::message::{Content, InstallSnapshot, SnapshotOutcome};
-use little_raft_engine::{EngineInput, FileWork, Files, FullSnapshot};
+use little_raft_engine::{EngineInput, FileWork, FileWorker, FullSnapshot};
 
 const AT: Position = Position { term: 1, index: 5 };
 const LEADER: ReplicaId = ReplicaId(2);
 const NEXT_LEADER: ReplicaId = ReplicaId(3);
 
-fn take(store: &mut Files, from: ReplicaId, piece: InstallSnapshot) -> SnapshotOutcome {
-    match store.run::<Witness>(FileWork::Piece(from, piece.into())) {
+fn take(store: &mut FileWorker, from: ReplicaId, chunk: InstallSnapshot) -> SnapshotOutcome {
+    match store.run::<Witness>(FileWork::Chunk(from, chunk.into())) {
         EngineInput::ChunkStored(stored) => stored.reply.outcome,
         _ => panic!("expected the chunk to be stored"),
     }
@@ -35,7 +35,7 @@ fn kept(stream: &[u8]) -> Content {
 }
 
 /// Returns the bytes of `stream` in `range` as a chunk of `content`.
-fn piece(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> InstallSnapshot {
+fn chunk(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> InstallSnapshot {
     InstallSnapshot {
         number: 1,
         base: SnapshotMeta {
@@ -49,12 +49,12 @@ fn piece(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> Inst
     }
 }
 
-fn question(piece: &InstallSnapshot) -> InstallSnapshot {
+fn query(chunk: &InstallSnapshot) -> InstallSnapshot {
     InstallSnapshot {
         offset: 0,
         data: Bytes::new(),
         done: false,
-        ..piece.clone()
+        ..chunk.clone()
     }
 }
 
@@ -66,8 +66,8 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
     let stream = whole("a state");
     let content = kept(&stream);
     let (first, rest) = (
-        piece(content, &stream, 0..9),
-        piece(content, &stream, 9..stream.len()),
+        chunk(content, &stream, 0..9),
+        chunk(content, &stream, 9..stream.len()),
     );
     let restart = || {
         let mut storage = WalStorage::new(&dir).without_threads();
@@ -76,13 +76,16 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
             replica: ReplicaId(1),
             directory_id: 1,
             initial_members: Vec::new(),
-            boot: 0,
+            incarnation: 0,
         });
         opened.expect("storage should open");
-        (Files::new(storage.reader(), storage.snapshots()), storage)
+        (
+            FileWorker::new(storage.reader(), storage.snapshots()),
+            storage,
+        )
     };
     for (rots, expected) in [
-        (true, SnapshotOutcome::Refused),
+        (true, SnapshotOutcome::Rejected),
         (false, SnapshotOutcome::Received),
     ] {
         let (mut store, storage) = restart();
@@ -95,11 +98,15 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
             rot(&dir);
         }
         let (mut store, _storage) = restart();
-        let outcome = take(&mut store, NEXT_LEADER, question(&rest));
+        let outcome = take(&mut store, NEXT_LEADER, query(&rest));
         assert_eq!(outcome, SnapshotOutcome::Stored(9));
         assert_eq!(take(&mut store, NEXT_LEADER, rest.clone()), expected);
-        let outcome = take(&mut store, NEXT_LEADER, question(&rest));
-        assert_eq!(outcome, SnapshotOutcome::Stored(0), "no partial snapshot should remain");
+        let outcome = take(&mut store, NEXT_LEADER, query(&rest));
+        assert_eq!(
+            outcome,
+            SnapshotOutcome::Stored(0),
+            "no partial snapshot should remain"
+        );
     }
     let _ = std::fs::remove_dir_all(&dir);
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use common::{TestCluster, Journal, outcome, until};
+use common::{Journal, TestCluster, outcome, until};
 use little_raft::cluster::{Inbox, Message, ReplicaId};
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, ReadError, UnknownCause};
@@ -20,88 +20,106 @@ use little_raft_core::message::Body;
 /// apply that index.
 #[test]
 fn p39_read_waits_until_local_replica_has_applied() {
-    let mut group = TestCluster::new(3);
-    let (leader, slow) = (group.leader(), group.follower());
-    group.kill(slow);
+    let mut test_cluster = TestCluster::new(3);
+    let (leader, slow) = (test_cluster.leader(), test_cluster.follower());
+    test_cluster.kill(slow);
     let machine = Journal {
         slow: Duration::from_millis(300),
         ..Journal::default()
     };
-    group.start_with(slow, machine, |builder| builder);
+    test_cluster.start_with(slow, machine, |builder| builder);
     let has_all = || {
-        let (status, leaders) = (group.at(slow).status(), group.at(leader).status());
-        let bound = status.members.iter().all(|member| member.directory_id.is_some());
+        let (status, leaders) = (
+            test_cluster.at(slow).status(),
+            test_cluster.at(leader).status(),
+        );
+        let bound = status
+            .members
+            .iter()
+            .all(|member| member.directory_id.is_some());
         (bound && status.applied == leaders.last).then_some(())
     };
     until("the leader's internal entries are applied", has_all);
     // Once a state machine has been detected as slow, it does not delay the other replicas.
-    assert_eq!(outcome(group.at(leader).propose("slow".into())), Ok(1));
+    assert_eq!(
+        outcome(test_cluster.at(leader).propose("slow".into())),
+        Ok(1)
+    );
     until("the slow command is applied", has_all);
-    assert_eq!(outcome(group.at(leader).propose("slow".into())), Ok(2));
+    assert_eq!(
+        outcome(test_cluster.at(leader).propose("slow".into())),
+        Ok(2)
+    );
     for count in 3..=30 {
-        assert_eq!(outcome(group.at(leader).propose("more".into())), Ok(count));
+        assert_eq!(
+            outcome(test_cluster.at(leader).propose("more".into())),
+            Ok(count)
+        );
     }
-    let count = outcome(group.at(slow).read(|journal| journal.commands.len()));
+    let count = outcome(test_cluster.at(slow).read(|journal| journal.commands.len()));
     assert_eq!(count, Ok(30));
 }
 
 #[test]
 fn read_at_least_sees_write_on_any_replica() {
-    let soon =
-        |builder: Builder<Journal>| builder.options(|options| options.timeout = Duration::from_secs(1));
-    let group = TestCluster::with(3, soon);
-    let (leader, follower) = (group.leader(), group.follower());
+    let soon = |builder: Builder<Journal>| {
+        builder.options(|options| options.timeout = Duration::from_secs(1))
+    };
+    let test_cluster = TestCluster::with(3, soon);
+    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     for number in 1..=50 {
-        outcome(group.at(leader).propose(format!("{number}").into())).expect("proposal should succeed");
-        let token = group.at(leader).status().applied;
-        let read = group
+        outcome(test_cluster.at(leader).propose(format!("{number}").into()))
+            .expect("proposal should succeed");
+        let token = test_cluster.at(leader).status().applied;
+        let read = test_cluster
             .at(follower)
             .read_at_least(token, |journal| journal.commands.len());
         assert_eq!(outcome(read), Ok(number));
     }
-    let index = group.at(leader).status().last + 1_000;
-    let error = outcome(group.at(follower).read_at_least(index, |_| ()));
+    let index = test_cluster.at(leader).status().last + 1_000;
+    let error = outcome(test_cluster.at(follower).read_at_least(index, |_| ()));
     assert_eq!(error, Err(ReadError::NotReached { index }));
 }
 
 #[test]
 fn any_replica_can_query_the_leader() {
-    let mut group = TestCluster::new(3);
-    let (leader, follower) = (group.leader(), group.follower());
-    let term = group.at(leader).status().term;
+    let mut test_cluster = TestCluster::new(3);
+    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
+    let term = test_cluster.at(leader).status().term;
     for asks in [leader, follower] {
-        let answer = outcome(group.at(asks).ask_leader("who leads"));
+        let answer = outcome(test_cluster.at(asks).query_leader("who leads"));
         assert_eq!(
             answer,
             Ok(format!("{asks} asks who leads in term {term}").into())
         );
     }
     let (bytes, bytes_max) = ((16 << 10) + 1, 16 << 10);
-    let too_long = outcome(group.at(leader).ask_leader(vec![0; bytes]));
+    let too_long = outcome(test_cluster.at(leader).query_leader(vec![0; bytes]));
     assert_eq!(too_long, Err(ReadError::TooLong { bytes, bytes_max }));
 
-    group.kill(leader);
+    test_cluster.kill(leader);
     // The query is first sent to the failed leader.
-    let answer = outcome(group.at(follower).ask_leader("who leads")).expect("query should be retried");
+    let answer = outcome(test_cluster.at(follower).query_leader("who leads"))
+        .expect("query should be retried");
     assert!(!answer.ends_with(format!("in term {term}").as_bytes()));
 }
 
 /// A follower normally learns the commit index from the next heartbeat, but this read requests it.
 #[test]
 fn read_at_least_does_not_wait_for_heartbeat() {
-    let group = TestCluster::new(3);
-    let (leader, follower) = (group.leader(), group.follower());
+    let test_cluster = TestCluster::new(3);
+    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     let quiet = Timing {
         heartbeat: 10 * common::TIMEOUT,
         election: 100 * common::TIMEOUT,
     };
-    for replica in group.running() {
+    for replica in test_cluster.running() {
         outcome(replica.set_timing(quiet)).expect("timing should be valid");
     }
     for number in 1..=10 {
-        outcome(group.at(leader).propose("x".into())).expect("proposal should succeed");
-        let token = group.at(leader).status().applied;
-        let read = group
+        outcome(test_cluster.at(leader).propose("x".into())).expect("proposal should succeed");
+        let token = test_cluster.at(leader).status().applied;
+        let read = test_cluster
             .at(follower)
             .read_at_least(token, |journal| journal.commands.len());
         assert_eq!(outcome(read), Ok(number));
@@ -110,26 +128,38 @@ fn read_at_least_does_not_wait_for_heartbeat() {
 
 #[test]
 fn stale_read_reports_time_since_last_contact() {
-    let mut group = TestCluster::new(3);
-    let (leader, follower) = (group.leader(), group.follower());
-    outcome(group.at(leader).propose("x".into())).expect("proposal should succeed");
-    let token = group.at(leader).status().applied;
-    outcome(group.at(follower).read_at_least(token, |_| ())).expect("follower should apply the write");
-    let stale = || outcome(group.at(follower).read_stale(|journal| journal.commands.len()));
+    let mut test_cluster = TestCluster::new(3);
+    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
+    outcome(test_cluster.at(leader).propose("x".into())).expect("proposal should succeed");
+    let token = test_cluster.at(leader).status().applied;
+    outcome(test_cluster.at(follower).read_at_least(token, |_| ()))
+        .expect("follower should apply the write");
+    let stale = || {
+        outcome(
+            test_cluster
+                .at(follower)
+                .read_stale(|journal| journal.commands.len()),
+        )
+    };
     let fresh = stale().expect("read should succeed");
     assert_eq!(fresh.value, 1);
     assert!(fresh.applied >= token);
     let others = [1, 2, 3].into_iter().filter(|id| *id != follower);
-    others.for_each(|id| group.kill(id));
+    others.for_each(|id| test_cluster.kill(id));
     let alone = until("the follower is out of contact", || {
-        let read = outcome(group.at(follower).read_stale(|journal| journal.commands.len()));
+        let read = outcome(
+            test_cluster
+                .at(follower)
+                .read_stale(|journal| journal.commands.len()),
+        );
         let read = read.expect("stale read should not need a quorum");
         (read.out_of_contact > Duration::from_millis(300)).then_some(read)
     });
     assert_eq!(alone.value, 1);
-    group.kill(follower);
-    group.start(follower);
-    let restarted = outcome(group.at(follower).read_stale(|_| ())).expect("read should succeed");
+    test_cluster.kill(follower);
+    test_cluster.start(follower);
+    let restarted =
+        outcome(test_cluster.at(follower).read_stale(|_| ())).expect("read should succeed");
     assert_eq!(restarted.out_of_contact, Duration::MAX);
 }
 
@@ -143,29 +173,37 @@ fn lease_read_needs_no_round_trip() {
         election: Duration::from_secs(2),
     };
     let leases = |builder: Builder<Journal>| {
-        let builder = builder
-            .timing(slow)
-            .options(|options| (options.lease_duration, options.clock_drift) = (Some(longest), drift));
+        let builder = builder.timing(slow).options(|options| {
+            (options.lease_duration, options.clock_drift) = (Some(longest), drift)
+        });
         builder.options(|options| options.timeout = Duration::from_secs(20))
     };
-    let mut group = TestCluster::with(3, leases);
+    let mut test_cluster = TestCluster::with(3, leases);
     let leader = until("a leader", || {
-        let mut running = group.running();
-        let leader = running.find(|replica| replica.status().state == little_raft::status::State::Leader);
+        let mut running = test_cluster.running();
+        let leader =
+            running.find(|replica| replica.status().state == little_raft::status::State::Leader);
         leader.map(|replica| replica.id().0)
     });
-    outcome(group.at(leader).propose("x".into())).expect("proposal should succeed");
+    outcome(test_cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     until("all followers have granted the lease", || {
-        let applied = |id| group.at(id).status().applied;
+        let applied = |id| test_cluster.at(id).status().applied;
         let all = [1, 2, 3].map(applied);
         (all == [all[0]; 3]).then_some(())
     });
     let others = [1, 2, 3].into_iter().filter(|id| *id != leader);
-    others.for_each(|id| group.kill(id));
+    others.for_each(|id| test_cluster.kill(id));
     let begun = Instant::now();
-    let read = outcome(group.at(leader).read(|journal| journal.commands.len()));
+    let read = outcome(
+        test_cluster
+            .at(leader)
+            .read(|journal| journal.commands.len()),
+    );
     assert_eq!(read, Ok(1), "after {:?}", begun.elapsed());
-    assert!(begun.elapsed() < Duration::from_secs(1), "the read should not wait for the followers");
+    assert!(
+        begun.elapsed() < Duration::from_secs(1),
+        "the read should not wait for the followers"
+    );
 }
 
 #[test]
@@ -173,21 +211,24 @@ fn read_after_blocked_command_times_out() {
     let machine = Journal::default();
     let (hangs, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
     hangs.store(true, Ordering::SeqCst);
-    let mut group = TestCluster::new(1);
-    group.kill(1);
-    let soon =
-        |builder: Builder<Journal>| builder.options(|options| options.timeout = Duration::from_millis(500));
-    group.start_with(1, machine, soon);
-    let stuck = group.at(1).propose("stuck".into());
-    until("the state machine is blocked", || is_stuck.load(Ordering::SeqCst).then_some(()));
-    let read = outcome(group.at(1).read(|journal| journal.commands.len()));
+    let mut test_cluster = TestCluster::new(1);
+    test_cluster.kill(1);
+    let soon = |builder: Builder<Journal>| {
+        builder.options(|options| options.timeout = Duration::from_millis(500))
+    };
+    test_cluster.start_with(1, machine, soon);
+    let stuck = test_cluster.at(1).propose("stuck".into());
+    until("the state machine is blocked", || {
+        is_stuck.load(Ordering::SeqCst).then_some(())
+    });
+    let read = outcome(test_cluster.at(1).read(|journal| journal.commands.len()));
     assert_eq!(read, Err(ReadError::MachineBusy));
     assert_eq!(
         outcome(stuck),
-        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+        Err(ProposeError::Unknown(UnknownCause::Timeout))
     );
     hangs.store(false, Ordering::SeqCst);
-    assert_eq!(outcome(group.at(1).propose("on".into())), Ok(2));
+    assert_eq!(outcome(test_cluster.at(1).propose("on".into())), Ok(2));
 }
 
 /// A link that drops only the entries sent to one replica.
@@ -219,31 +260,41 @@ impl Cluster for Starving {
 fn p40_read_times_out_if_entries_never_arrive() {
     let soon = Duration::from_millis(500);
     let starved = Arc::new(AtomicU64::new(0));
-    let mut group = TestCluster::new(0);
-    group.storages = (0..3).map(|_| MemoryStorage::new()).collect();
-    group.replicas = vec![None, None, None];
+    let mut test_cluster = TestCluster::new(0);
+    test_cluster.storages = (0..3).map(|_| MemoryStorage::new()).collect();
+    test_cluster.replicas = vec![None, None, None];
     for id in 1..=3 {
-        let link = Box::new(group.hub.link(id));
+        let link = Box::new(test_cluster.hub.link(id));
         let cluster = Starving {
             link,
             starved: starved.clone(),
         };
-        let builder = group
+        let builder = test_cluster
             .builder(id)
             .cluster(cluster)
             .options(|options| options.timeout = soon);
-        let replica = builder.start(Journal::default).expect("replica should start");
-        group.replicas[id as usize - 1] = Some(replica);
+        let replica = builder
+            .start(Journal::default)
+            .expect("replica should start");
+        test_cluster.replicas[id as usize - 1] = Some(replica);
     }
-    let (leader, follower) = (group.leader(), group.follower());
+    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     starved.store(follower, Ordering::SeqCst);
-    outcome(group.at(leader).propose("x".into())).expect("a majority should have the entry");
-    let read = outcome(group.at(follower).read(|journal| journal.commands.len()));
+    outcome(test_cluster.at(leader).propose("x".into())).expect("a majority should have the entry");
+    let read = outcome(
+        test_cluster
+            .at(follower)
+            .read(|journal| journal.commands.len()),
+    );
     assert!(
         matches!(read, Err(ReadError::NotReached { .. })),
         "{read:?}"
     );
     starved.store(0, Ordering::SeqCst);
-    let read = outcome(group.at(follower).read(|journal| journal.commands.len()));
+    let read = outcome(
+        test_cluster
+            .at(follower)
+            .read(|journal| journal.commands.len()),
+    );
     assert_eq!(read, Ok(1));
 }

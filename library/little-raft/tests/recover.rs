@@ -9,16 +9,16 @@ use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use common::durable::{Counter, Disk};
-use common::{Watchdog, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{Codec, MemberChange, Message, ReplicaId, Role};
 use little_raft::internals::WalStorage;
 use little_raft::raw::{Bytes, Position, RawStateMachine};
 use little_raft::status::State;
-use little_raft::storage::{SnapshotMeta, Identity, Opened, Storage};
+use little_raft::storage::{Identity, Opened, SnapshotMeta, Storage};
 use little_raft_net::{Handler, Hello, Options, Refusal, Tcp};
 use little_raft_tools::RecoverError;
-use little_raft_tools::recover::{Recovery, inspect_group, recover_group};
+use little_raft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
 type Members = [(u64, String)];
 
@@ -91,7 +91,12 @@ fn handshake_as_old_member(cluster: u64, survivor: &str) -> String {
     let tcp = listener.start(hello, peers, refusals.clone());
     let tcp = tcp.expect("transport should start");
     let said = until("the connection is rejected", || {
-        refusals.0.lock().expect("lock should not be poisoned").first().cloned()
+        refusals
+            .0
+            .lock()
+            .expect("lock should not be poisoned")
+            .first()
+            .cloned()
     });
     tcp.stop();
     said
@@ -105,36 +110,39 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
     let at = Dir::new("recover");
     let everybody = members(4);
     let old = &everybody[..3];
-    let group: Vec<_> = (1..=3).map(|id| journal(id, old, &at)).collect();
+    let test_cluster: Vec<_> = (1..=3).map(|id| journal(id, old, &at)).collect();
     let mut acknowledged = Vec::new();
     for number in 0..70 {
         acknowledged.push(format!("command {number}"));
         let command = acknowledged[number].clone();
-        outcome(group[0].propose(command.into())).expect("proposal should succeed");
+        outcome(test_cluster[0].propose(command.into())).expect("proposal should succeed");
     }
-    let old_cluster = group[0].status().cluster_id;
+    let old_cluster = test_cluster[0].status().cluster_id;
     until("the survivor has all commands", || {
-        (commands(&group[0]).len() == 70).then_some(())
+        (commands(&test_cluster[0]).len() == 70).then_some(())
     });
-    stop(group);
+    stop(test_cluster);
 
     // Inspecting the survivor changes nothing, so it can be repeated.
-    let survivor = inspect_group(dir(&at, 1)).expect("inspection should succeed");
-    assert_eq!(inspect_group(dir(&at, 1)).expect("again"), survivor);
+    let survivor = inspect_cluster(dir(&at, 1)).expect("inspection should succeed");
+    assert_eq!(inspect_cluster(dir(&at, 1)).expect("again"), survivor);
     assert_eq!(survivor.replica, ReplicaId(1));
     assert_eq!(survivor.cluster, old_cluster);
     assert_eq!(survivor.membership.voters().count(), 3);
-    assert!(survivor.snapshot.is_some(), "the commands should have triggered a snapshot");
+    assert!(
+        survivor.snapshot.is_some(),
+        "the commands should have triggered a snapshot"
+    );
     assert!(survivor.last.index > 70 && survivor.committed <= survivor.last.index);
 
     let recovery = accept().first_command("a new age");
-    let recovered = recover_group(dir(&at, 1), &recovery).expect("recovery should succeed");
+    let recovered = recover_cluster(dir(&at, 1), &recovery).expect("recovery should succeed");
     acknowledged.push("a new age".into());
     assert_eq!(recovered.survivor, survivor);
     assert_eq!(recovered.member.id, ReplicaId(1));
     assert_ne!(recovered.cluster, old_cluster);
     // Recovery is idempotent.
-    let again = recover_group(dir(&at, 1), &recovery).expect("repeated recovery should succeed");
+    let again = recover_cluster(dir(&at, 1), &recovery).expect("repeated recovery should succeed");
     assert_eq!(again.cluster, recovered.cluster);
 
     // The survivor starts with its usual settings, and becomes the leader of a single-member
@@ -152,7 +160,8 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
     // independently.
     let term = first.status().term;
     let back = [journal(2, old, &at), journal(3, old, &at)];
-    outcome(back[0].propose("of the old group".into())).expect("the old members should form a majority");
+    outcome(back[0].propose("of the old group".into()))
+        .expect("the old members should form a majority");
     let said = handshake_as_old_member(old_cluster, &old[0].1);
     let expected = format!(
         "it refused us, saying: \"it belongs to cluster {old_cluster:016x}, this replica to {:016x}",
@@ -160,7 +169,11 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
     );
     assert!(said.contains(&expected), "{said}");
     assert_eq!(commands(&first), acknowledged);
-    assert_eq!(commands(&back[1]).len(), 71, "the old cluster should have no writes from the new one");
+    assert_eq!(
+        commands(&back[1]).len(),
+        71,
+        "the old cluster should have no writes from the new one"
+    );
     assert_eq!((first.status().term, voters(&first)), (term, vec![1]));
     assert_eq!(first.status().stopped, None);
     stop(back);
@@ -177,7 +190,11 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
             .members(known.clone())
             .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
         let builder = builder.data_dir(dir(&at, id)).timing(timing());
-        joined.push(builder.start(Journal::default).expect("replica should start"));
+        joined.push(
+            builder
+                .start(Journal::default)
+                .expect("replica should start"),
+        );
         let address = everybody[id as usize - 1].1.clone();
         let change = MemberChange::new().add(id, address);
         outcome(first.change_members(change)).expect("replica should be added");
@@ -196,7 +213,9 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
         .members(known)
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
-    let fourth = builder.start(Journal::default).expect("replica should start");
+    let fourth = builder
+        .start(Journal::default)
+        .expect("replica should start");
     assert_eq!(commands(&fourth), acknowledged);
     assert_eq!(voters(&first), [1, 2, 4]);
 }
@@ -208,14 +227,14 @@ fn recovery_commits_uncommitted_entries() {
     let _watchdog = Watchdog::new();
     let at = Dir::new("recover-uncommitted");
     let everybody = members(3);
-    let mut group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
-    outcome(group[0].propose("sure".into())).expect("proposal should succeed");
+    let mut test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    outcome(test_cluster[0].propose("sure".into())).expect("proposal should succeed");
     let leader = until("a leader", || {
         let is_leader = |replica: &Replica<Journal>| replica.status().state == State::Leader;
-        group.iter().position(is_leader)
+        test_cluster.iter().position(is_leader)
     });
-    let leader = group.swap_remove(leader);
-    stop(group);
+    let leader = test_cluster.swap_remove(leader);
+    stop(test_cluster);
     let before = leader.status().last;
     let pending = leader.propose("perhaps".into());
     until("the entry is durable", || {
@@ -225,21 +244,23 @@ fn recovery_commits_uncommitted_entries() {
     stop([leader]);
     drop(pending);
 
-    let survivor = inspect_group(dir(&at, id)).expect("inspection should succeed");
+    let survivor = inspect_cluster(dir(&at, id)).expect("inspection should succeed");
     assert!(survivor.last.index > survivor.committed, "{survivor:?}");
-    recover_group(dir(&at, id), &accept()).expect("recovery should succeed");
+    recover_cluster(dir(&at, id), &accept()).expect("recovery should succeed");
     let alone = journal(id, &everybody, &at);
     assert_eq!(commands(&alone), ["sure", "perhaps"]);
 }
 
 fn open(at: &Dir, id: u64) -> (WalStorage, Opened) {
-    let cluster = inspect_group(dir(at, id)).expect("inspection should succeed").cluster;
+    let cluster = inspect_cluster(dir(at, id))
+        .expect("inspection should succeed")
+        .cluster;
     let bootstrap = Identity {
         cluster,
         replica: ReplicaId(id),
         directory_id: 1,
         initial_members: Vec::new(),
-        boot: 0,
+        incarnation: 0,
     };
     let mut storage = WalStorage::new(dir(at, id));
     let opened = storage.open(&bootstrap).expect("storage should open");
@@ -252,8 +273,14 @@ fn receive(at: &Dir, from: u64, to: u64) -> Position {
     let (sender, opened) = open(at, from);
     let (receiver, _) = open(at, to);
     let base = opened.snapshots.last().expect("a snapshot should exist");
-    let mut stream = sender.snapshots().open(base.position).expect("snapshot should open");
-    let mut sink = receiver.snapshots().create(base).expect("write should succeed");
+    let mut stream = sender
+        .snapshots()
+        .open(base.position)
+        .expect("snapshot should open");
+    let mut sink = receiver
+        .snapshots()
+        .create(base)
+        .expect("write should succeed");
     io::copy(&mut stream, &mut sink).expect("write should succeed");
     sink.finish().expect("write should succeed");
     base.position
@@ -265,17 +292,20 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
     let _watchdog = Watchdog::new();
     let at = Dir::new("recover-ahead");
     let everybody = members(3);
-    let mut group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
-    outcome(group[0].propose("early".into())).expect("proposal should succeed");
+    let mut test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    outcome(test_cluster[0].propose("early".into())).expect("proposal should succeed");
     until("the third replica has the command", || {
-        (commands(&group[2]).len() == 1).then_some(())
+        (commands(&test_cluster[2]).len() == 1).then_some(())
     });
-    stop(group.pop());
+    stop(test_cluster.pop());
     for number in 0..70 {
-        outcome(group[0].propose(format!("late {number}").into())).expect("proposal should succeed");
+        outcome(test_cluster[0].propose(format!("late {number}").into()))
+            .expect("proposal should succeed");
     }
-    stop(group);
-    let log = inspect_group(dir(&at, 3)).expect("inspection should succeed").last;
+    stop(test_cluster);
+    let log = inspect_cluster(dir(&at, 3))
+        .expect("inspection should succeed")
+        .last;
     let newer = receive(&at, 1, 3);
     assert!(log.index < newer.index);
     let name = format!(
@@ -288,11 +318,11 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
     // contains.
     let sound = fs::read(&received).expect("file should be readable");
     fs::write(&received, &sound[..sound.len() - 1]).expect("write should succeed");
-    let error = inspect_group(dir(&at, 3)).expect_err("inspection should fail");
-    assert!(matches!(error, RecoverError::Damaged(_)), "{error}");
+    let error = inspect_cluster(dir(&at, 3)).expect_err("inspection should fail");
+    assert!(matches!(error, RecoverError::Corrupt(_)), "{error}");
     fs::write(&received, sound).expect("write should succeed");
 
-    let recovered = recover_group(dir(&at, 3), &accept()).expect("recovery should succeed");
+    let recovered = recover_cluster(dir(&at, 3), &accept()).expect("recovery should succeed");
     assert_eq!(recovered.survivor.last, newer);
     assert_eq!(recovered.survivor.committed, newer.index);
     let third = journal(3, &everybody, &at);
@@ -317,42 +347,47 @@ fn durable_state_machine_resumes_with_new_membership() {
         let machine = Counter::open(&disks[id as usize - 1]);
         bootstrap(id, &everybody, &at, machine)
     };
-    let group: Vec<_> = (1..=3).map(start).collect();
+    let test_cluster: Vec<_> = (1..=3).map(start).collect();
     for total in 1..=70 {
-        assert_eq!(outcome(group[2].propose("+1".into())), Ok(total));
+        assert_eq!(outcome(test_cluster[2].propose("+1".into())), Ok(total));
     }
-    stop(group);
+    stop(test_cluster);
     let (count, position, _) = disks[2].at();
     assert!(count > 0 && position.index > 0);
 
     // A state machine position that the log cannot continue from is rejected before anything is
     // changed.
-    let survivor = inspect_group(dir(&at, 3)).expect("inspection should succeed");
+    let survivor = inspect_cluster(dir(&at, 3)).expect("inspection should succeed");
     let beyond = Position::new(survivor.last.index + 5, survivor.last.term);
-    let error = recover_group(dir(&at, 3), &accept().machine_at(beyond));
+    let error = recover_cluster(dir(&at, 3), &accept().machine_at(beyond));
     let error = error.expect_err("recovery should fail").to_string();
     let said = format!("the state machine is at {beyond}, which does not match");
     assert!(error.contains(&said), "{error}");
-    assert_eq!(inspect_group(dir(&at, 3)).expect("again"), survivor);
+    assert_eq!(inspect_cluster(dir(&at, 3)).expect("again"), survivor);
 
     let recovery = accept().machine_at(position).first_command("+1");
     for _ in 0..2 {
-        recover_group(dir(&at, 3), &recovery).expect("recovery should be idempotent");
+        recover_cluster(dir(&at, 3), &recovery).expect("recovery should be idempotent");
     }
     let third = start(3);
     leads(&third);
-    assert_eq!(outcome(third.propose("+1".into())), Ok(72), "no command should be applied twice");
+    assert_eq!(
+        outcome(third.propose("+1".into())),
+        Ok(72),
+        "no command should be applied twice"
+    );
     stop([third]);
     let (count, _, library) = disks[2].at();
     assert_eq!(count, 72);
-    let base = SnapshotMeta::decode(&mut Bytes::clone(&library.0)).expect("library state should start with snapshot metadata");
+    let base = SnapshotMeta::decode(&mut Bytes::clone(&library.0))
+        .expect("library state should start with snapshot metadata");
     let ids: Vec<ReplicaId> = base.membership.voters().collect();
     assert_eq!(ids, [ReplicaId(3)]);
 }
 
 fn refusal(at: &Path) -> String {
-    let looked = inspect_group(at).map(drop);
-    let error = recover_group(at, &accept()).expect_err("recovery should fail");
+    let looked = inspect_cluster(at).map(drop);
+    let error = recover_cluster(at, &accept()).expect_err("recovery should fail");
     let said = error.to_string();
     match &looked {
         // These errors apply only to the recovery, not to the inspection.
@@ -372,7 +407,10 @@ fn unrecoverable_directory_is_rejected_with_reason() {
     let everybody = members(3);
     let nothing = refusal(&dir(&at, 9));
     assert!(nothing.contains("9 contains no replica"), "{nothing}");
-    assert!(!dir(&at, 9).exists(), "inspection should not create the directory");
+    assert!(
+        !dir(&at, 9).exists(),
+        "inspection should not create the directory"
+    );
 
     let alone = journal(1, &everybody[..1], &at);
     outcome(alone.propose("x".into())).expect("proposal should succeed");
@@ -388,7 +426,9 @@ fn unrecoverable_directory_is_rejected_with_reason() {
     let builder = builder
         .data_dir(dir(&at, 2))
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(77));
-    stop([builder.start(Journal::default).expect("replica should start")]);
+    stop([builder
+        .start(Journal::default)
+        .expect("replica should start")]);
     let said = refusal(&dir(&at, 2));
     assert!(said.contains("is not a member"), "{said}");
 
@@ -403,13 +443,13 @@ fn unrecoverable_directory_is_rejected_with_reason() {
 #[test]
 fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
     let (_watchdog, at, everybody) = (Watchdog::new(), Dir::new("recover-state-ahead"), members(3));
-    let group: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
-    assert_eq!(outcome(group[2].propose("first".into())), Ok(1));
-    outcome(group[2].take_snapshot()).expect("snapshot should succeed");
-    stop(group);
-    let last = inspect_group(dir(&at, 3)).expect("inspects").last;
+    let test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    assert_eq!(outcome(test_cluster[2].propose("first".into())), Ok(1));
+    outcome(test_cluster[2].take_snapshot()).expect("snapshot should succeed");
+    stop(test_cluster);
+    let last = inspect_cluster(dir(&at, 3)).expect("inspects").last;
     let ahead = accept().machine_at(Position::new(last.index + 1, last.term));
-    let error = recover_group(dir(&at, 3), &ahead).expect_err("recovery should fail");
+    let error = recover_cluster(dir(&at, 3), &ahead).expect_err("recovery should fail");
     assert!(
         matches!(error, RecoverError::OtherMachine { .. }),
         "{error}"

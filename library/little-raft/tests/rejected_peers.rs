@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use common::{Watchdog, Dir, Journal, members, outcome, stop, timing, until};
+use common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::{Builder, Replica};
 
@@ -23,17 +23,21 @@ fn start(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
 
 /// Starts a replica, and checks that its status and errors report a rejection whose reason contains
 /// `text`.
-fn start_refused(id: u64, members: &[(u64, String)], dir: &Path, text: &str) -> Replica<Journal> {
-    let builder = builder(id, members, dir).options(|options| options.timeout = Duration::from_millis(300));
-    let replica = builder.start(Journal::default).expect("replica should start");
-    let refused = until("the replica is rejected", || replica.status().refused);
-    assert_ne!(refused.by, replica.id(), "{refused}");
-    assert!(refused.reason.contains(text), "{refused}");
-    let proposed = outcome(replica.propose("x".into())).expect_err("request should fail without a leader");
-    assert!(matches!(proposed, ProposeError::Refused(_)), "{proposed}");
+fn start_rejected(id: u64, members: &[(u64, String)], dir: &Path, text: &str) -> Replica<Journal> {
+    let builder =
+        builder(id, members, dir).options(|options| options.timeout = Duration::from_millis(300));
+    let replica = builder
+        .start(Journal::default)
+        .expect("replica should start");
+    let rejected = until("the replica is rejected", || replica.status().rejected);
+    assert_ne!(rejected.by, replica.id(), "{rejected}");
+    assert!(rejected.reason.contains(text), "{rejected}");
+    let proposed =
+        outcome(replica.propose("x".into())).expect_err("request should fail without a leader");
+    assert!(matches!(proposed, ProposeError::Rejected(_)), "{proposed}");
     assert!(proposed.to_string().contains(text), "{proposed}");
     let read = outcome(replica.read(|_| ())).expect_err("request should fail without a leader");
-    assert!(matches!(read, ReadError::Refused(_)), "{read}");
+    assert!(matches!(read, ReadError::Rejected(_)), "{read}");
     replica
 }
 
@@ -51,10 +55,10 @@ fn rejected_replica_reports_peer_and_reason() {
             .all(|member| member.directory_id.is_some())
             .then_some(())
     });
-    assert_eq!(third.status().refused, None);
+    assert_eq!(third.status().rejected, None);
 
     // This replica bootstraps a cluster of four instead of joining.
-    stop([start_refused(
+    stop([start_rejected(
         4,
         &everybody,
         &dir.0,
@@ -63,7 +67,7 @@ fn rejected_replica_reports_peer_and_reason() {
 
     stop([third]);
     fs::remove_dir_all(dir.0.join("3")).expect("delete should succeed");
-    let _third = start_refused(3, three, &dir.0, "another data directory");
+    let _third = start_rejected(3, three, &dir.0, "another data directory");
     assert_eq!(outcome(second.propose("after".into())), Ok(1));
 }
 

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 use std::{fs, thread};
 
-use common::{TIMEOUT, Watchdog, Dir, Journal, outcome, stop, timing, until};
+use common::{Dir, Journal, TIMEOUT, Watchdog, outcome, stop, timing, until};
 use little_raft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaId, Role, Witness};
 use little_raft::error::{ClientError, StartError};
 use little_raft::raw::{Bytes, RawStateMachine};
@@ -79,7 +79,11 @@ where
 fn reporting(link: impl Cluster, failures: Sender<String>) -> impl Cluster {
     intercept(link, move |link, address, request, timeout| {
         let response = link.request(address, request, timeout);
-        response.inspect_err(|_| failures.send(address.into()).expect("channel should be open"))
+        response.inspect_err(|_| {
+            failures
+                .send(address.into())
+                .expect("channel should be open")
+        })
     })
 }
 
@@ -95,7 +99,9 @@ fn builder<M: RawStateMachine>(id: u64, hub: &MemoryCluster) -> Builder<M> {
 /// Starts a cluster of one replica, at the address "one".
 fn first(hub: &MemoryCluster) -> Replica<Counter> {
     let builder = builder(1, hub).members([(1, "one")]);
-    let replica = builder.start(Counter::default).expect("replica should start");
+    let replica = builder
+        .start(Counter::default)
+        .expect("replica should start");
     assert_eq!(outcome(replica.propose(Command::Add(1))), Ok(1));
     replica
 }
@@ -142,8 +148,15 @@ fn join_skips_a_dead_address_and_waits_for_a_late_one() {
         assert_eq!(failures.recv_timeout(TIMEOUT).as_deref(), Ok(address));
     }
     let builder = builder(1, &hub).members([(1, "one")]);
-    let _first = builder.start(Counter::default).expect("replica should start");
-    await_vote(&joining.join().expect("thread should not panic").expect("replica should join"));
+    let _first = builder
+        .start(Counter::default)
+        .expect("replica should start");
+    await_vote(
+        &joining
+            .join()
+            .expect("thread should not panic")
+            .expect("replica should join"),
+    );
 }
 
 #[test]
@@ -151,10 +164,12 @@ fn join_fails_after_its_timeout() {
     let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let second = builder(2, &hub).join(["dead", "gone"]).address("two");
     let second = second.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::from_millis(50));
-    let error = second.start(Counter::default).expect_err("join should fail without members");
+    let error = second
+        .start(Counter::default)
+        .expect_err("join should fail without members");
     let names_both = |text: &str| text.contains("dead: ") && text.contains("gone: ");
     assert!(
-        matches!(&error, StartError::NobodyToJoin(text) if names_both(text)),
+        matches!(&error, StartError::NoClusterToJoin(text) if names_both(text)),
         "{error}"
     );
 }
@@ -197,9 +212,12 @@ fn outdated_replica_is_rejected_before_it_is_added() {
         .members([(1, "one")])
         .start(Upgraded::default);
     let first = first.expect("replica should start");
-    outcome(first.status_when(|status| status.cluster_version == 2)).expect("replica should be running");
+    outcome(first.status_when(|status| status.cluster_version == 2))
+        .expect("replica should be running");
     let outdated = builder(2, &hub).join(["one"]).address("two");
-    let error = outdated.start(Counter::default).expect_err("outdated replica should be rejected");
+    let error = outdated
+        .start(Counter::default)
+        .expect_err("outdated replica should be rejected");
     assert!(
         matches!(
             error,
@@ -212,7 +230,11 @@ fn outdated_replica_is_rejected_before_it_is_added() {
     );
     assert_eq!(first.status().members.len(), 1);
     let witness = builder(2, &hub).join(["one"]).address("two");
-    await_vote(&witness.start_witness().expect("witness should need no version"));
+    await_vote(
+        &witness
+            .start_witness()
+            .expect("witness should need no version"),
+    );
 }
 
 #[test]
@@ -221,12 +243,21 @@ fn waiting_replica_does_not_request_to_be_added() {
     let first = first(&hub);
     let second = builder(2, &hub).join(["one"]).address("two");
     let second = second.bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
-    let second = second.start(Counter::default).expect("replica should start");
+    let second = second
+        .start(Counter::default)
+        .expect("replica should start");
     assert_eq!(second.status().cluster_id, first.status().cluster_id);
     let client = Client::<Witness>::with_cluster(["one"], hub.link(0));
-    assert_eq!(outcome(client.members()).map(|membership| membership.members.len()), Ok(1));
+    assert_eq!(
+        outcome(client.members()).map(|membership| membership.members.len()),
+        Ok(1)
+    );
     let members = outcome(client.change_members(MemberChange::new().add(2, "two")));
-    assert!(members.expect("replica should be added").is_voter(second.id()));
+    assert!(
+        members
+            .expect("replica should be added")
+            .is_voter(second.id())
+    );
 }
 
 /// The single-threaded executor starts the replica only after the client's calls have returned.
@@ -239,14 +270,16 @@ async fn client_does_not_block_an_executor() {
         .collect();
     assert!(!proposals.iter().any(|pending| pending.is_ready()));
     let builder = builder(1, &hub).members([(1, "one")]);
-    let _first = builder.start(Counter::default).expect("replica should start");
+    let _first = builder
+        .start(Counter::default)
+        .expect("replica should start");
     let mut totals = Vec::new();
     for proposal in proposals {
         totals.push(proposal.await.expect("proposal should succeed"));
     }
     totals.sort_unstable();
     assert_eq!(totals, Vec::from_iter(1..=100));
-    assert_eq!(client.ask_leader("anything").await, Ok(Bytes::new()));
+    assert_eq!(client.query_leader("anything").await, Ok(Bytes::new()));
 }
 
 #[test]
@@ -264,19 +297,18 @@ fn error_kind_decides_whether_the_outcome_is_unknown() {
     let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let _first = first(&hub);
     let fail_with = |kind: ErrorKind| {
-        let link = intercept(
-            hub.link(0),
-            move |link, address, request, timeout| if request.ends_with(b"query") {
-Err(kind.into())
-} else {
-link.request(address, request, timeout)
-},
-        );
+        let link = intercept(hub.link(0), move |link, address, request, timeout| {
+            if request.ends_with(b"query") {
+                Err(kind.into())
+            } else {
+                link.request(address, request, timeout)
+            }
+        });
         let client = Client::<Counter>::with_cluster(["one"], link);
         // This also selects the replica, so that no probe runs under the short timeout.
         outcome(client.members()).expect("replica should respond");
         let client = client.timeout(Duration::from_millis(300));
-        outcome(client.ask_leader("query")).expect_err("query should fail")
+        outcome(client.query_leader("query")).expect_err("query should fail")
     };
     assert!(matches!(
         fail_with(ErrorKind::ConnectionRefused),
@@ -284,7 +316,7 @@ link.request(address, request, timeout)
     ));
     assert!(matches!(
         fail_with(ErrorKind::Unsupported),
-        ClientError::Refused(_)
+        ClientError::Rejected(_)
     ));
     assert!(matches!(
         fail_with(ErrorKind::ConnectionReset),
@@ -319,12 +351,16 @@ fn lost_state_is_fetched_over_a_custom_transport() {
     });
     stop([third]);
     for snapshot in fs::read_dir(dir.0.join("3/snapshots")).expect("directory should be readable") {
-        fs::remove_file(snapshot.expect("directory should be readable").path()).expect("delete should succeed");
+        fs::remove_file(snapshot.expect("directory should be readable").path())
+            .expect("delete should succeed");
     }
     let third = start(3);
     assert!(third.status().repair.is_some());
-    let commands =
-        |replica: &Replica<Journal>| until("a read", || outcome(replica.read(|journal| journal.commands.clone())).ok());
+    let commands = |replica: &Replica<Journal>| {
+        until("a read", || {
+            outcome(replica.read(|journal| journal.commands.clone())).ok()
+        })
+    };
     assert_eq!(commands(&third), commands(&first));
     stop([first, second, third]);
 }
@@ -399,7 +435,7 @@ fn client_command_that_needs_a_newer_version_is_rejected() {
     let add = |amount, dry_run| outcome(client.propose(NewAdd { amount, dry_run }));
     let rejected = add(100, true);
     assert!(
-        matches!(rejected, Err(ClientError::Refused(_))),
+        matches!(rejected, Err(ClientError::Rejected(_))),
         "{rejected:?}"
     );
     assert_eq!(add(1, false), Ok(()));

@@ -6,15 +6,15 @@ mod common;
 use std::path::PathBuf;
 
 use common::durable::{Counter, Disk};
-use common::{Watchdog, Dir, members, outcome, stop, timing};
+use common::{Dir, Watchdog, members, outcome, stop, timing};
 use little_raft::Replica;
 use little_raft::cluster::MemberChange;
 use little_raft::error::ProposeError;
 use little_raft::raw::{DurableStateMachine, Position};
 use little_raft::request::ProposeOptions;
 use little_raft_tools::RecoverError;
-use little_raft_tools::recover::inspect_group;
-use little_raft_tools::restore::{Restoration, restore_group};
+use little_raft_tools::recover::inspect_cluster;
+use little_raft_tools::restore::{Restoration, restore_cluster};
 
 const TOKEN: &str = "ours";
 const STATE: u64 = 1_000;
@@ -31,12 +31,14 @@ fn restoration(id: u64, members: &[(u64, String)], state: &str) -> Restoration {
 /// Restores a replica from a copied counter. Returns its disk and the id of the new cluster.
 fn restore(id: u64, members: &[(u64, String)], state: &str, at: &Dir) -> (Disk, u64) {
     let restoration = restoration(id, members, state);
-    let cluster = restore_group(dir(at, id), &restoration).expect("restore should succeed");
+    let cluster = restore_cluster(dir(at, id), &restoration).expect("restore should succeed");
     let disk = Disk::default();
     let mut counter = Counter::open(&disk);
     counter.count = STATE;
     let (position, library) = restoration.machine_at();
-    counter.commit(position, &library).expect("commit should succeed");
+    counter
+        .commit(position, &library)
+        .expect("commit should succeed");
     (disk, cluster)
 }
 
@@ -68,21 +70,25 @@ fn p59_restored_state_reaches_initial_and_new_members() {
             .iter()
             .all(|(_, cluster)| *cluster == restored[0].1)
     );
-    let survivor = inspect_group(dir(&at, 1)).expect("inspection should succeed");
+    let survivor = inspect_cluster(dir(&at, 1)).expect("inspection should succeed");
     assert_eq!(survivor.last, Position::new(2, 1));
     assert!(!survivor.is_unfinished);
 
     // Two replicas are a majority. The third one starts later and catches up.
     let start = |id: u64| start(id, three, &at, &restored[id as usize - 1].0);
-    let mut group = vec![start(1), start(2)];
+    let mut test_cluster = vec![start(1), start(2)];
     assert_eq!(
-        outcome(group[0].propose("+1".into())),
+        outcome(test_cluster[0].propose("+1".into())),
         Ok(STATE + 2),
         "the first command and this one"
     );
-    group.push(start(3));
-    assert!(group.iter().all(|replica| count(replica) == STATE + 2));
-    assert_eq!(group[2].status().cluster_id, restored[0].1);
+    test_cluster.push(start(3));
+    assert!(
+        test_cluster
+            .iter()
+            .all(|replica| count(replica) == STATE + 2)
+    );
+    assert_eq!(test_cluster[2].status().cluster_id, restored[0].1);
 
     // The log starts after the restored state, so a new member must receive a snapshot.
     let builder = Replica::<Counter>::builder(4)
@@ -94,14 +100,14 @@ fn p59_restored_state_reaches_initial_and_new_members() {
         .start_any(common::prepared(Counter::open(&disk)))
         .expect("replica should start");
     let change = MemberChange::new().add(4, everybody[3].1.clone());
-    outcome(group[0].change_members(change)).expect("replica should be added");
+    outcome(test_cluster[0].change_members(change)).expect("replica should be added");
     assert_eq!(count(&fourth), STATE + 2);
 
     // The replicas restart from their stored state.
-    group.push(fourth);
-    stop(group);
-    let group = [1, 2, 3].map(start);
-    assert_eq!(outcome(group[1].propose("+1".into())), Ok(STATE + 3));
+    test_cluster.push(fourth);
+    stop(test_cluster);
+    let test_cluster = [1, 2, 3].map(start);
+    assert_eq!(outcome(test_cluster[1].propose("+1".into())), Ok(STATE + 3));
 }
 
 #[test]
@@ -123,14 +129,18 @@ fn p59_members_restored_from_different_states_reject_each_other() {
     assert!(named[0] != cluster && cluster != other && other != named[0]);
     let second = start(2, &everybody, &at, &second);
     let third = start(3, &everybody, &at, &third);
-    let group = [&old, &second, &third];
+    let test_cluster = [&old, &second, &third];
     // The replicas agree on the membership, but no leader is elected.
     let patience = ProposeOptions::new().within(10 * timing().election);
-    let waiting = group.map(|replica| replica.propose_with("+1".into(), patience));
+    let waiting = test_cluster.map(|replica| replica.propose_with("+1".into(), patience));
     for ended in waiting.map(outcome) {
-        assert!(matches!(ended, Err(ProposeError::Refused(_))), "{ended:?}");
+        assert!(matches!(ended, Err(ProposeError::Rejected(_))), "{ended:?}");
     }
-    assert!(group.iter().all(|replica| replica.status().leader.is_none()));
+    assert!(
+        test_cluster
+            .iter()
+            .all(|replica| replica.status().leader.is_none())
+    );
 }
 
 #[test]
@@ -139,10 +149,10 @@ fn restore_rejects_existing_directory_and_non_member() {
     let at = Dir::new("restore-over");
     let everybody = members(3);
     restore(1, &everybody, "backup", &at);
-    let again = restore_group(dir(&at, 1), &restoration(1, &everybody, "backup"));
+    let again = restore_cluster(dir(&at, 1), &restoration(1, &everybody, "backup"));
     let error = again.expect_err("an existing directory should be rejected");
     assert!(matches!(error, RecoverError::Exists { .. }), "{error}");
-    let unknown = restore_group(dir(&at, 9), &restoration(9, &everybody, "backup"));
+    let unknown = restore_cluster(dir(&at, 9), &restoration(9, &everybody, "backup"));
     let error = unknown.expect_err("a non-member should be rejected");
     assert!(matches!(error, RecoverError::NotAMember { .. }), "{error}");
     assert!(!dir(&at, 9).exists());

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use common::durable::{Counter, Disk};
-use common::{TIMEOUT, Watchdog, TestCluster, Journal, outcome, response, stop, until};
+use common::{Journal, TIMEOUT, TestCluster, Watchdog, outcome, response, stop, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, UnknownCause};
@@ -32,119 +32,137 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 
 #[test]
 fn p56_retry_on_any_replica_returns_original_response() {
-    let mut group = TestCluster::new(3);
-    let (leader, follower) = (group.leader(), group.follower());
-    let mut session = session(group.at(follower));
+    let mut cluster = TestCluster::new(3);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let mut session = session(cluster.at(follower));
     let (first, second) = (session.once(), session.once());
     for id in [follower, leader, follower] {
-        let answered = response(group.at(id).propose_with("first".into(), under(first)));
+        let answered = response(cluster.at(id).propose_with("first".into(), under(first)));
         assert_eq!(answered, Ok(1));
     }
     assert_eq!(
         response(
-            group
+            cluster
                 .at(leader)
                 .propose_with("second".into(), under(second))
         ),
         Ok(2)
     );
-    group.kill(leader);
+    cluster.kill(leader);
     let answered = response(
-        group
+        cluster
             .at(follower)
             .propose_with("first".into(), under(first)),
     );
-    assert_eq!(answered, Ok(1), "the next leader should return the same response");
-    assert_eq!(commands(group.at(follower)), ["first", "second"]);
+    assert_eq!(
+        answered,
+        Ok(1),
+        "the next leader should return the same response"
+    );
+    assert_eq!(commands(cluster.at(follower)), ["first", "second"]);
 }
 
 #[test]
 fn p56_snapshot_transfers_sessions() {
-    let quick =
-        |builder: little_raft::Builder<Journal>| builder.options(|options| options.snapshot_entries = 20);
-    let mut group = TestCluster::with(3, quick);
-    let (leader, follower) = (group.leader(), group.follower());
-    group.kill(follower);
-    let mut session = session(group.at(leader));
+    let quick = |builder: little_raft::Builder<Journal>| {
+        builder.options(|options| options.snapshot_entries = 20)
+    };
+    let mut cluster = TestCluster::with(3, quick);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    cluster.kill(follower);
+    let mut session = session(cluster.at(leader));
     let once = session.once();
-    let first = response(group.at(leader).propose_with("once".into(), under(once)));
+    let first = response(cluster.at(leader).propose_with("once".into(), under(once)));
     assert_eq!(first, Ok(1));
-    let log = group.storages[leader as usize - 1].reader();
+    let log = cluster.storages[leader as usize - 1].reader();
     // The leader retains the log for the stopped replica for one election timeout.
     until("the log is compacted", || {
         for _ in 0..100 {
-            outcome(group.at(leader).propose("more".into())).expect("proposal should succeed");
+            outcome(cluster.at(leader).propose("more".into())).expect("proposal should succeed");
         }
         log.entries(1, 1, 1).is_err().then_some(())
     });
-    group.start_with(follower, Journal::default(), quick);
-    let restored = outcome(group.at(follower).read(|journal| journal.restored));
-    assert_eq!(restored, Ok(1), "the replica should have caught up from a snapshot");
+    cluster.start_with(follower, Journal::default(), quick);
+    let restored = outcome(cluster.at(follower).read(|journal| journal.restored));
+    assert_eq!(
+        restored,
+        Ok(1),
+        "the replica should have caught up from a snapshot"
+    );
     // The restored replica responds from the session in the snapshot.
-    let answered = response(group.at(follower).propose_with("once".into(), under(once)));
+    let answered = response(
+        cluster
+            .at(follower)
+            .propose_with("once".into(), under(once)),
+    );
     assert_eq!(answered, Ok(1));
-    let all = commands(group.at(follower));
+    let all = commands(cluster.at(follower));
     assert_eq!(all.iter().filter(|command| *command == "once").count(), 1);
 }
 
 #[test]
 fn p56_sessions_survive_restart() {
-    let quick =
-        |builder: little_raft::Builder<Journal>| builder.options(|options| options.snapshot_entries = 10);
-    let mut group = TestCluster::with(1, quick);
-    group.leader();
-    let mut session = session(group.at(1));
+    let quick = |builder: little_raft::Builder<Journal>| {
+        builder.options(|options| options.snapshot_entries = 10)
+    };
+    let mut cluster = TestCluster::with(1, quick);
+    cluster.leader();
+    let mut session = session(cluster.at(1));
     let (early, late) = (session.once(), session.once());
     assert_eq!(
-        response(group.at(1).propose_with("early".into(), under(early))),
+        response(cluster.at(1).propose_with("early".into(), under(early))),
         Ok(1)
     );
     for count in 2..=40 {
-        assert_eq!(outcome(group.at(1).propose("more".into())), Ok(count));
+        assert_eq!(outcome(cluster.at(1).propose("more".into())), Ok(count));
     }
     assert_eq!(
-        response(group.at(1).propose_with("late".into(), under(late))),
+        response(cluster.at(1).propose_with("late".into(), under(late))),
         Ok(41)
     );
-    group.kill(1);
-    group.start_with(1, Journal::default(), quick);
-    let restored = outcome(group.at(1).read(|journal| journal.restored));
-    assert_eq!(restored, Ok(1), "the replica should have started from a snapshot");
+    cluster.kill(1);
+    cluster.start_with(1, Journal::default(), quick);
+    let restored = outcome(cluster.at(1).read(|journal| journal.restored));
+    assert_eq!(
+        restored,
+        Ok(1),
+        "the replica should have started from a snapshot"
+    );
     for (command, once, count) in [("early", early, 1), ("late", late, 41)] {
-        let answered = response(group.at(1).propose_with(command.into(), under(once)));
+        let answered = response(cluster.at(1).propose_with(command.into(), under(once)));
         assert_eq!(answered, Ok(count));
     }
-    assert_eq!(commands(group.at(1)).len(), 41);
+    assert_eq!(commands(cluster.at(1)).len(), 41);
 }
 
 /// Clients retry while successive leaders fail, and each command is applied exactly once.
 #[test]
 fn p56_commands_apply_once_across_failovers() {
-    let group = TestCluster::new(3);
-    group.leader();
+    let cluster = TestCluster::new(3);
+    cluster.leader();
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let clients = [1, 2, 3].map(|id| {
-            let (group, is_over) = (&group, &is_over);
-            scope.spawn(move || client(group.at(id), id, is_over))
+            let (cluster, is_over) = (&cluster, &is_over);
+            scope.spawn(move || client(cluster.at(id), id, is_over))
         });
         for _ in 0..4 {
-            let leader = group.leader();
-            let before = group.at(leader).status().applied;
+            let leader = cluster.leader();
+            let before = cluster.at(leader).status().applied;
             until("the clients make progress", || {
-                (group.at(leader).status().applied > before + 100).then_some(())
+                (cluster.at(leader).status().applied > before + 100).then_some(())
             });
-            group.hub.isolate(leader);
-            let deposed = || group.at(leader).status().leader.is_none();
+            cluster.hub.isolate(leader);
+            let deposed = || cluster.at(leader).status().leader.is_none();
             until("the leader steps down", || deposed().then_some(()));
-            group.hub.heal();
+            cluster.hub.heal();
         }
         is_over.store(true, Ordering::SeqCst);
         let mut proposed: Vec<String> = Vec::new();
         for client in clients {
             proposed.extend(client.join().expect("thread should not panic"));
         }
-        let mut applied = commands(group.at(1));
+        let mut applied = commands(cluster.at(1));
         proposed.sort();
         applied.sort();
         assert_eq!(applied, proposed);
@@ -177,14 +195,18 @@ fn client(replica: &Replica<Journal>, id: u64, is_over: &AtomicBool) -> Vec<Stri
 
 #[test]
 fn invalid_session_attempts_are_rejected() {
-    let group = TestCluster::new(3);
-    let (leader, follower) = (group.leader(), group.follower());
-    let mut session = session(group.at(leader));
+    let cluster = TestCluster::new(3);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let mut session = session(cluster.at(leader));
     let (first, open) = (session.once(), session.once());
     session.settle(first);
     let third = session.once();
     assert_eq!(
-        response(group.at(leader).propose_with("third".into(), under(third))),
+        response(
+            cluster
+                .at(leader)
+                .propose_with("third".into(), under(third))
+        ),
         Ok(1)
     );
     let strange = Once {
@@ -205,13 +227,13 @@ fn invalid_session_attempts_are_rejected() {
     ];
     for id in [leader, follower] {
         for (command, once, error) in cases.clone() {
-            let refused = response(group.at(id).propose_with(command.into(), under(once)));
+            let rejected = response(cluster.at(id).propose_with(command.into(), under(once)));
             let text = error.to_string();
-            assert_eq!(refused, Err(error));
+            assert_eq!(rejected, Err(error));
             assert!(text.contains("not applied"), "{text}");
         }
     }
-    assert_eq!(commands(group.at(follower)), ["third"]);
+    assert_eq!(commands(cluster.at(follower)), ["third"]);
 }
 
 #[test]
@@ -221,30 +243,32 @@ fn proposals_respect_their_timeouts() {
         heartbeat: Duration::from_millis(20),
         election: Duration::from_secs(1),
     };
-    let group = TestCluster::with(3, |builder| builder.timing(patient));
-    let leader = group.leader();
-    group.hub.isolate(leader);
+    let cluster = TestCluster::with(3, |builder| builder.timing(patient));
+    let leader = cluster.leader();
+    cluster.hub.isolate(leader);
     let within = |millis| ProposeOptions::new().within(Duration::from_millis(millis));
     let begun = Instant::now();
-    let appended = group.at(leader).propose_with("appended".into(), within(40));
+    let appended = cluster
+        .at(leader)
+        .propose_with("appended".into(), within(40));
     assert_eq!(
         response(appended),
-        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+        Err(ProposeError::Unknown(UnknownCause::Timeout))
     );
     let took = begun.elapsed();
     assert!(took >= Duration::from_millis(40), "{took:?}");
     until("the leader steps down", || {
-        group.at(leader).status().leader.is_none().then_some(())
+        cluster.at(leader).status().leader.is_none().then_some(())
     });
-    let parked = group.at(leader).propose_with("parked".into(), within(60));
-    let patient = group
+    let parked = cluster.at(leader).propose_with("parked".into(), within(60));
+    let patient = cluster
         .at(leader)
         .propose_with("patient".into(), within(20_000));
     assert_eq!(response(parked), Err(ProposeError::NoLeader));
     assert!(!patient.is_ready());
-    group.hub.heal();
+    cluster.hub.heal();
     outcome(patient).expect("proposal should succeed with a new leader");
-    let all = commands(group.at(leader));
+    let all = commands(cluster.at(leader));
     assert!(!all.contains(&"parked".to_owned()), "{all:?}");
 }
 
@@ -308,14 +332,14 @@ fn sessions_require_a_response_encoding() {
         .cluster(MemoryCluster::new().link(1))
         .start(|| Mute)
         .expect("replica should start");
-    let refused = outcome(replica.register_session());
-    assert_eq!(refused, Err(ProposeError::NoSessions));
+    let rejected = outcome(replica.register_session());
+    assert_eq!(rejected, Err(ProposeError::NoSessions));
     let once = Once {
         session: 1,
         number: 1,
         settled: 1,
     };
-    let refused = response(replica.propose_with("x".into(), under(once)));
-    assert_eq!(refused, Err(ProposeError::NoSessions));
+    let rejected = response(replica.propose_with("x".into(), under(once)));
+    assert_eq!(rejected, Err(ProposeError::NoSessions));
     outcome(replica.propose("x".into())).expect("proposal should succeed");
 }

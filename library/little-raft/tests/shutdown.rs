@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::thread;
 
-use common::{Watchdog, TestCluster, Journal, outcome, until};
+use common::{Journal, TestCluster, Watchdog, outcome, until};
 use little_raft::cluster::{Inbox, Message, ReplicaId};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Cluster, Replica};
@@ -17,11 +17,11 @@ use little_raft::{Cluster, Replica};
 /// A stopping replica still serves pending reads, and one of them may call `stop` again.
 #[test]
 fn read_can_stop_replica_that_is_already_stopping() {
-    let group = TestCluster::new(1);
-    group.leader();
+    let cluster = TestCluster::new(1);
+    cluster.leader();
     let (begin, begun) = channel();
     let (let_go, may_go) = channel();
-    let reader = group.at(1).clone();
+    let reader = cluster.at(1).clone();
     let first = thread::spawn(move || {
         outcome(reader.read_stale(move |_| {
             begin.send(()).expect("channel should be open");
@@ -29,11 +29,11 @@ fn read_can_stop_replica_that_is_already_stopping() {
         }))
     });
     begun.recv().expect("channel should be open");
-    let replica = group.at(1).clone();
-    let second = group.at(1).read_stale(move |_| drop(replica.stop()));
-    let replica = group.at(1).clone();
+    let replica = cluster.at(1).clone();
+    let second = cluster.at(1).read_stale(move |_| drop(replica.stop()));
+    let replica = cluster.at(1).clone();
     let stopping = replica.stop();
-    until("the replica stops", || group.at(1).status().stopped);
+    until("the replica stops", || cluster.at(1).status().stopped);
     let_go.send(()).expect("channel should be open");
     assert_eq!(outcome(stopping), Ok(()));
     assert!(first.join().expect("thread should not panic").is_ok());
@@ -43,22 +43,24 @@ fn read_can_stop_replica_that_is_already_stopping() {
 /// Blocking in `drop` would stall a single-threaded async runtime.
 #[test]
 fn dropping_last_handle_does_not_block() {
-    let mut group = TestCluster::new(1);
-    group.kill(1);
+    let mut cluster = TestCluster::new(1);
+    cluster.kill(1);
     let machine = Journal::default();
     let (hangs, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
     hangs.store(true, Ordering::SeqCst);
-    group.start_with(1, machine, |builder| builder);
-    drop(group.at(1).propose("stuck".into()));
-    until("the state machine is blocked", || is_stuck.load(Ordering::SeqCst).then_some(()));
-    let stopping = group.at(1).stop();
-    drop(group.replicas[0].take());
+    cluster.start_with(1, machine, |builder| builder);
+    drop(cluster.at(1).propose("stuck".into()));
+    until("the state machine is blocked", || {
+        is_stuck.load(Ordering::SeqCst).then_some(())
+    });
+    let stopping = cluster.at(1).stop();
+    drop(cluster.replicas[0].take());
     assert!(!stopping.is_ready(), "the command should still be running");
 
     hangs.store(false, Ordering::SeqCst);
     assert_eq!(outcome(stopping), Ok(()));
-    group.start(1);
-    assert_eq!(outcome(group.at(1).propose("on".into())), Ok(2));
+    cluster.start(1);
+    assert_eq!(outcome(cluster.at(1).propose("on".into())), Ok(2));
 }
 
 struct Unstartable;

@@ -8,7 +8,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use common::durable::{Counter, Disk};
-use common::{TIMEOUT, Watchdog, Dir, Journal, outcome, response, stop, timing, until};
+use common::{Dir, Journal, TIMEOUT, Watchdog, outcome, response, stop, timing, until};
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::config::Timing;
 use little_raft::error::{EntryId, ProposeError, ReadError, StopReason, UnknownCause};
@@ -52,12 +52,16 @@ impl TestCluster {
     }
 
     fn start(&self, id: u64) -> Replica<Journal> {
-        self.builder(id).start(Journal::default).expect("replica should start")
+        self.builder(id)
+            .start(Journal::default)
+            .expect("replica should start")
     }
 
     /// Starts a replica whose state machine can apply the command `panic`.
     fn start_mended(&self, id: u64) -> Replica<Journal> {
-        self.builder(id).start(mended).expect("replica should start")
+        self.builder(id)
+            .start(mended)
+            .expect("replica should start")
     }
 
     /// Starts three replicas that have applied the command `before`.
@@ -128,15 +132,17 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 
 #[test]
 fn skip_applies_to_lagging_new_and_restarted_replicas() {
-    let group = TestCluster::new("all", 3);
-    let [one, two, three] = group.three();
+    let cluster = TestCluster::new("all", 3);
+    let [one, two, three] = cluster.three();
     stop([three]);
-    let entry = group.poison(vec![one, two]);
+    let entry = cluster.poison(vec![one, two]);
     let [one, two] = [1, 2].map(|id| {
-        group.skip(id, entry);
-        group.start(id)
+        cluster.skip(id, entry);
+        cluster.start(id)
     });
-    assert!(outcome(one.propose_with("after".into(), ProposeOptions::new().within(TIMEOUT))).is_ok());
+    assert!(
+        outcome(one.propose_with("after".into(), ProposeOptions::new().within(TIMEOUT))).is_ok()
+    );
     for replica in [&one, &two] {
         assert_eq!(commands(replica), ["before", "after"]);
         // The entry is not exported, because replaying it would also fail.
@@ -145,10 +151,10 @@ fn skip_applies_to_lagging_new_and_restarted_replicas() {
         outcome(replica.take_snapshot()).expect("snapshot should succeed");
     }
 
-    let three = group.start(3);
+    let three = cluster.start(3);
     assert_eq!(commands(&three), ["before", "after"]);
     let members = (1..=4).map(|id: u64| (id, format!("place {id}")));
-    let four = group
+    let four = cluster
         .builder(4)
         .members(members)
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
@@ -156,28 +162,29 @@ fn skip_applies_to_lagging_new_and_restarted_replicas() {
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(one.status().cluster_id))
         .start(Journal::default);
     let four = four.expect("replica should start");
-    outcome(one.change_members(MemberChange::new().add(4, "place 4"))).expect("replica should be added");
+    outcome(one.change_members(MemberChange::new().add(4, "place 4")))
+        .expect("replica should be added");
     assert_eq!(commands(&four), ["before", "after"]);
 
     stop([one, two, three, four]);
-    for replica in &[1, 2, 3].map(|id| group.start(id)) {
+    for replica in &[1, 2, 3].map(|id| cluster.start(id)) {
         assert_eq!(commands(replica), ["before", "after"]);
     }
 }
 
 #[test]
 fn stopped_replica_follows_majority_decision() {
-    let group = TestCluster::new("follows", 3);
-    let entry = group.poison(group.three().into());
+    let cluster = TestCluster::new("follows", 3);
+    let entry = cluster.poison(cluster.three().into());
     let [one, _two] = [1, 2].map(|id| {
-        group.skip(id, entry);
-        group.start(id)
+        cluster.skip(id, entry);
+        cluster.start(id)
     });
     assert_eq!(commands(&one), ["before"]);
     // This replica's binary could now apply the entry. The long election timeout gives it time to
     // receive the skip decision.
     let election = Duration::from_secs(5);
-    let three = group.builder(3).timing(Timing {
+    let three = cluster.builder(3).timing(Timing {
         election,
         ..timing()
     });
@@ -189,44 +196,54 @@ fn stopped_replica_follows_majority_decision() {
 
 #[test]
 fn minority_cannot_skip_applied_entry() {
-    let group = TestCluster::new("minority", 3);
-    let (one, two, three) = (group.start_mended(1), group.start_mended(2), group.start(3));
-    assert!(outcome(one.propose_with("panic".into(), ProposeOptions::new().within(TIMEOUT))).is_ok());
-    let entry = failure(&three);
-    let refused = skip_entry(group.dir(1), entry);
-    assert!(
-        matches!(refused, Err(SkipError::NotFailed { .. })),
-        "{refused:?}"
+    let cluster = TestCluster::new("minority", 3);
+    let (one, two, three) = (
+        cluster.start_mended(1),
+        cluster.start_mended(2),
+        cluster.start(3),
     );
-    group.skip(3, entry);
+    assert!(
+        outcome(one.propose_with("panic".into(), ProposeOptions::new().within(TIMEOUT))).is_ok()
+    );
+    let entry = failure(&three);
+    let rejected = skip_entry(cluster.dir(1), entry);
+    assert!(
+        matches!(rejected, Err(SkipError::NotFailed { .. })),
+        "{rejected:?}"
+    );
+    cluster.skip(3, entry);
     let (tell, told) = mpsc::channel();
-    let three = group.builder(3).observer(move |event| {
+    let three = cluster.builder(3).observer(move |event| {
         if let Event::Warning(text) = event {
             drop(tell.send(text.clone()));
         }
     });
     let three = three.start(Journal::default).expect("replica should start");
-    let said = told.recv_timeout(TIMEOUT).expect("replica should log a warning");
+    let said = told
+        .recv_timeout(TIMEOUT)
+        .expect("replica should log a warning");
     assert!(said.contains("until a majority agrees"), "{said}");
-    assert!(outcome(one.propose_with("after".into(), ProposeOptions::new().within(TIMEOUT))).is_ok());
+    assert!(
+        outcome(one.propose_with("after".into(), ProposeOptions::new().within(TIMEOUT))).is_ok()
+    );
     assert_eq!(commands(&two), ["panic", "after"]);
     assert!(three.status().applied < entry.position.index);
 }
 
 #[test]
 fn replica_that_applied_skipped_entry_stops() {
-    let group = TestCluster::new("applied", 3);
-    let (one, two, three) = (group.start(1), group.start(2), group.start_mended(3));
+    let cluster = TestCluster::new("applied", 3);
+    let (one, two, three) = (cluster.start(1), cluster.start(2), cluster.start_mended(3));
     drop(three.propose_with("panic".into(), ProposeOptions::new().within(TIMEOUT)));
-    let entry = group.all_fail(vec![one, two]);
-    let [one, two] = [1, 2].map(|id| group.start(id));
+    let entry = cluster.all_fail(vec![one, two]);
+    let [one, two] = [1, 2].map(|id| cluster.start(id));
     until("the entry is applied", || {
         (three.status().applied >= entry.position.index).then_some(())
     });
     assert_eq!([failure(&one), failure(&two)], [entry; 2]);
     let [one, _two] = [1, 2].map(|id| {
-        group.skip(id, entry);
-        group.start(id)
+        cluster.skip(id, entry);
+        cluster.start(id)
     });
     let reason = until("the replica stops", || three.status().stopped);
     assert_eq!(reason, StopReason::NotSkipped { entry });
@@ -235,8 +252,8 @@ fn replica_that_applied_skipped_entry_stops() {
 
 #[test]
 fn skip_requires_exact_unapplied_entry() {
-    let group = TestCluster::new("named", 1);
-    let replica = group.start(1);
+    let cluster = TestCluster::new("named", 1);
+    let replica = cluster.start(1);
     assert_eq!(
         outcome(replica.propose("panic".into())),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
@@ -245,23 +262,23 @@ fn skip_requires_exact_unapplied_entry() {
     let Position { index, term } = entry.position;
     let at = |position| EntryId { position, ..entry };
     let checksum = !entry.checksum;
-    let is_refused = |entry| {
+    let is_rejected = |entry| {
         matches!(
-            skip_entry(group.dir(1), entry),
+            skip_entry(cluster.dir(1), entry),
             Err(SkipError::NotFailed { .. })
         )
     };
-    assert!(is_refused(at(Position::new(index - 1, term))));
-    assert!(is_refused(at(Position::new(index, term + 1))));
-    assert!(is_refused(EntryId { checksum, ..entry }));
-    assert_eq!(commands(&group.start_mended(1)), ["panic"]);
-    assert!(is_refused(entry));
+    assert!(is_rejected(at(Position::new(index - 1, term))));
+    assert!(is_rejected(at(Position::new(index, term + 1))));
+    assert!(is_rejected(EntryId { checksum, ..entry }));
+    assert_eq!(commands(&cluster.start_mended(1)), ["panic"]);
+    assert!(is_rejected(entry));
 }
 
 #[test]
 fn session_retry_of_skipped_command_fails_without_panic() {
-    let group = TestCluster::new("session", 1);
-    let replica = group.start(1);
+    let cluster = TestCluster::new("session", 1);
+    let replica = cluster.start(1);
     let mut session = outcome(replica.register_session()).expect("session should be registered");
     let (bad, good) = (session.once(), session.once());
     let propose = |replica: &Replica<Journal>, command: &'static str, once| {
@@ -271,10 +288,10 @@ fn session_retry_of_skipped_command_fails_without_panic() {
         propose(&replica, "panic", bad),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
-    group.skip(1, failure(&replica));
+    cluster.skip(1, failure(&replica));
     // The second start reads the skip from a snapshot.
     for _ in 0..2 {
-        let replica = group.start(1);
+        let replica = cluster.start(1);
         assert_eq!(propose(&replica, "panic", bad), Err(ProposeError::Skipped));
         assert_eq!(propose(&replica, "good", good), Ok(1));
         outcome(replica.take_snapshot()).expect("snapshot should succeed");
@@ -318,23 +335,23 @@ impl DurableStateMachine for Fragile {
 
 #[test]
 fn skipped_command_leaves_no_partial_effect() {
-    let (group, disk) = (TestCluster::new("together", 1), Disk::default());
+    let (cluster, disk) = (TestCluster::new("together", 1), Disk::default());
     let start = |builder: Builder<Fragile>, disk| {
         builder
             .start_any(common::prepared(Fragile(Counter::open(disk))))
             .expect("replica should start")
     };
-    let mut replica = start(group.builder(1), &disk);
+    let mut replica = start(cluster.builder(1), &disk);
     for count in [1, 2] {
         assert_eq!(outcome(replica.propose("+".into())), Ok(count));
         assert!(outcome(replica.propose("panic".into())).is_err());
-        group.skip(1, failure(&replica));
-        replica = start(group.builder(1), &disk);
+        cluster.skip(1, failure(&replica));
+        replica = start(cluster.builder(1), &disk);
     }
     assert_eq!(outcome(replica.propose("+".into())), Ok(3));
 
     let empty = Disk::default();
-    let joins = group
+    let joins = cluster
         .builder(2)
         .members([(1, "place 1"), (2, "place 2")])
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
@@ -342,6 +359,7 @@ fn skipped_command_leaves_no_partial_effect() {
         joins.bootstrap(|bootstrap| bootstrap.cluster_id = Some(replica.status().cluster_id)),
         &empty,
     );
-    outcome(replica.change_members(MemberChange::new().add(2, "place 2"))).expect("replica should be added");
+    outcome(replica.change_members(MemberChange::new().add(2, "place 2")))
+        .expect("replica should be added");
     assert_eq!(outcome(two.read(|machine| machine.0.count)), Ok(3));
 }

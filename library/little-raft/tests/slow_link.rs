@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use common::{Watchdog, Dir, Journal, members, timing, until};
+use common::{Dir, Journal, Watchdog, members, timing, until};
 use little_raft::Replica;
 use little_raft::status::State;
 
@@ -27,7 +27,7 @@ fn p53_slow_link_does_not_cause_election() {
     for ((_, public), (_, private)) in public.iter().zip(&private) {
         narrow(public, private.clone());
     }
-    let group: Vec<Replica<Journal>> = private
+    let cluster: Vec<Replica<Journal>> = private
         .iter()
         .map(|(id, address)| {
             let builder = Replica::<Journal>::builder(*id)
@@ -36,23 +36,28 @@ fn p53_slow_link_does_not_cause_election() {
                 .data_dir(dir.0.join(id.to_string()))
                 .timing(timing())
                 .options(|options| options.timeout = Duration::MAX);
-            builder.start(Journal::default).expect("replica should start")
+            builder
+                .start(Journal::default)
+                .expect("replica should start")
         })
         .collect();
     let leader = until("a leader", || {
         let leads = |replica: &&Replica<Journal>| replica.status().state == State::Leader;
-        group.iter().find(leads)
+        cluster.iter().find(leads)
     });
     let term = leader.status().term;
     let mib = std::env::var("LITTLE_RAFT_LINK_MIB").ok();
-    let mib = mib.map_or(MIB, |text| text.parse().expect("LITTLE_RAFT_LINK_MIB should be a number"));
+    let mib = mib.map_or(MIB, |text| {
+        text.parse()
+            .expect("LITTLE_RAFT_LINK_MIB should be a number")
+    });
     let pending: Vec<_> = (0..(mib << 20) / ENTRY_BYTES)
         .map(|_| leader.propose(vec![b'x'; ENTRY_BYTES].into()))
         .collect();
     for (index, pending) in pending.into_iter().enumerate() {
         assert_eq!(pending.wait(), Ok(index + 1));
     }
-    for replica in &group {
+    for replica in &cluster {
         let applied = until("all entries are applied", || {
             let status = replica.status();
             (status.applied >= leader.status().committed).then_some(status)
@@ -100,10 +105,10 @@ impl Link {
 }
 
 fn carry(mut from: &TcpStream, mut to: &TcpStream, pass: impl Fn(usize)) {
-    let mut piece = [0; 4 << 10];
-    while let Ok(bytes @ 1..) = from.read(&mut piece) {
+    let mut chunk = [0; 4 << 10];
+    while let Ok(bytes @ 1..) = from.read(&mut chunk) {
         pass(bytes);
-        if to.write_all(&piece[..bytes]).is_err() {
+        if to.write_all(&chunk[..bytes]).is_err() {
             break;
         }
     }

@@ -7,8 +7,8 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use common::straggler::{COMMANDS, TestCluster, STATE_BYTES, STRAGGLER, assert_caught_up, fill};
-use common::{Watchdog, Journal, outcome, stop, timing, until};
+use common::straggler::{COMMANDS, STATE_BYTES, STRAGGLER, TestCluster, assert_caught_up, fill};
+use common::{Journal, Watchdog, outcome, stop, timing, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::StorageError;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine, Snapshot};
@@ -83,7 +83,11 @@ fn commands_are_applied_while_snapshot_is_written() {
     });
     (11..=100).for_each(propose);
     assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(100));
-    assert_eq!(machine.snapshots.load(Ordering::SeqCst), 1, "only one snapshot should be in progress");
+    assert_eq!(
+        machine.snapshots.load(Ordering::SeqCst),
+        1,
+        "only one snapshot should be in progress"
+    );
 
     machine.may_write.store(true, Ordering::SeqCst);
     let log = storage.reader();
@@ -101,7 +105,8 @@ fn snapshot_is_triggered_by_log_size() {
     let _watchdog = Watchdog::new();
     let machine = Counter::default();
     machine.may_write.store(true, Ordering::SeqCst);
-    let builder = alone(&MemoryStorage::new()).options(|options| options.snapshot_bytes = 100_000..=100_000);
+    let builder =
+        alone(&MemoryStorage::new()).options(|options| options.snapshot_bytes = 100_000..=100_000);
     let replica = builder
         .start(common::prepared(machine.clone()))
         .expect("replica should start");
@@ -184,7 +189,7 @@ impl Storage for Hanging {
 fn log_retained_for_lagging_follower_is_bounded() {
     let _watchdog = Watchdog::new();
     let (hub, storages) = (MemoryCluster::new(), [(); 3].map(|()| Hanging::default()));
-    let group = [1, 2, 3].map(|id: u64| {
+    let cluster = [1, 2, 3].map(|id: u64| {
         let machine = Counter::default();
         machine.may_write.store(true, Ordering::SeqCst);
         let builder = Replica::builder(id).members([(1, ""), (2, ""), (3, "")]);
@@ -193,17 +198,19 @@ fn log_retained_for_lagging_follower_is_bounded() {
         let builder = builder
             .options(|options| options.snapshot_bytes = 500..=500)
             .held_log_max(1_000);
-        builder.start(common::prepared(machine)).expect("replica should start")
+        builder
+            .start(common::prepared(machine))
+            .expect("replica should start")
     });
     let leader = until("a leader", || {
         let leads = |replica: &Replica<Counter>| replica.status().state == State::Leader;
-        group.iter().position(leads)
+        cluster.iter().position(leads)
     });
     let laggard = &storages[(leader + 1) % 3];
     laggard.hangs.store(true, Ordering::SeqCst);
     let log = storages[leader].reader();
     until("the log is compacted", || {
-        let _leadership_may_move = outcome(group[leader].propose("+1".into()));
+        let _leadership_may_move = outcome(cluster[leader].propose("+1".into()));
         log.entries(1, 1, 1).is_err().then_some(())
     });
     laggard.hangs.store(false, Ordering::SeqCst);
@@ -213,21 +220,21 @@ fn log_retained_for_lagging_follower_is_bounded() {
 /// follower would never catch up.
 #[test]
 fn follower_needs_only_one_snapshot_under_write_load() {
-    let group = TestCluster::new("catching-up");
+    let cluster = TestCluster::new("catching-up");
     let start = |id| {
-        group.start_with(id, Journal::default(), |builder| {
+        cluster.start_with(id, Journal::default(), |builder| {
             let builder = builder.held_log_max(STATE_BYTES / 8);
             builder.options(|options| options.snapshot_rate = Some(STATE_BYTES / 4))
         })
     };
-    let pair = fill(&group, [start(1), start(2)]);
+    let pair = fill(&cluster, [start(1), start(2)]);
     let straggler = start(STRAGGLER);
     let filling = "y".repeat((STATE_BYTES / COMMANDS / 2) as usize);
     let mut written = 0;
     while written < STATE_BYTES {
         // Write at the rate at which the snapshot is transferred, regardless of the host's load.
         until("the snapshot transfer advances", || {
-            (group.proxy.passed() > written).then_some(())
+            (cluster.proxy.passed() > written).then_some(())
         });
         outcome(pair[0].propose(filling.clone().into())).expect("proposal should succeed");
         written += filling.len() as u64;

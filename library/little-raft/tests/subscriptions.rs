@@ -13,19 +13,24 @@ use little_raft_engine::pending::block_on;
 
 #[test]
 fn follower_delivers_old_and_new_commands_in_order() {
-    let group = TestCluster::new(3);
-    let (leader, follower) = (group.at(group.leader()), group.at(group.follower()));
+    let cluster = TestCluster::new(3);
+    let (leader, follower) = (cluster.at(cluster.leader()), cluster.at(cluster.follower()));
     let propose = |number: usize| {
         // These commands are large enough to require several reads.
         let command = number.to_string().repeat(50_000);
         let committed = outcome(leader.propose_with(command.clone().into(), ProposeOptions::new()));
-        (committed.expect("proposal should succeed").index, command.into())
+        (
+            committed.expect("proposal should succeed").index,
+            command.into(),
+        )
     };
     let mut expected = Vec::from_iter((0..10).map(propose));
     let mut subscription = follower.subscribe(expected[2].0);
     expected.extend((10..20).map(propose));
     for command in &expected[2..] {
-        let item = subscription.blocking_recv().expect("log should contain the command");
+        let item = subscription
+            .blocking_recv()
+            .expect("log should contain the command");
         assert!((item.index, item.command) == *command && item.once.is_none());
         assert!(follower.status().applied >= item.index);
     }
@@ -33,14 +38,18 @@ fn follower_delivers_old_and_new_commands_in_order() {
 
 #[test]
 fn retry_is_delivered_with_the_same_session_key() {
-    let group = TestCluster::new(1);
-    let replica = group.at(1);
-    let once = outcome(replica.register_session()).expect("session should be registered").once();
+    let cluster = TestCluster::new(1);
+    let replica = cluster.at(1);
+    let once = outcome(replica.register_session())
+        .expect("session should be registered")
+        .once();
     let mut subscription = replica.subscribe(0);
     for _ in 0..2 {
         let attempt = replica.propose_with("pay".into(), ProposeOptions::new().once(once));
         let committed = outcome(attempt).expect("proposal should succeed");
-        let item = subscription.blocking_recv().expect("log should contain the command");
+        let item = subscription
+            .blocking_recv()
+            .expect("log should contain the command");
         assert_eq!((committed.response, item.index), (1, committed.index));
         assert_eq!((item.command, item.once), ("pay".into(), Some(once)));
     }
@@ -48,15 +57,15 @@ fn retry_is_delivered_with_the_same_session_key() {
 
 #[test]
 fn canceled_recv_loses_no_command() {
-    let group = TestCluster::new(1);
-    let mut subscription = group.at(1).subscribe(1);
+    let cluster = TestCluster::new(1);
+    let mut subscription = cluster.at(1).subscribe(1);
     let mut poll_once = || {
         let polled = pin!(subscription.recv()).poll(&mut Context::from_waker(Waker::noop()));
         polled.map(|item| item.expect("log should contain the command").command)
     };
     assert!(poll_once().is_pending());
     for command in ["one", "two"] {
-        outcome(group.at(1).propose(command.into())).expect("proposal should succeed");
+        outcome(cluster.at(1).propose(command.into())).expect("proposal should succeed");
         let received = until("the command is delivered", || match poll_once() {
             std::task::Poll::Ready(command) => Some(command),
             std::task::Poll::Pending => None,
@@ -66,8 +75,8 @@ fn canceled_recv_loses_no_command() {
 }
 
 /// Takes a snapshot after each of 30 commands, and returns the index of the tenth from the end.
-fn write_and_compact(group: &TestCluster) -> u64 {
-    let replica = group.at(1);
+fn write_and_compact(cluster: &TestCluster) -> u64 {
+    let replica = cluster.at(1);
     for _ in 0..30 {
         outcome(replica.propose("+".into())).expect("proposal should succeed");
         outcome(replica.take_snapshot()).expect("snapshot should succeed");
@@ -77,9 +86,9 @@ fn write_and_compact(group: &TestCluster) -> u64 {
 
 #[test]
 fn lagging_subscriber_gets_an_error_and_its_stream_ends() {
-    let group = TestCluster::new(1);
-    let index = write_and_compact(&group);
-    let mut subscription = group.at(1).subscribe(index);
+    let cluster = TestCluster::new(1);
+    let index = write_and_compact(&cluster);
+    let mut subscription = cluster.at(1).subscribe(index);
     let mut next = || {
         block_on(std::future::poll_fn(|context| {
             Pin::new(&mut subscription).poll_next(context)
@@ -91,10 +100,12 @@ fn lagging_subscriber_gets_an_error_and_its_stream_ends() {
 
 #[test]
 fn retention_keeps_entries_that_snapshots_cover() {
-    let group = TestCluster::with(1, |builder| builder.options(|options| options.retained_entries = Some(10)));
-    let index = write_and_compact(&group);
+    let cluster = TestCluster::with(1, |builder| {
+        builder.options(|options| options.retained_entries = Some(10))
+    });
+    let index = write_and_compact(&cluster);
     let first = |index| {
-        group
+        cluster
             .at(1)
             .subscribe(index)
             .blocking_recv()
@@ -106,10 +117,10 @@ fn retention_keeps_entries_that_snapshots_cover() {
 
 #[test]
 fn stop_ends_a_waiting_subscription() {
-    let group = TestCluster::new(1);
-    let mut subscription = group.at(1).subscribe(1);
+    let cluster = TestCluster::new(1);
+    let mut subscription = cluster.at(1).subscribe(1);
     let subscriber = std::thread::spawn(move || subscription.blocking_recv());
-    outcome(group.at(1).stop()).expect("replica should stop cleanly");
+    outcome(cluster.at(1).stop()).expect("replica should stop cleanly");
     assert_eq!(
         subscriber.join().expect("thread should not panic"),
         Err(ReadError::Stopped)
@@ -119,9 +130,11 @@ fn stop_ends_a_waiting_subscription() {
 /// A client retries such a command in a new session, so its key would not identify the duplicate.
 #[test]
 fn attempt_in_an_expired_session_is_not_delivered() {
-    let group = TestCluster::new(1);
-    let replica = group.at(1);
-    let mut once = outcome(replica.register_session()).expect("session should be registered").once();
+    let cluster = TestCluster::new(1);
+    let replica = cluster.at(1);
+    let mut once = outcome(replica.register_session())
+        .expect("session should be registered")
+        .once();
     once.session += 1_000;
     let attempt = replica.propose_with("rejected".into(), ProposeOptions::new().once(once));
     outcome(attempt).expect_err("unknown session should be rejected");
@@ -135,8 +148,8 @@ fn attempt_in_an_expired_session_is_not_delivered() {
 
 #[test]
 fn full_apply_queue_does_not_end_a_subscription() {
-    let group = TestCluster::new(1);
-    let replica = group.at(1);
+    let cluster = TestCluster::new(1);
+    let replica = cluster.at(1);
     outcome(replica.propose("one".into())).expect("proposal should succeed");
     let (resume, resumed) = std::sync::mpsc::channel::<()>();
     let (enter, entered) = std::sync::mpsc::channel();

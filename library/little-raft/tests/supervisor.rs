@@ -23,7 +23,7 @@ use little_raft::status::State;
 use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Cluster, Context, Replica};
 
-use common::{Watchdog, Dir, members, outcome, stop, timing, until};
+use common::{Dir, Watchdog, members, outcome, stop, timing, until};
 
 const FIRST: &str = "the first command";
 
@@ -59,7 +59,12 @@ struct Tally {
 
 impl Tally {
     fn open(dir: &Path, probe: &Arc<Probe>) -> Result<Self, StorageError> {
-        if let Some(error) = probe.open_error.lock().expect("lock should not be poisoned").take() {
+        if let Some(error) = probe
+            .open_error
+            .lock()
+            .expect("lock should not be poisoned")
+            .take()
+        {
             return Err(error);
         }
         let opened = probe.opened.fetch_add(1, Ordering::SeqCst);
@@ -71,10 +76,10 @@ impl Tally {
         assert!(dir.is_dir());
         let file = dir.join("tally");
         let bytes = if file.exists() {
-fs::read(&file)?
-} else {
-vec![0; 24]
-};
+            fs::read(&file)?
+        } else {
+            vec![0; 24]
+        };
         let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("8 bytes"));
         let position = Position {
             term: number(8),
@@ -109,7 +114,13 @@ impl RawStateMachine for Tally {
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
     fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
-        let fault = mem::take(&mut *self.probe.fault.lock().expect("lock should not be poisoned"));
+        let fault = mem::take(
+            &mut *self
+                .probe
+                .fault
+                .lock()
+                .expect("lock should not be poisoned"),
+        );
         match fault {
             Fault::None => {}
             Fault::CorruptApply => return Err(corrupt()),
@@ -209,7 +220,11 @@ impl Three {
     }
 
     fn inject(&self, fault: Fault) {
-        *self.probe.fault.lock().expect("lock should not be poisoned") = fault;
+        *self
+            .probe
+            .fault
+            .lock()
+            .expect("lock should not be poisoned") = fault;
         self.propose("trigger");
     }
 
@@ -231,9 +246,12 @@ impl Three {
 
     /// Waits for the end of a repair, and returns its cause.
     fn await_repair(&self) -> String {
-        let ended = self
-            .third()
-            .status_when(|status| status.repair.as_ref().is_some_and(|repair| repair.ended.is_some()));
+        let ended = self.third().status_when(|status| {
+            status
+                .repair
+                .as_ref()
+                .is_some_and(|repair| repair.ended.is_some())
+        });
         let repair = outcome(ended).expect("replica should not stop").repair;
         self.await_intact();
         repair.expect("status should show the repair").cause
@@ -253,8 +271,9 @@ impl Three {
             (member_file() != before).then_some(())
         });
         stop(self.replicas[..2].to_vec());
-        self.third().report_damage(|_| Some("bad page".into()));
-        outcome(self.third().status_when(|status| status.repair.is_some())).expect("replica should not stop");
+        self.third().report_corruption(|_| Some("bad page".into()));
+        outcome(self.third().status_when(|status| status.repair.is_some()))
+            .expect("replica should not stop");
     }
 
     fn corrupt_log(&self) {
@@ -288,7 +307,10 @@ fn corrupt_state_is_repaired_behind_the_same_handle() {
         three.inject(fault);
         assert_eq!(three.await_repair(), "bad checksum; page 7");
         assert_eq!(three.probe.opened.load(Ordering::SeqCst), 2);
-        assert!(!stale_file.exists(), "the whole directory should be moved aside");
+        assert!(
+            !stale_file.exists(),
+            "the whole directory should be moved aside"
+        );
         until("a commit", || {
             outcome(three.third().propose("more".into())).ok()
         });
@@ -351,7 +373,8 @@ fn repair_reuses_custom_transport() {
     });
     three.corrupt_log();
     assert!(three.await_repair().contains("is corrupt at byte"));
-    let counts = || [&transports.opened, &transports.dropped].map(|counter| counter.load(Ordering::SeqCst));
+    let counts =
+        || [&transports.opened, &transports.dropped].map(|counter| counter.load(Ordering::SeqCst));
     assert_eq!(counts(), [3, 0]);
 
     // The repaired replica's vote counts again.
@@ -383,7 +406,10 @@ fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let record = seen.clone();
     let stopped = three.third().status_when(move |status| {
-        record.lock().expect("lock should not be poisoned").push(status.revision);
+        record
+            .lock()
+            .expect("lock should not be poisoned")
+            .push(status.revision);
         status.stopped.is_some()
     });
     three.inject(Fault::CorruptApply);
@@ -392,7 +418,11 @@ fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
     assert_eq!(outcome(three.third().stop()), Ok(()));
     let last = outcome(stopped).expect("condition should hold");
     assert_eq!(last.stopped, Some(StopReason::Requested));
-    assert!(seen.lock().expect("lock should not be poisoned").is_sorted());
+    assert!(
+        seen.lock()
+            .expect("lock should not be poisoned")
+            .is_sorted()
+    );
 }
 
 #[test]
@@ -430,7 +460,7 @@ fn requests_are_rejected_during_a_repair() {
 fn stop_interrupts_a_repair_and_releases_the_directory() {
     let three = Three::new("supervisor-stop");
     three.begin_blocked_repair();
-    let reason = StopReason::DamagedState("bad page".into());
+    let reason = StopReason::CorruptState("bad page".into());
     assert_eq!(outcome(three.third().stop()), Err(reason.clone()));
     assert_eq!(three.third().status().stopped, Some(reason));
     assert_eq!(
@@ -454,7 +484,13 @@ fn dropping_the_last_handle_interrupts_a_repair() {
 fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
     let mut three = Three::new("supervisor-open");
     stop(three.replicas.pop());
-    let fail_open = |error| *three.probe.open_error.lock().expect("lock should not be poisoned") = Some(error);
+    let fail_open = |error| {
+        *three
+            .probe
+            .open_error
+            .lock()
+            .expect("lock should not be poisoned") = Some(error)
+    };
     fail_open(StorageError::fatal("permission denied"));
     let started = three.start(3).map(drop);
     assert!(matches!(
@@ -463,15 +499,21 @@ fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
     ));
     assert!(three.dir.0.join("3/state/tally").exists());
 
-    fail_open(StorageError::Damaged("bad header".into()));
-    three.replicas.push(three.start(3).expect("repair should succeed"));
+    fail_open(StorageError::Corrupt("bad header".into()));
+    three
+        .replicas
+        .push(three.start(3).expect("repair should succeed"));
     assert_eq!(three.await_repair(), "bad header");
 }
 
 #[test]
 fn failed_restart_stops_the_replica() {
     let three = Three::new("supervisor-restart");
-    *three.probe.open_error.lock().expect("lock should not be poisoned") = Some(StorageError::fatal("no disk"));
+    *three
+        .probe
+        .open_error
+        .lock()
+        .expect("lock should not be poisoned") = Some(StorageError::fatal("no disk"));
     three.inject(Fault::CorruptApply);
     let reason = until("the stop", || three.third().status().stopped);
     let expected = StopReason::RestartFailed {
@@ -497,9 +539,9 @@ fn corruption_stops_replica_if_repair_is_not_allowed() {
         builder.healing(|healing| healing.repairs_per_day = 0)
     });
     let assert_stops = |three: &Three| {
-        three.third().report_damage(|_| Some("bad page".into()));
+        three.third().report_corruption(|_| Some("bad page".into()));
         let reason = until("the stop", || three.third().status().stopped);
-        assert_eq!(reason, StopReason::DamagedState("bad page".into()));
+        assert_eq!(reason, StopReason::CorruptState("bad page".into()));
         assert!(three.dir.0.join("3/state/tally").exists());
     };
     assert_stops(&three);

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use common::{TestCluster, Journal, outcome, timing, until};
+use common::{Journal, TestCluster, outcome, timing, until};
 use little_raft::cluster::{Inbox, Message, ReplicaId};
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, ReadError, StopReason, UnknownCause};
@@ -23,28 +23,28 @@ use little_raft_core::message::Body;
 
 #[test]
 fn slow_command_does_not_cause_election() {
-    let mut group = TestCluster::new(0);
-    group.storages = (0..3).map(|_| MemoryStorage::new()).collect();
-    group.replicas = vec![None, None, None];
+    let mut test_cluster = TestCluster::new(0);
+    test_cluster.storages = (0..3).map(|_| MemoryStorage::new()).collect();
+    test_cluster.replicas = vec![None, None, None];
     for id in 1..=3 {
         let machine = Journal {
             slow: Duration::from_secs(2),
             ..Journal::default()
         };
-        group.start_with(id, machine, |builder| builder);
+        test_cluster.start_with(id, machine, |builder| builder);
     }
-    let leader = group.leader();
-    let term = group.at(leader).status().term;
-    let slow = group.at(leader).propose("slow".into());
-    let committed = group.at(leader).status().committed;
-    let behind = group.at(leader).propose("behind".into());
+    let leader = test_cluster.leader();
+    let term = test_cluster.at(leader).status().term;
+    let slow = test_cluster.at(leader).propose("slow".into());
+    let committed = test_cluster.at(leader).status().committed;
+    let behind = test_cluster.at(leader).propose("behind".into());
     until("an entry is committed but not applied", || {
-        let status = group.at(leader).status();
+        let status = test_cluster.at(leader).status();
         (status.committed > committed).then_some(())
     });
     assert_eq!(outcome(slow), Ok(1));
     assert_eq!(outcome(behind), Ok(2));
-    for replica in group.running() {
+    for replica in test_cluster.running() {
         assert_eq!(replica.status().term, term, "an election took place");
     }
 }
@@ -52,78 +52,88 @@ fn slow_command_does_not_cause_election() {
 /// Such a read would deadlock.
 #[test]
 fn blocking_wait_inside_read_panics() {
-    let group = TestCluster::new(1);
-    group.leader();
-    let replica = group.at(1).clone();
+    let test_cluster = TestCluster::new(1);
+    test_cluster.leader();
+    let replica = test_cluster.at(1).clone();
     let waits = move |_: &Journal| replica.propose("never".into()).wait().is_ok();
-    assert_eq!(outcome(group.at(1).read(waits)), Err(ReadError::Panicked));
-    assert!(outcome(group.at(1).propose("after".into())).is_ok());
+    assert_eq!(
+        outcome(test_cluster.at(1).read(waits)),
+        Err(ReadError::Panicked)
+    );
+    assert!(outcome(test_cluster.at(1).propose("after".into())).is_ok());
 }
 
 #[test]
 fn panicking_command_stops_replica_and_fails_requests() {
-    let group = TestCluster::new(1);
-    group.leader();
-    let before = outcome(group.at(1).propose("fine".into()));
+    let test_cluster = TestCluster::new(1);
+    test_cluster.leader();
+    let before = outcome(test_cluster.at(1).propose("fine".into()));
     assert_eq!(before, Ok(1));
     let status = until("the data directory is bound", || {
-        let status = group.at(1).status();
+        let status = test_cluster.at(1).status();
         let is_bound = status.members[0].directory_id.is_some();
         (is_bound && status.applied == status.last).then_some(status)
     });
-    let pending = group.at(1).propose("panic".into());
+    let pending = test_cluster.at(1).propose("panic".into());
     assert_eq!(
         outcome(pending),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
-    let reason = until("the replica stops", || group.at(1).status().stopped);
+    let reason = until("the replica stops", || test_cluster.at(1).status().stopped);
     let (index, term) = (status.applied + 1, status.term);
     let text = format!("injected panic (last applied entry: {index}@{term})");
     assert_eq!(reason, StopReason::Panic(text.into()));
     assert_eq!(
-        outcome(group.at(1).propose("late".into())),
+        outcome(test_cluster.at(1).propose("late".into())),
         Err(ProposeError::Stopped)
     );
-    assert_eq!(outcome(group.at(1).read(|_| ())), Err(ReadError::Stopped));
     assert_eq!(
-        outcome(group.at(1).read_stale(|_| ())).map(|stale| stale.value),
+        outcome(test_cluster.at(1).read(|_| ())),
+        Err(ReadError::Stopped)
+    );
+    assert_eq!(
+        outcome(test_cluster.at(1).read_stale(|_| ())).map(|stale| stale.value),
         Err(ReadError::Stopped)
     );
 }
 
 #[test]
 fn panicking_read_does_not_stop_replica() {
-    let group = TestCluster::new(1);
-    let pending = group.at(1).read(|_| -> u8 { panic!("a read panics") });
+    let test_cluster = TestCluster::new(1);
+    let pending = test_cluster
+        .at(1)
+        .read(|_| -> u8 { panic!("a read panics") });
     assert_eq!(outcome(pending), Err(ReadError::Panicked));
-    assert_eq!(outcome(group.at(1).propose("on".into())), Ok(1));
+    assert_eq!(outcome(test_cluster.at(1).propose("on".into())), Ok(1));
 }
 
 #[test]
 fn proposal_from_inside_read_completes() {
-    let group = TestCluster::new(1);
-    let replica = group.at(1).clone();
-    let pending =
-        outcome(group.at(1).read(move |_| replica.propose("inner".into()))).expect("read should succeed");
+    let test_cluster = TestCluster::new(1);
+    let replica = test_cluster.at(1).clone();
+    let pending = outcome(
+        test_cluster
+            .at(1)
+            .read(move |_| replica.propose("inner".into())),
+    )
+    .expect("read should succeed");
     assert_eq!(outcome(pending), Ok(1));
 }
 
 #[test]
 fn replica_can_be_stopped_from_inside_read() {
-    let group = TestCluster::new(1);
-    let replica = group.at(1).clone();
-    let stopping = outcome(group.at(1).read(move |_| replica.stop()));
+    let test_cluster = TestCluster::new(1);
+    let replica = test_cluster.at(1).clone();
+    let stopping = outcome(test_cluster.at(1).read(move |_| replica.stop()));
     assert_eq!(outcome(stopping.expect("read should succeed")), Ok(()));
-    let reason = until("the replica stops", || group.at(1).status().stopped);
+    let reason = until("the replica stops", || test_cluster.at(1).status().stopped);
     assert_eq!(reason, StopReason::Requested);
-    assert_eq!(outcome(group.at(1).stop()), Ok(()), "again");
+    assert_eq!(outcome(test_cluster.at(1).stop()), Ok(()), "again");
 }
 
 #[test]
 fn stale_reads_beyond_limit_are_rejected() {
-    assert_reads_are_limited(|replica| {
-        replica.read_stale(|journal| journal.commands.len())
-    });
+    assert_reads_are_limited(|replica| replica.read_stale(|journal| journal.commands.len()));
 }
 
 #[test]
@@ -132,17 +142,15 @@ fn reads_beyond_limit_are_rejected() {
 }
 
 /// The state machine is stuck in a command, so no read is served.
-fn assert_reads_are_limited<T>(
-    read: impl Fn(&Replica<Journal>) -> Pending<T, ReadError>,
-) {
-    let group = TestCluster::new(0);
+fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, ReadError>) {
+    let test_cluster = TestCluster::new(0);
     let machine = Journal::default();
     let (stuck, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
     let replica = Replica::<Journal>::builder(1)
         .members([(1, "")])
         .timing(timing())
         .storage(MemoryStorage::new())
-        .cluster(group.hub.link(1))
+        .cluster(test_cluster.hub.link(1))
         .start(common::prepared(machine))
         .expect("replica should start");
     stuck.store(true, Ordering::SeqCst);
@@ -152,23 +160,26 @@ fn assert_reads_are_limited<T>(
     });
 
     let mut reads = Vec::new();
-    let refused = loop {
+    let rejected = loop {
         reads.extend((0..1_000).map(|_| read(&replica)));
         // The rejection of this proposal shows that the preceding reads have been processed.
         let impossible = ProposeOptions::new().in_term(u64::MAX);
-        outcome(replica.propose_with("".into(), impossible)).expect_err("a proposal for another term should fail");
+        outcome(replica.propose_with("".into(), impossible))
+            .expect_err("a proposal for another term should fail");
         if reads.last().is_some_and(Pending::is_ready) {
             break reads.pop().expect("list should not be empty");
         }
         assert!(reads.len() < 200_000, "the read queue is unbounded");
     };
-    assert!(matches!(outcome(refused), Err(ReadError::Busy)));
+    assert!(matches!(outcome(rejected), Err(ReadError::Busy)));
 
     stuck.store(false, Ordering::SeqCst);
     assert_eq!(outcome(holds_up), Ok(1));
     reads.retain(|read| !read.is_ready());
     for read in reads {
-        outcome(read).map(drop).expect("queued read should eventually succeed");
+        outcome(read)
+            .map(drop)
+            .expect("queued read should eventually succeed");
     }
 }
 
@@ -176,9 +187,9 @@ fn assert_reads_are_limited<T>(
 /// they are applied, or it stops releasing entries.
 #[test]
 fn continuous_stale_reads_do_not_starve_apply() {
-    let group = TestCluster::new(3);
-    let leader = group.at(group.leader());
-    let mut replicas = group.running();
+    let test_cluster = TestCluster::new(3);
+    let leader = test_cluster.at(test_cluster.leader());
+    let mut replicas = test_cluster.running();
     let follower = replicas.find(|replica| replica.id() != leader.id());
     let follower = follower.expect("a follower should exist");
     let is_over = AtomicBool::new(false);
@@ -207,16 +218,16 @@ fn continuous_stale_reads_do_not_starve_apply() {
 
 #[test]
 fn oversized_command_is_rejected() {
-    let group = TestCluster::new(1);
-    let huge = outcome(group.at(1).propose(vec![0; 8 << 20].into()));
+    let test_cluster = TestCluster::new(1);
+    let huge = outcome(test_cluster.at(1).propose(vec![0; 8 << 20].into()));
     let Err(ProposeError::TooLarge { bytes_max, .. }) = huge else {
         panic!("{huge:?}")
     };
     let bytes = bytes_max + 1;
-    let refused = outcome(group.at(1).propose(vec![0; bytes].into()));
-    assert_eq!(refused, Err(ProposeError::TooLarge { bytes, bytes_max }));
+    let rejected = outcome(test_cluster.at(1).propose(vec![0; bytes].into()));
+    assert_eq!(rejected, Err(ProposeError::TooLarge { bytes, bytes_max }));
     assert_eq!(
-        outcome(group.at(1).propose(vec![b'x'; bytes_max].into())),
+        outcome(test_cluster.at(1).propose(vec![b'x'; bytes_max].into())),
         Ok(1)
     );
 }
@@ -224,34 +235,41 @@ fn oversized_command_is_rejected() {
 #[test]
 fn partitioned_leader_limits_uncommitted_bytes() {
     let bytes_max = 10_000;
-    let group = TestCluster::with(3, |builder| {
+    let test_cluster = TestCluster::with(3, |builder| {
         builder.options(|options| options.uncommitted_bytes = bytes_max)
     });
-    let leader = group.leader();
+    let leader = test_cluster.leader();
     let patient = Timing {
         election: Duration::from_secs(60),
         ..timing()
     };
-    let set = group.at(leader).set_timing(patient);
+    let set = test_cluster.at(leader).set_timing(patient);
     outcome(set).expect("timing should be valid");
-    group.hub.isolate(leader);
-    let _taken = group.at(leader).propose(vec![b'x'; bytes_max].into());
-    let refused = outcome(group.at(leader).propose("one more".into()));
-    assert_eq!(refused, Err(ProposeError::Busy));
+    test_cluster.hub.isolate(leader);
+    let _taken = test_cluster
+        .at(leader)
+        .propose(vec![b'x'; bytes_max].into());
+    let rejected = outcome(test_cluster.at(leader).propose("one more".into()));
+    assert_eq!(rejected, Err(ProposeError::Busy));
 }
 
 #[test]
 fn stop_fails_pending_requests_with_accurate_outcomes() {
-    let group = TestCluster::new(3);
-    let leader = group.leader();
-    group.hub.isolate(leader);
-    let in_the_log = group.at(leader).propose("in the log".into());
+    let test_cluster = TestCluster::new(3);
+    let leader = test_cluster.leader();
+    test_cluster.hub.isolate(leader);
+    let in_the_log = test_cluster.at(leader).propose("in the log".into());
     until("the leader steps down", || {
-        group.at(leader).status().leader.is_none().then_some(())
+        test_cluster
+            .at(leader)
+            .status()
+            .leader
+            .is_none()
+            .then_some(())
     });
-    let parked = group.at(leader).propose("parked".into());
-    let read = group.at(leader).read(|_| ());
-    assert_eq!(outcome(group.at(leader).stop()), Ok(()));
+    let parked = test_cluster.at(leader).propose("parked".into());
+    let read = test_cluster.at(leader).read(|_| ());
+    assert_eq!(outcome(test_cluster.at(leader).stop()), Ok(()));
     assert_eq!(
         outcome(in_the_log),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
@@ -259,56 +277,63 @@ fn stop_fails_pending_requests_with_accurate_outcomes() {
     assert_eq!(outcome(parked), Err(ProposeError::Stopped));
     assert_eq!(outcome(read), Err(ReadError::Stopped));
     assert_eq!(
-        group.at(leader).status().stopped,
+        test_cluster.at(leader).status().stopped,
         Some(StopReason::Requested)
     );
 }
 
 #[test]
 fn p54_entry_replaced_by_new_leader_is_proposed_again() {
-    let group = TestCluster::new(3);
-    let old = group.leader();
-    group.hub.isolate(old);
-    let lost = group.at(old).propose("lost".into());
-    let other = another_leader(&group, old);
-    assert_eq!(outcome(group.at(other).propose("kept".into())), Ok(1));
-    group.hub.heal();
+    let test_cluster = TestCluster::new(3);
+    let old = test_cluster.leader();
+    test_cluster.hub.isolate(old);
+    let lost = test_cluster.at(old).propose("lost".into());
+    let other = another_leader(&test_cluster, old);
+    assert_eq!(
+        outcome(test_cluster.at(other).propose("kept".into())),
+        Ok(1)
+    );
+    test_cluster.hub.heal();
     assert_eq!(outcome(lost), Ok(2));
-    let commands = outcome(group.at(old).read(|journal| journal.commands.clone()));
+    let commands = outcome(
+        test_cluster
+            .at(old)
+            .read(|journal| journal.commands.clone()),
+    );
     assert_eq!(commands.expect("read should succeed"), ["kept", "lost"]);
 }
 
 /// A follower had stored the entry, but its reply was lost.
 #[test]
 fn p54_entry_committed_by_new_leader_gets_response() {
-    let group = TestCluster::new(3);
-    let old = group.leader();
+    let test_cluster = TestCluster::new(3);
+    let old = test_cluster.leader();
     // The leader must remain in office until a follower has the next entry.
     let patient = Timing {
         election: Duration::from_secs(2),
         ..timing()
     };
-    outcome(group.at(old).set_timing(patient)).expect("timing should be valid");
-    let old = group.leader();
+    outcome(test_cluster.at(old).set_timing(patient)).expect("timing should be valid");
+    let old = test_cluster.leader();
     // After this proposal, the leader has a match index for at least one follower.
-    assert_eq!(outcome(group.at(old).propose("first".into())), Ok(1));
+    assert_eq!(outcome(test_cluster.at(old).propose("first".into())), Ok(1));
     let others = (1..=3).filter(|id| *id != old);
-    others.for_each(|id| group.hub.cut(id, old));
-    let before = group.at(old).status().last;
+    others.for_each(|id| test_cluster.hub.cut(id, old));
+    let before = test_cluster.at(old).status().last;
     let options = little_raft::request::ProposeOptions::new().within(Duration::MAX);
-    let kept = group.at(old).propose_with("kept".into(), options);
+    let kept = test_cluster.at(old).propose_with("kept".into(), options);
     until("a follower has the entry", || {
-        let lasts = group.running().map(|replica| replica.status().last);
+        let lasts = test_cluster.running().map(|replica| replica.status().last);
         (lasts.filter(|last| *last > before).count() >= 2).then_some(())
     });
-    another_leader(&group, old);
-    group.hub.heal();
+    another_leader(&test_cluster, old);
+    test_cluster.hub.heal();
     assert_eq!(common::response(kept), Ok(2));
 }
 
-fn another_leader(group: &TestCluster, old: u64) -> u64 {
+fn another_leader(test_cluster: &TestCluster, old: u64) -> u64 {
     until("another leader", || {
-        let mut leaders = group.running().map(Replica::status);
+        let mut leaders = test_cluster.running().map(Replica::status);
         let is_other = |status: &Status| status.state == State::Leader && status.id.0 != old;
         leaders.find(is_other).map(|status| status.id.0)
     })
@@ -317,19 +342,23 @@ fn another_leader(group: &TestCluster, old: u64) -> u64 {
 /// The new leader's log is shorter than the lost entries, and no new proposal fills it.
 #[test]
 fn entries_beyond_new_leaders_log_are_proposed_again() {
-    let group = TestCluster::new(3);
-    let old = group.leader();
-    group.hub.isolate(old);
+    let test_cluster = TestCluster::new(3);
+    let old = test_cluster.leader();
+    test_cluster.hub.isolate(old);
     let lost: Vec<_> = (0..5)
-        .map(|number| group.at(old).propose(format!("lost {number}").into()))
+        .map(|number| {
+            test_cluster
+                .at(old)
+                .propose(format!("lost {number}").into())
+        })
         .collect();
     until("another leader that has committed", || {
-        let mut others = group.running().map(Replica::status);
+        let mut others = test_cluster.running().map(Replica::status);
         others.find(|status| {
             status.state == State::Leader && status.id.0 != old && status.committed == status.last
         })
     });
-    group.hub.heal();
+    test_cluster.hub.heal();
     for (count, pending) in (1..).zip(lost) {
         assert_eq!(outcome(pending), Ok(count));
     }
@@ -337,18 +366,20 @@ fn entries_beyond_new_leaders_log_are_proposed_again() {
 
 #[test]
 fn forwarded_proposals_each_get_their_own_response() {
-    let group = TestCluster::new(3);
-    let leader = group.leader();
+    let test_cluster = TestCluster::new(3);
+    let leader = test_cluster.leader();
     let threads: Vec<_> = (1..=3)
         .flat_map(|id| [id, id])
         .map(|id| {
-            let replica = group.at(id).clone();
+            let replica = test_cluster.at(id).clone();
             thread::spawn(move || -> Vec<usize> {
                 let pendings: Vec<_> = (0..500)
                     .map(|i| replica.propose(format!("{id} {i}").into()))
                     .collect();
                 let ended = pendings.into_iter().map(outcome);
-                ended.map(|answer| answer.expect("proposal should succeed")).collect()
+                ended
+                    .map(|answer| answer.expect("proposal should succeed"))
+                    .collect()
             })
         })
         .collect();
@@ -358,52 +389,53 @@ fn forwarded_proposals_each_get_their_own_response() {
         .collect();
     answers.sort_unstable();
     assert_eq!(answers, (1..=3000).collect::<Vec<_>>());
-    assert_eq!(group.leader(), leader);
+    assert_eq!(test_cluster.leader(), leader);
 }
 
 #[test]
 fn p60_full_disk_rejects_proposals_and_recovers() {
-    let group = TestCluster::new(1);
-    assert_eq!(outcome(group.at(1).propose("1".into())), Ok(1));
-    group.storages[0].set_full(true);
-    outcome(group.at(1).propose("2".into())).expect("the entry should fit in the reserved space");
+    let test_cluster = TestCluster::new(1);
+    assert_eq!(outcome(test_cluster.at(1).propose("1".into())), Ok(1));
+    test_cluster.storages[0].set_full(true);
+    outcome(test_cluster.at(1).propose("2".into()))
+        .expect("the entry should fit in the reserved space");
     assert_eq!(
-        outcome(group.at(1).propose("3".into())),
+        outcome(test_cluster.at(1).propose("3".into())),
         Err(ProposeError::DiskFull)
     );
     assert_eq!(
-        outcome(group.at(1).read(|journal| journal.commands.len())),
+        outcome(test_cluster.at(1).read(|journal| journal.commands.len())),
         Ok(2)
     );
-    group.storages[0].set_full(false);
+    test_cluster.storages[0].set_full(false);
     until("proposals succeed again", || {
-        outcome(group.at(1).propose("4".into())).ok()
+        outcome(test_cluster.at(1).propose("4".into())).ok()
     });
 }
 
 #[test]
 fn log_failure_stops_replica_with_reason() {
-    let group = TestCluster::new(1);
-    assert_eq!(outcome(group.at(1).propose("1".into())), Ok(1));
-    group.storages[0].fail();
+    let test_cluster = TestCluster::new(1);
+    assert_eq!(outcome(test_cluster.at(1).propose("1".into())), Ok(1));
+    test_cluster.storages[0].fail();
     assert_eq!(
-        outcome(group.at(1).propose("2".into())),
+        outcome(test_cluster.at(1).propose("2".into())),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
-    let reason = until("the replica stops", || group.at(1).status().stopped);
+    let reason = until("the replica stops", || test_cluster.at(1).status().stopped);
     assert!(matches!(reason, StopReason::Storage(_)), "{reason}");
     assert!(reason.is_failure());
 }
 
 #[test]
 fn failed_append_on_log_thread_stops_replica() {
-    let group = TestCluster::new(0);
+    let test_cluster = TestCluster::new(0);
     let storage = MemoryStorage::new();
     let replica = Replica::<Journal>::builder(1)
         .members([(1, "")])
         .timing(timing())
         .storage(storage.clone())
-        .cluster(group.hub.link(1))
+        .cluster(test_cluster.hub.link(1))
         .start(Journal::default)
         .expect("replica should start");
     assert_eq!(outcome(replica.propose("1".into())), Ok(1));
@@ -416,10 +448,10 @@ fn failed_append_on_log_thread_stops_replica() {
 
 #[test]
 fn abandoned_pending_does_not_delay_others() {
-    let group = TestCluster::new(3);
-    let leader = group.leader();
-    drop(group.at(leader).propose("dropped".into()));
-    let pending = group.at(leader).propose("late".into());
+    let test_cluster = TestCluster::new(3);
+    let leader = test_cluster.leader();
+    drop(test_cluster.at(leader).propose("dropped".into()));
+    let pending = test_cluster.at(leader).propose("late".into());
     let pending = match pending.wait_timeout(Duration::from_nanos(1)) {
         Ok(outcome) => return assert_eq!(outcome, Ok(2)),
         Err(pending) => pending,
@@ -444,7 +476,11 @@ impl Cluster for Reentrant {
         let inbox = self.inbox.as_ref().expect("transport should be started");
         inbox.unreachable(to);
         inbox.deliver(message);
-        let replica = self.replica.lock().expect("lock should not be poisoned").clone();
+        let replica = self
+            .replica
+            .lock()
+            .expect("lock should not be poisoned")
+            .clone();
         if let Some(replica) = replica {
             drop(replica.propose("from inside".into()));
             drop(replica.read(|_| ()));
@@ -528,7 +564,9 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
     let parked = replica.propose("waits for a leader".into());
     // The replica sends a pre-vote request to replica 2. The test reflects it as a request from
     // replica 2, so the replica must respond.
-    let mut asked = messages.recv_timeout(common::TIMEOUT).expect("replica should campaign");
+    let mut asked = messages
+        .recv_timeout(common::TIMEOUT)
+        .expect("replica should campaign");
     (asked.from, asked.to) = (ReplicaId(2), ReplicaId(1));
     (asked.from_directory_id, asked.to_directory_id) = (2, None);
     armed.store(true, Ordering::SeqCst);
@@ -544,8 +582,8 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
     let late = outcome(replica.propose("late".into()));
     assert_eq!(late, Err(ProposeError::Stopped));
     // Other replicas in the process are unaffected.
-    let group = TestCluster::new(1);
-    assert_eq!(outcome(group.at(1).propose("on".into())), Ok(1));
+    let test_cluster = TestCluster::new(1);
+    assert_eq!(outcome(test_cluster.at(1).propose("on".into())), Ok(1));
 }
 
 /// A transport that records the sequence number of every outgoing append, by recipient.
@@ -574,25 +612,25 @@ impl Cluster for Recording {
 
 #[test]
 fn messages_are_sent_in_order() {
-    let mut group = TestCluster::new(0);
-    group.storages = (0..3).map(|_| MemoryStorage::new()).collect();
-    group.replicas = vec![None, None, None];
+    let mut test_cluster = TestCluster::new(0);
+    test_cluster.storages = (0..3).map(|_| MemoryStorage::new()).collect();
+    test_cluster.replicas = vec![None, None, None];
     let all = [(); 3].map(|()| Arc::new(Mutex::new(BTreeMap::new())));
     for (id, numbers) in (1..=3).zip(&all) {
-        let hub = group.hub.clone();
-        group.start_with(id, Journal::default(), |builder| {
+        let hub = test_cluster.hub.clone();
+        test_cluster.start_with(id, Journal::default(), |builder| {
             builder.cluster(Recording {
                 link: Box::new(hub.link(id)),
                 numbers: numbers.clone(),
             })
         });
     }
-    let leader = group.leader();
+    let leader = test_cluster.leader();
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
                 for _ in 0..200 {
-                    let replica = group.at(leader);
+                    let replica = test_cluster.at(leader);
                     let (proposed, read) = (replica.propose("x".into()), replica.read(|_| ()));
                     outcome(proposed).expect("proposal should succeed");
                     outcome(read).expect("read should succeed");
@@ -600,7 +638,10 @@ fn messages_are_sent_in_order() {
             });
         }
     });
-    let numbers = all[leader as usize - 1].lock().expect("lock should not be poisoned").clone();
+    let numbers = all[leader as usize - 1]
+        .lock()
+        .expect("lock should not be poisoned")
+        .clone();
     assert_eq!(numbers.len(), 2);
     for (peer, numbers) in numbers {
         assert!(numbers.len() > 200, "{peer}: only {}", numbers.len());
@@ -611,28 +652,31 @@ fn messages_are_sent_in_order() {
 
 #[test]
 fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
-    let mut group = TestCluster::new(0);
-    group.storages = (0..3).map(|_| MemoryStorage::new()).collect();
-    group.replicas = vec![None, None, None];
+    let mut test_cluster = TestCluster::new(0);
+    test_cluster.storages = (0..3).map(|_| MemoryStorage::new()).collect();
+    test_cluster.replicas = vec![None, None, None];
     let machines = [(); 3].map(|()| Journal::default());
     let switches = [0, 1, 2].map(|i: usize| machines[i].stuck.clone());
     let signs = [0, 1, 2].map(|i: usize| machines[i].is_stuck.clone());
-    let disks = group.storages.clone();
+    let disks = test_cluster.storages.clone();
     for (id, machine) in (1..=3).zip(machines) {
         let disk = disks[id as usize - 1].clone();
-        group.start_with(id, machine, |builder| builder.storage(disk.clone()));
+        test_cluster.start_with(id, machine, |builder| builder.storage(disk.clone()));
     }
-    let (leader, follower) = (group.leader(), group.follower());
+    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     let stuck = &switches[follower as usize - 1];
     // Wait for the leader's internal entries first, which do not reach the state machine.
     until("the data directories are bound", || {
-        let status = group.at(follower).status();
-        let bound = status.members.iter().all(|member| member.directory_id.is_some());
-        (bound && status.applied == group.at(leader).status().last).then_some(())
+        let status = test_cluster.at(follower).status();
+        let bound = status
+            .members
+            .iter()
+            .all(|member| member.directory_id.is_some());
+        (bound && status.applied == test_cluster.at(leader).status().last).then_some(())
     });
     stuck.store(true, Ordering::SeqCst);
     let held_up = thread::spawn({
-        let leader = group.at(leader).clone();
+        let leader = test_cluster.at(leader).clone();
         move || outcome(leader.propose("stuck".into()))
     });
     until("the state machine is blocked", || {
@@ -640,20 +684,20 @@ fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
         is_stuck.load(Ordering::SeqCst).then_some(())
     });
     let begun = Instant::now();
-    let term = group.at(leader).status().term;
+    let term = test_cluster.at(leader).status().term;
     while begun.elapsed() < Duration::from_millis(600) {
-        outcome(group.at(leader).propose("on".into())).expect("a majority should be up");
+        outcome(test_cluster.at(leader).propose("on".into())).expect("a majority should be up");
     }
-    let status = group.at(follower).status();
+    let status = test_cluster.at(follower).status();
     assert_eq!(
         (status.term, status.leader),
         (term, Some(ReplicaId(leader)))
     );
-    let last = group.at(leader).status().committed;
+    let last = test_cluster.at(leader).status().committed;
     assert!(status.applied < last, "the follower should be blocked");
     stuck.store(false, Ordering::SeqCst);
     assert_eq!(held_up.join().expect("thread should not panic"), Ok(1));
     until("the follower catches up", || {
-        (group.at(follower).status().applied >= last).then_some(())
+        (test_cluster.at(follower).status().applied >= last).then_some(())
     });
 }

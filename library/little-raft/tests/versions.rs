@@ -7,7 +7,7 @@ use std::io::{self, Cursor, Read};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use common::{Watchdog, Dir, outcome, stop, timing};
+use common::{Dir, Watchdog, outcome, stop, timing};
 use little_raft::cluster::{MemoryCluster, ReplicaId};
 use little_raft::error::{ProposeError, StartError, StopReason};
 use little_raft::raw::{
@@ -17,9 +17,9 @@ use little_raft::request::ProposeOptions;
 use little_raft::status::{State, Status};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Context, Replica, StateMachine};
-use little_raft_tools::recover::{Recovery, recover_group};
+use little_raft_tools::recover::{Recovery, recover_cluster};
 use little_raft_tools::replay::Replay;
-use little_raft_tools::restore::{Restoration, restore_group};
+use little_raft_tools::restore::{Restoration, restore_cluster};
 use serde::{Deserialize, Serialize};
 
 /// Version `V` of a state machine that stores its commands. A command is its own minimum version,
@@ -353,10 +353,10 @@ fn replay_restore_and_recovery_keep_the_version() {
     let dir = Dir::new("versions-replay");
     let restoration = Restoration::new(1, [(1, "")], "replay");
     replay
-        .restore_group(dir.0.join("1"), &restoration, &App::default())
+        .restore_cluster(dir.0.join("1"), &restoration, &App::default())
         .unwrap();
     assert_too_old(on_disk(&dir).start(App::<1>::default), 2);
-    recover_group(dir.0.join("1"), &Recovery::accept_data_loss()).unwrap();
+    recover_cluster(dir.0.join("1"), &Recovery::accept_data_loss()).unwrap();
     assert_too_old(on_disk(&dir).start(App::<1>::default), 2);
 }
 
@@ -364,7 +364,7 @@ fn replay_restore_and_recovery_keep_the_version() {
 fn restored_backup_starts_at_the_given_version() {
     let dir = Dir::new("versions-backup");
     let restoration = Restoration::new(1, [(1, "")], "backup").cluster_version(2);
-    restore_group(dir.0.join("1"), &restoration).unwrap();
+    restore_cluster(dir.0.join("1"), &restoration).unwrap();
     let machine = Stored::<1>(Arc::new(Mutex::new(restoration.machine_at())));
     assert_too_old(on_disk(&dir).start_any(common::prepared(machine)), 2);
 }

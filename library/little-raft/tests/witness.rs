@@ -7,7 +7,7 @@ mod common;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use common::{Watchdog, Dir, TestCluster, Journal, members, outcome, stop, timing, until};
+use common::{Dir, Journal, TestCluster, Watchdog, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, MemoryCluster, ReplicaId, Witness};
 use little_raft::error::{
     ChangeError, MembersError, StartError, StopReason, StorageError, TransferError,
@@ -19,9 +19,9 @@ use little_raft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 use little_raft::{Builder, Replica};
-use little_raft_core::{SnapshotMeta, HardState, Member, Membership, Position};
+use little_raft_core::{HardState, Member, Membership, Position, SnapshotMeta};
 use little_raft_tools::RecoverError;
-use little_raft_tools::recover::{Recovery, recover_group};
+use little_raft_tools::recover::{Recovery, recover_cluster};
 
 const WITNESS: u64 = 3;
 
@@ -35,7 +35,9 @@ fn described<M: RawStateMachine>(id: u64, members: &[(u64, String)], dir: &Path)
 
 fn full(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = described(id, members, dir);
-    builder.start(Journal::default).expect("replica should start")
+    builder
+        .start(Journal::default)
+        .expect("replica should start")
 }
 
 fn witness(members: &[(u64, String)], dir: &Path) -> Replica<Witness> {
@@ -49,7 +51,8 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 
 fn propose(replica: &Replica<Journal>, count: usize) {
     for number in 0..count {
-        outcome(replica.propose(format!("command {number}").into())).expect("a majority should be up");
+        outcome(replica.propose(format!("command {number}").into()))
+            .expect("a majority should be up");
     }
 }
 
@@ -98,7 +101,8 @@ impl Watched {
         let reader = Arc::new(OnceLock::new());
         let log = WalStorage::new(dir.join(WITNESS.to_string()));
         let seen = reader.clone();
-        let builder = described(WITNESS, members, dir).storage(ReadableStorage { log, reader: seen });
+        let builder =
+            described(WITNESS, members, dir).storage(ReadableStorage { log, reader: seen });
         let replica = builder.start_witness().expect("witness should start");
         let reader = reader.get().expect("storage should be open").clone();
         Self { replica, reader }
@@ -109,7 +113,9 @@ impl Watched {
     }
 
     fn drops(&self, index: u64) {
-        until("the witness discards the entry", || (!self.has(index)).then_some(()));
+        until("the witness discards the entry", || {
+            (!self.has(index)).then_some(())
+        });
     }
 }
 
@@ -158,7 +164,9 @@ impl Three {
         let full = [1, 2].map(|id| in_memory(&hub, id).start(Journal::default));
         let witness = in_memory(&hub, WITNESS).start_witness();
         Self {
-            full: full.map(|started| Some(started.expect("replica should start"))).into(),
+            full: full
+                .map(|started| Some(started.expect("replica should start")))
+                .into(),
             witness: witness.expect("witness should start"),
             hub,
             _watchdog: Watchdog::new(),
@@ -166,7 +174,9 @@ impl Three {
     }
 
     fn at(&self, id: u64) -> &Replica<Journal> {
-        self.full[id as usize - 1].as_ref().expect("replica should be running")
+        self.full[id as usize - 1]
+            .as_ref()
+            .expect("replica should be running")
     }
 
     fn leader(&self) -> u64 {
@@ -202,30 +212,32 @@ fn witness_supplies_entries_that_only_it_has() {
     assert_eq!(there.len(), 6, "{there:?}");
 }
 
-fn joiner<M: RawStateMachine>(id: u64, group: &TestCluster) -> Builder<M> {
+fn joiner<M: RawStateMachine>(id: u64, cluster: &TestCluster) -> Builder<M> {
     let joiner = Replica::builder(id)
         .members((1..=4).map(|id| (id, "")))
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let joiner = joiner
-        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(group.at(1).status().cluster_id))
+        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(cluster.at(1).status().cluster_id))
         .timing(timing());
     let joiner = joiner.storage(MemoryStorage::new());
-    joiner.cluster(group.hub.link(id))
+    joiner.cluster(cluster.hub.link(id))
 }
 
 #[test]
 fn witness_joins_and_leaves() {
-    let group = TestCluster::new(2);
-    let witness = joiner(WITNESS, &group).start_witness().expect("witness should start");
+    let cluster = TestCluster::new(2);
+    let witness = joiner(WITNESS, &cluster)
+        .start_witness()
+        .expect("witness should start");
     let joins = MemberChange::new().add_witness(WITNESS, "x");
-    let joined = outcome(group.at(1).change_members(joins)).expect("witness should be added");
+    let joined = outcome(cluster.at(1).change_members(joins)).expect("witness should be added");
     assert!(joined.is_voter(ReplicaId(WITNESS)) && !joined.may_lead(ReplicaId(WITNESS)));
-    let leader = group.leader();
-    group.hub.isolate(3 - leader);
-    outcome(group.at(leader).propose("x".into())).expect("witness should complete the quorum");
-    group.hub.heal();
+    let leader = cluster.leader();
+    cluster.hub.isolate(3 - leader);
+    outcome(cluster.at(leader).propose("x".into())).expect("witness should complete the quorum");
+    cluster.hub.heal();
     let away = MemberChange::new().remove(WITNESS);
-    outcome(group.at(leader).change_members(away)).expect("removal should succeed");
+    outcome(cluster.at(leader).change_members(away)).expect("removal should succeed");
     until("the witness stops", || witness.status().stopped);
 }
 
@@ -251,9 +263,10 @@ fn witness_cannot_become_leader_or_only_voter() {
             "keep a voter that is not a witness",
         ),
     ] {
-        let refused = outcome(witness.change_members(change)).expect_err("change should be rejected");
-        assert!(refused.to_string().contains(text), "{refused}");
-        assert_eq!(refused, MembersError::Refused(error));
+        let rejected =
+            outcome(witness.change_members(change)).expect_err("change should be rejected");
+        assert!(rejected.to_string().contains(text), "{rejected}");
+        assert_eq!(rejected, MembersError::Rejected(error));
     }
 }
 
@@ -279,7 +292,10 @@ fn inconsistent_witness_settings_are_rejected() {
             "replica 9 is not among the members",
         ),
         (
-            start(three(1).bootstrap(|bootstrap| bootstrap.witnesses = [1, 2, 3].map(Into::into).into())),
+            start(
+                three(1)
+                    .bootstrap(|bootstrap| bootstrap.witnesses = [1, 2, 3].map(Into::into).into()),
+            ),
             "all members are witnesses",
         ),
         (
@@ -336,22 +352,24 @@ fn member_cannot_switch_between_witness_and_full_replica() {
         matches!(error, StartError::NoWitness { id: ReplicaId(1) }),
         "{error}"
     );
-    let error = recover_group(dir.0.join("3"), &Recovery::accept_data_loss());
+    let error = recover_cluster(dir.0.join("3"), &Recovery::accept_data_loss());
     let error = error.expect_err("a witness should not be recoverable");
     assert!(matches!(error, RecoverError::Witness { .. }), "{error}");
 }
 
 #[test]
 fn replica_added_with_wrong_kind_stops() {
-    let group = TestCluster::new(2);
-    let full = joiner(3, &group).start(Journal::default);
+    let cluster = TestCluster::new(2);
+    let full = joiner(3, &cluster).start(Journal::default);
     let full = full.expect("replica should start");
-    let witness = joiner(4, &group).start_witness().expect("witness should start");
+    let witness = joiner(4, &cluster)
+        .start_witness()
+        .expect("witness should start");
     let changes = MemberChange::new()
         .add_witness(3, "x")
         .add(4, "y")
         .once_committed();
-    outcome(group.at(1).change_members(changes)).expect("replicas should be added");
+    outcome(cluster.at(1).change_members(changes)).expect("replicas should be added");
     let ends = [
         until("the full replica stops", || full.status().stopped),
         until("the witness stops", || witness.status().stopped),
@@ -380,7 +398,10 @@ fn witness_starts_with_membership_of_former_replica() {
     outcome(witness.stop()).expect("witness should stop cleanly");
 
     let mut log = WalStorage::new(&dir.0);
-    let identity = log.identity().expect("identity should be readable").expect("identity should exist");
+    let identity = log
+        .identity()
+        .expect("identity should be readable")
+        .expect("identity should exist");
     let former = Member {
         directory_id: Some(identity.directory_id ^ 1),
         ..Member::voter(WITNESS, "")
@@ -404,7 +425,7 @@ fn witness_starts_with_membership_of_former_replica() {
         replica: identity.replica,
         initial_members: identity.initial_members,
         directory_id: identity.directory_id,
-        boot: 0,
+        incarnation: 0,
     };
     log.open(&bootstrap).expect("storage should open");
     log.append(&[write]).expect("append should succeed");

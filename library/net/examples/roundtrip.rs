@@ -108,7 +108,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         from_directory_id: 1,
         bound_in: 0,
         to_directory_id: None,
-        boot: 1,
+        incarnation: 1,
         term: 1,
         body: Body::Forward(forward),
     };

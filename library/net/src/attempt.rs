@@ -100,10 +100,10 @@ impl Attempt {
     /// Returns the event after which [`advance`](Self::advance) can go on.
     pub(crate) fn awaits(&self) -> (BorrowedFd<'_>, PollFlags) {
         let flags = if self.is_connected() {
-PollFlags::IN
-} else {
-PollFlags::OUT
-};
+            PollFlags::IN
+        } else {
+            PollFlags::OUT
+        };
         (self.dialed.stream.as_fd(), flags)
     }
 }

@@ -124,10 +124,10 @@ impl Handshake {
     fn begin_to_read(&self) {
         let mut progress = lock(&self.progress);
         let time = if progress.is_answered {
-self.round_trip
-} else {
-FIRST_BYTES
-};
+            self.round_trip
+        } else {
+            FIRST_BYTES
+        };
         progress.is_reading = true;
         progress.late_at = progress
             .late_at

@@ -211,10 +211,10 @@ impl Tls {
         let lists = CertificateRevocationListDer::pem_slice_iter(&list);
         let lists: Vec<_> = lists.collect::<Result<_, _>>().map_err(unusable)?;
         if lists.is_empty() {
-Err(unusable("the file of revoked ones has no list of them"))
-} else {
-Ok(lists)
-}
+            Err(unusable("the file of revoked ones has no list of them"))
+        } else {
+            Ok(lists)
+        }
     }
 
     /// Returns the certificates, with `other` in place of the replica's own one.

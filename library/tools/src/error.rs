@@ -75,7 +75,7 @@ pub enum RecoverError {
     },
     /// Synced data in the directory is missing or corrupt.
     #[error("{0}")]
-    Damaged(String),
+    Corrupt(String),
     /// The directory is locked by another process or was written by a newer version, or an I/O
     /// error occurred.
     #[error(transparent)]
@@ -85,7 +85,9 @@ pub enum RecoverError {
 impl From<little_raft_wal::OpenError> for RecoverError {
     fn from(error: little_raft_wal::OpenError) -> Self {
         match error {
-            little_raft_wal::OpenError::Damaged(damage) => Self::Damaged(damage.to_string()),
+            little_raft_wal::OpenError::Corrupt(corruption) => {
+                Self::Corrupt(corruption.to_string())
+            }
             other => Self::Storage(StorageError::fatal(other)),
         }
     }
@@ -95,7 +97,7 @@ impl From<little_raft_wal::SnapshotError> for RecoverError {
     fn from(error: little_raft_wal::SnapshotError) -> Self {
         Self::Storage(match error {
             little_raft_wal::SnapshotError::Unusable { .. } => {
-                StorageError::Damaged(error.to_string().into())
+                StorageError::Corrupt(error.to_string().into())
             }
             other => StorageError::fatal(other),
         })

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    SnapshotMeta, Codec, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored,
-    Role, Write,
+    Codec, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, Role,
+    SnapshotMeta, Write,
 };
 use little_raft_wal::{Disk, Options, RealDisk, Rewrite, SnapshotStore};
 
@@ -22,9 +22,9 @@ use little_raft::internals::now;
 use little_raft::internals::random;
 use little_raft_engine::newest_membership;
 
-/// The options for [`recover_group`], which also confirm that the operator accepts data loss.
+/// The options for [`recover_cluster`], which also confirm that the operator accepts data loss.
 #[derive(Clone, Debug)]
-#[must_use = "this does nothing unless it is passed to `recover_group`"]
+#[must_use = "this does nothing unless it is passed to `recover_cluster`"]
 pub struct Recovery {
     machine_at: Option<Position>,
     first_command: Option<Bytes>,
@@ -90,7 +90,7 @@ pub struct Survivor {
     /// the next startup.
     pub is_torn: bool,
     /// Whether a crash interrupted a recovery. The replica already belongs to `cluster`, and the
-    /// next startup or another call to [`recover_group`] completes the recovery.
+    /// next startup or another call to [`recover_cluster`] completes the recovery.
     pub is_unfinished: bool,
 }
 
@@ -108,12 +108,12 @@ pub struct Recovered {
 }
 
 /// Reads the data directory of a stopped replica without modifying it. Use it to compare survivors
-/// before passing one to [`recover_group`].
+/// before passing one to [`recover_cluster`].
 ///
 /// # Errors
 ///
 /// Fails if the directory contains no replica, the replica is running, or its log is corrupt.
-pub fn inspect_group(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> {
+pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> {
     Ok(LockedDirectory::read(RecoveryEnv::here(), dir.as_ref())?.survivor)
 }
 
@@ -143,11 +143,11 @@ pub fn inspect_group(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> {
 /// # replicas[1].propose(3).wait()?;
 /// # for replica in replicas { replica.stop().wait()?; }
 /// // Replicas 1 and 3 are permanently lost. Replica 2 is stopped, and its data is in `dir`.
-/// use little_raft_tools::recover::{Recovery, inspect_group, recover_group};
+/// use little_raft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 ///
-/// let survivor = inspect_group(&dir)?;
+/// let survivor = inspect_cluster(&dir)?;
 /// println!("its log ends at {}", survivor.last);
-/// let recovered = recover_group(&dir, &Recovery::accept_data_loss())?;
+/// let recovered = recover_cluster(&dir, &Recovery::accept_data_loss())?;
 /// println!("its new cluster is {:016x}", recovered.cluster);
 ///
 /// let replica = start(2)?; // with its original settings
@@ -162,11 +162,11 @@ pub fn inspect_group(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> {
 ///
 /// Fails without changing anything if the directory contains no replica, or if the replica is
 /// running, has a corrupt log, is not a member, or is already the only voter.
-pub fn recover_group(
+pub fn recover_cluster(
     dir: impl AsRef<Path>,
     recovery: &Recovery,
 ) -> Result<Recovered, RecoverError> {
-    recover_group_in(RecoveryEnv::here(), dir.as_ref(), recovery)
+    recover_cluster_in(RecoveryEnv::here(), dir.as_ref(), recovery)
 }
 
 /// The disk, clock and randomness that a recovery uses. The simulator supplies its own.
@@ -189,12 +189,12 @@ impl RecoveryEnv {
     }
 }
 
-/// Like [`recover_group`], but with a custom environment.
+/// Like [`recover_cluster`], but with a custom environment.
 ///
 /// # Errors
 ///
-/// See [`recover_group`].
-pub fn recover_group_in(
+/// See [`recover_cluster`].
+pub fn recover_cluster_in(
     around: RecoveryEnv,
     dir: &Path,
     recovery: &Recovery,
@@ -206,13 +206,13 @@ pub fn recover_group_in(
     let own = found.own()?;
     if found.is_alone() {
         return if found.log.is_recovered() {
-Ok(found.recovered(own))
-} else {
-Err(RecoverError::Alone {
+            Ok(found.recovered(own))
+        } else {
+            Err(RecoverError::Alone {
                 replica: own.id,
                 dir: found.dir,
             })
-};
+        };
     }
     found.check_machine(recovery)?;
     found.rewrite(own, recovery)
@@ -222,7 +222,7 @@ Err(RecoverError::Alone {
 struct LockedDirectory {
     around: RecoveryEnv,
     dir: PathBuf,
-    log: little_raft_wal::Survivor,
+    log: little_raft_wal::OfflineWal,
     restored: Restored,
     /// A received snapshot that is ahead of the log because of a crash. The replica would start
     /// from it.
@@ -233,7 +233,7 @@ struct LockedDirectory {
 impl LockedDirectory {
     fn read(around: RecoveryEnv, dir: &Path) -> Result<Self, RecoverError> {
         let (dir, disk) = (dir.to_path_buf(), around.disk.clone());
-        let read = little_raft_wal::Survivor::read(disk, &dir, Options::default())?;
+        let read = little_raft_wal::OfflineWal::read(disk, &dir, Options::default())?;
         let Some(log) = read else {
             return Err(RecoverError::NoReplica { dir });
         };
@@ -329,7 +329,9 @@ impl LockedDirectory {
         // Startup only replaces the state with a newer snapshot.
         let is_replaced = |at: Position| {
             let snapshot = self.survivor.snapshot;
-            snapshot.is_some_and(|snapshot| snapshot.index >= begins_at.index && snapshot.index > at.index)
+            snapshot.is_some_and(|snapshot| {
+                snapshot.index >= begins_at.index && snapshot.index > at.index
+            })
         };
         match recovery.machine_at {
             Some(at) if !is_in_log(at) && !is_replaced(at) => Err(RecoverError::OtherMachine {
@@ -417,9 +419,9 @@ fn newest_snapshot(
     let found = newest.snapshot.map(|snapshot| snapshot.base().clone());
     let best = found.as_ref().map_or(0, |base| base.position.index);
     let passed_over = snapshots.list()?.into_iter().filter(|at| at.index > best);
-    match newest.damaged.into_iter().next() {
-        Some(damage) if passed_over.into_iter().any(|at| is_ahead(log, at)) => {
-            Err(RecoverError::Damaged(damage.to_string()))
+    match newest.corrupt.into_iter().next() {
+        Some(corruption) if passed_over.into_iter().any(|at| is_ahead(log, at)) => {
+            Err(RecoverError::Corrupt(corruption.to_string()))
         }
         _ => Ok(found),
     }

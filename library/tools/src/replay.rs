@@ -3,7 +3,7 @@
 use little_raft_engine::raw::Kind;
 use std::io::{self, Cursor, Read};
 
-use little_raft_core::{SnapshotMeta, Entry, EntryKind, Position};
+use little_raft_core::{Entry, EntryKind, Position, SnapshotMeta};
 
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{ApplierConfig, Replicated, read_with};

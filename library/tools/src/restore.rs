@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    SnapshotMeta, Codec, EntryKind, HardState, Member, Membership, Position, ReplicaId, Write,
+    Codec, EntryKind, HardState, Member, Membership, Position, ReplicaId, SnapshotMeta, Write,
 };
-use little_raft_wal::{Options, RealDisk, Rewrite, Survivor};
+use little_raft_wal::{OfflineWal, Options, RealDisk, Rewrite};
 
 use super::recover::entry;
 use crate::error::RecoverError;
@@ -31,7 +31,7 @@ use little_raft_engine::{FullSnapshot, Sessions, Versions};
 /// The position after which the log of a restored cluster starts.
 const BEGIN: Position = Position::new(1, 1);
 
-/// The options for restoring one member of a cluster from a backup; see [`restore_group`].
+/// The options for restoring one member of a cluster from a backup; see [`restore_cluster`].
 #[derive(Clone, Debug)]
 pub struct Restoration {
     replica: ReplicaId,
@@ -93,7 +93,7 @@ impl Restoration {
     /// Sets the cluster version at which the backup was taken. Use the same value on all members.
     ///
     /// Without it, the cluster starts at the version of its first leader, or at 0 if there is a
-    /// [first command](Self::first_command). [`Replay::restore_group`] keeps the replay's version.
+    /// [first command](Self::first_command). [`Replay::restore_cluster`] keeps the replay's version.
     pub fn cluster_version(mut self, version: u32) -> Self {
         self.versions = Versions::starting_at(version);
         self
@@ -189,13 +189,13 @@ fn hard_state(committed: Position) -> HardState {
 /// cluster, and members that were restored from a different backup.
 ///
 /// ```
-/// use little_raft_tools::restore::{Restoration, restore_group};
+/// use little_raft_tools::restore::{Restoration, restore_cluster};
 ///
 /// # fn main() -> Result<(), little_raft_tools::RecoverError> {
 /// # let dir = std::env::temp_dir().join(format!("little-raft-restored-{}", std::process::id()));
 /// let members = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
 /// let restoration = Restoration::new(1, members, "9f86d081"); // the backup's checksum
-/// let cluster = restore_group(&dir, &restoration)?; // the same for members 2 and 3
+/// let cluster = restore_cluster(&dir, &restoration)?; // the same for members 2 and 3
 /// let (position, library) = restoration.machine_at(); // store these with the restored state
 /// # std::fs::remove_dir_all(&dir).expect("it was made");
 /// # drop((cluster, position, library));
@@ -206,7 +206,7 @@ fn hard_state(committed: Position) -> HardState {
 /// # Errors
 ///
 /// Fails if the replica is not a member, the directory already exists, or an I/O error occurs.
-pub fn restore_group(
+pub fn restore_cluster(
     dir: impl AsRef<Path>,
     restoration: &Restoration,
 ) -> Result<u64, RecoverError> {
@@ -215,7 +215,7 @@ pub fn restore_group(
 }
 
 impl<M: RawStateMachine> Replay<M> {
-    /// Like [`restore_group`], but bootstraps the cluster from the replayed state. It writes a
+    /// Like [`restore_cluster`], but bootstraps the cluster from the replayed state. It writes a
     /// snapshot into the directory, so it works for any state machine. The log continues after
     /// [`position`](Self::position).
     ///
@@ -224,8 +224,8 @@ impl<M: RawStateMachine> Replay<M> {
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`restore_group`], and any error from either state machine.
-    pub fn restore_group(
+    /// Returns the errors of [`restore_cluster`], and any error from either state machine.
+    pub fn restore_cluster(
         &self,
         dir: impl AsRef<Path>,
         restoration: &Restoration,
@@ -268,7 +268,7 @@ fn make(dir: &Path, restoration: &Restoration) -> Result<WalStorage, RecoverErro
         replica,
         initial_members: restoration.members.clone(),
         directory_id: random(),
-        boot: 0,
+        incarnation: 0,
     })?;
     storage.append(&[restoration.beginning()])?;
     Ok(storage)
@@ -276,7 +276,7 @@ fn make(dir: &Path, restoration: &Restoration) -> Result<WalStorage, RecoverErro
 
 /// Assigns the directory its new, unique cluster id.
 fn rename(dir: PathBuf, restoration: &Restoration) -> Result<u64, RecoverError> {
-    let found = Survivor::read(Arc::new(RealDisk), &dir, Options::default())?;
+    let found = OfflineWal::read(Arc::new(RealDisk), &dir, Options::default())?;
     let Some(found) = found else {
         return Err(RecoverError::NoReplica { dir });
     };

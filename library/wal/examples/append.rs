@@ -44,7 +44,7 @@ impl Log {
         };
         let (mut wal, recovered) =
             Wal::open(Arc::new(RealDisk), dir, Options::default(), &bootstrap)?;
-        if recovered.identity.boot > 1 {
+        if recovered.identity.incarnation > 1 {
             return Err("the directory already contains a log".into());
         }
         wal.maintenance()?;

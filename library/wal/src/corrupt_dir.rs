@@ -5,19 +5,19 @@ use std::path::Path;
 
 use little_raft_core::{HardState, Identity, Position};
 
+use crate::crash_recovery::readable_part;
 use crate::directory::lock;
 use crate::disk::{Disk, DiskLock};
 use crate::error::{OpenError, unless_corrupt};
 use crate::log_state::LogState;
 use crate::manifest::Manifest;
-use crate::crash_recovery::readable_part;
 use crate::segment::segment_number;
 use crate::wal::Wal;
 
 /// The readable part of a stopped replica's data directory, which stays locked until this value is
 /// dropped.
 #[derive(Default)]
-pub struct DamagedDirectory {
+pub struct CorruptDirectory {
     /// The replica's identity, if it is readable.
     pub identity: Option<Identity>,
     /// The hard state before the first corruption.
@@ -32,7 +32,7 @@ pub struct DamagedDirectory {
     _lock: Option<Box<dyn DiskLock>>,
 }
 
-impl DamagedDirectory {
+impl CorruptDirectory {
     /// Locks and reads the directory `dir`. Corruption is not an error here.
     ///
     /// A missing directory counts as empty. It is not created, because it may have been renamed,

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::disk::Disk;
-use crate::error::{Damage, OpenError, unless_corrupt};
+use crate::error::{Corruption, OpenError, unless_corrupt};
 use crate::identity::other_format;
 use crate::log_state::{LogState, Run};
-use crate::manifest::{SegmentList, LogOffset};
+use crate::manifest::{LogOffset, SegmentList};
 use crate::record::{BadRecord, Record, decode_record};
 use crate::segment::{
-    ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, HeaderState, Chain, SEGMENT_HEADER_BYTES, Segment,
+    ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Chain, HeaderState, SEGMENT_HEADER_BYTES, Segment,
     SegmentHeader, batch_bytes, segment_identity, segment_path,
 };
 
@@ -109,7 +109,7 @@ fn read_segments(
         }
         None => unreachable!("the manifest lists at least one segment"),
     };
-    let begun = all_begun(begun)?;
+    let begun = require_headers(begun)?;
     let (mut held, mut end, mut spare, mut torn) = (Vec::new(), None, newest, None);
     let mut must_roll = false;
     for (place, (segment, header)) in begun.iter().enumerate() {
@@ -123,7 +123,7 @@ fn read_segments(
         // A segment is only preallocated after the first write to its predecessor is synced.
         if found.newest.is_none() && (stop.is_some() || spare.is_some()) {
             let what = "the segment is empty, but a later segment exists";
-            return Err(Damage::new(&segment.path, 0, what).into());
+            return Err(Corruption::new(&segment.path, 0, what).into());
         }
         if found.newest.is_none() {
             // The segment's first write is torn, so the segment counts as unused.
@@ -136,10 +136,10 @@ fn read_segments(
     }
     let (Some(active), Some(end)) = (held.last().cloned(), end) else {
         let file = segment_path(dir, listed.first);
-        return Err(Damage::new(file, 0, "the first segment of the log is empty").into());
+        return Err(Corruption::new(file, 0, "the first segment of the log is empty").into());
     };
     if let (Some(spare), None) = (&spare, &torn) {
-        torn = scan.torn_beginning(spare)?;
+        torn = scan.check_unused_segment(spare)?;
         must_roll |= torn.is_some();
     }
     // Only the end of the log can be truncated without a later segment header proving it.
@@ -166,16 +166,25 @@ fn read_segments(
 
 /// Rejects a segment whose file is shorter than the `recorded` length. A crash cannot cause that,
 /// because a file is allocated and synced before the manifest lists it.
-pub(crate) fn check_length(segment: &Segment, length: u64, recorded: u64) -> Result<(), Damage> {
+pub(crate) fn check_length(
+    segment: &Segment,
+    length: u64,
+    recorded: u64,
+) -> Result<(), Corruption> {
     if length < recorded {
         let what = format!("the file was truncated from {recorded} bytes");
-        return Err(Damage::new(&segment.path, length, what));
+        return Err(Corruption::new(&segment.path, length, what));
     }
     Ok(())
 }
 
 /// Rejects a log whose valid batches end before the last checkpoint.
-fn check_synced(dir: &Path, synced: LogOffset, active: &Segment, end: u64) -> Result<(), Damage> {
+fn check_synced(
+    dir: &Path,
+    synced: LogOffset,
+    active: &Segment,
+    end: u64,
+) -> Result<(), Corruption> {
     let found = LogOffset {
         segment: active.number,
         offset: end,
@@ -187,7 +196,11 @@ fn check_synced(dir: &Path, synced: LogOffset, active: &Segment, end: u64) -> Re
             0
         };
         let what = format!("the file was synced up to byte {}", synced.offset);
-        return Err(Damage::new(segment_path(dir, synced.segment), offset, what));
+        return Err(Corruption::new(
+            segment_path(dir, synced.segment),
+            offset,
+            what,
+        ));
     }
     Ok(())
 }
@@ -196,11 +209,11 @@ type Opened = (Arc<Segment>, Option<SegmentHeader>);
 
 /// Checks that every segment has a header. Each is followed by a later segment, which proves that
 /// the header was synced.
-fn all_begun(opened: Vec<Opened>) -> Result<Vec<(Arc<Segment>, SegmentHeader)>, OpenError> {
+fn require_headers(opened: Vec<Opened>) -> Result<Vec<(Arc<Segment>, SegmentHeader)>, OpenError> {
     let begun = opened.into_iter().map(|(segment, header)| {
         let Some(header) = header else {
             let what = "the header is missing, but a later segment exists";
-            return Err(Damage::new(&segment.path, 0, what).into());
+            return Err(Corruption::new(&segment.path, 0, what).into());
         };
         Ok((segment, header))
     });
@@ -221,7 +234,7 @@ fn open_segment(
                 "the segment is missing, but {} lists it",
                 dir.join("manifest").display()
             );
-            return Err(Damage::new(path, 0, what).into());
+            return Err(Corruption::new(path, 0, what).into());
         }
         other => other.map_err(|error| OpenError::io(&path, error))?,
     };
@@ -285,7 +298,7 @@ impl Scan {
             self.chain = header.chain;
         } else if self.chain != header.chain {
             let what = "the segment does not continue the previous one";
-            return Err(Damage::new(&segment.path, 0, what).into());
+            return Err(Corruption::new(&segment.path, 0, what).into());
         }
         let identity = segment_identity(self.directory_id, segment.number);
         let mut window = Window::new(segment);
@@ -303,11 +316,11 @@ impl Scan {
             let first = offset == SEGMENT_HEADER_BYTES as u64;
             if header.opening != first {
                 let what = "the log state record is missing or misplaced";
-                return Err(Damage::new(&segment.path, offset, what).into());
+                return Err(Corruption::new(&segment.path, offset, what).into());
             }
             let end = offset + batch_bytes(body.len()) as u64;
             newest = Some(if first { 0 } else { offset }..end);
-            let place = Place {
+            let place = BatchLocation {
                 segment,
                 body: offset + BATCH_HEADER_BYTES as u64,
                 oldest,
@@ -363,19 +376,21 @@ impl Scan {
         let path = &window.segment.path;
         if followed {
             let what = "the batch is invalid, but was synced before the next segment was started";
-            return Err(Damage::new(path, offset, what).into());
+            return Err(Corruption::new(path, offset, what).into());
         }
         if oldest && offset == SEGMENT_HEADER_BYTES as u64 {
             let what = "the first batch is invalid, but was synced when the log was created";
-            return Err(Damage::new(path, offset, what).into());
+            return Err(Corruption::new(path, offset, what).into());
         }
         if let Some(later_batch) = self.later_batch(window, identity, offset + ALIGNMENT as u64)? {
             let path = &window.segment.path;
-            let what = format!("the batch is invalid, but was synced before the one at byte {later_batch}");
-            return Err(Damage::new(path, offset, what).into());
+            let what = format!(
+                "the batch is invalid, but was synced before the one at byte {later_batch}"
+            );
+            return Err(Corruption::new(path, offset, what).into());
         }
         let bytes = window.at(offset, BATCH_HEADER_BYTES as u64)?;
-        Ok(BatchHeader::looks_begun(bytes, identity))
+        Ok(BatchHeader::looks_like_torn_batch(bytes, identity))
     }
 
     /// Searches the rest of the segment for a later batch, whose header proves that all earlier
@@ -406,14 +421,16 @@ impl Scan {
 
     /// Checks a listed segment that appears to be unused. A later batch in it proves that its start
     /// is corrupt.
-    fn torn_beginning(&self, segment: &Segment) -> Result<Option<Torn>, OpenError> {
+    fn check_unused_segment(&self, segment: &Segment) -> Result<Option<Torn>, OpenError> {
         let identity = segment_identity(self.directory_id, segment.number);
         let mut window = Window::new(segment);
         let first = SEGMENT_HEADER_BYTES as u64;
         if let Some(later_batch) = self.later_batch(&mut window, identity, first)? {
-            let what = format!("the start of the segment is invalid, but was synced before the batch at byte \
-                 {later_batch}");
-            return Err(Damage::new(&segment.path, 0, what).into());
+            let what = format!(
+                "the start of the segment is invalid, but was synced before the batch at byte \
+                 {later_batch}"
+            );
+            return Err(Corruption::new(&segment.path, 0, what).into());
         }
         let bytes = window.at(first, BATCH_HEADER_BYTES as u64)?;
         // A batch header from another segment is stale data in a recycled file.
@@ -423,32 +440,34 @@ impl Scan {
         }))
     }
 
-    fn replay(&mut self, mut body: Bytes, place: &Place<'_>) -> Result<(), OpenError> {
+    fn replay(&mut self, mut body: Bytes, place: &BatchLocation<'_>) -> Result<(), OpenError> {
         let total = body.len();
         while !body.is_empty() {
             let offset = place.body + (total - body.len()) as u64;
-            let damaged = |what: String| Damage::new(&place.segment.path, offset, what);
+            let corrupt = |what: String| Corruption::new(&place.segment.path, offset, what);
             let record = decode_record(&mut body, total).map_err(|bad| match bad {
-                BadRecord::Decode(error) => damaged(format!("invalid record: {error}")),
-                BadRecord::Entry(offset) => Damage::new(
+                BadRecord::Decode(error) => corrupt(format!("invalid record: {error}")),
+                BadRecord::Entry(offset) => Corruption::new(
                     &place.segment.path,
                     place.body + offset,
                     "an entry does not match its checksum",
                 ),
             })?;
             self.apply(record, place)
-                .map_err(|what| damaged(what.to_owned()))?;
+                .map_err(|what| corrupt(what.to_owned()))?;
         }
         Ok(())
     }
 
-    fn apply(&mut self, record: Record, place: &Place<'_>) -> Result<(), &'static str> {
+    fn apply(&mut self, record: Record, place: &BatchLocation<'_>) -> Result<(), &'static str> {
         match record {
             Record::Opening(state) if place.oldest => self.log = state,
             Record::Opening(state) => {
                 if !self.log.agrees(&state) {
-                    return Err("the log state at the start of the segment does not match the \
-                         previous segments");
+                    return Err(
+                        "the log state at the start of the segment does not match the \
+                         previous segments",
+                    );
                 }
             }
             Record::Write {
@@ -474,20 +493,20 @@ impl Scan {
         let held = front.is_some_and(|run| run.first <= first);
         if self.log.last >= first && !held {
             let what = format!("entries starting at {first} are missing from the segments");
-            return Err(Damage::new(&active.path, 0, what).into());
+            return Err(Corruption::new(&active.path, 0, what).into());
         }
         Ok(())
     }
 }
 
 /// The location of a batch's body.
-struct Place<'a> {
+struct BatchLocation<'a> {
     segment: &'a Segment,
     body: u64,
     oldest: bool,
 }
 
-impl Place<'_> {
+impl BatchLocation<'_> {
     fn locate(&self, run: &mut Run) {
         run.span.segment = self.segment.number;
         run.span.offset += self.body;

@@ -9,16 +9,16 @@ use bytes::{BufMut, BytesMut};
 use little_raft_core::Identity;
 
 use crate::Options;
-use crate::disk::{Disk, DiskLock};
-use crate::error::{Damage, OpenError};
-use crate::identity::{self, Bootstrap};
-use crate::manifest::{SegmentList, LogOffset, Manifest};
 use crate::crash_recovery::read_header;
+use crate::disk::{Disk, DiskLock};
+use crate::error::{Corruption, OpenError};
+use crate::identity::{self, Bootstrap};
+use crate::maintenance::reserve;
+use crate::manifest::{LogOffset, Manifest, SegmentList};
 use crate::segment::{
     BATCH_HEADER_BYTES, BatchHeader, Chain, SEGMENT_HEADER_BYTES, Segment, SegmentHeader,
     segment_identity, segment_number, segment_path,
 };
-use crate::maintenance::reserve;
 
 const FIRST_SEGMENT: u64 = 1;
 
@@ -47,7 +47,7 @@ pub(crate) fn create(
         .any(|name| name == "manifest" || segment_number(name).is_some());
     if no_identity && logs {
         let what = "the file is missing, but a log exists";
-        return Err(Damage::new(dir.join("identity"), 0, what).into());
+        return Err(Corruption::new(dir.join("identity"), 0, what).into());
     }
     let identity = bootstrap.unfinished();
     identity::store(disk, dir, &identity)?;
@@ -183,7 +183,7 @@ fn check_unlisted(
                 "the manifest does not list {}, which contains data",
                 path.display()
             );
-            Err(Damage::new(manifest, 0, what).into())
+            Err(Corruption::new(manifest, 0, what).into())
         }
         None => Ok(()),
     }

@@ -11,7 +11,7 @@ use little_raft_core::ReplicaId;
     "{} is corrupt at byte {offset}: {what}",
     file.display()
 )]
-pub struct Damage {
+pub struct Corruption {
     /// The file.
     pub file: PathBuf,
     /// The offset of the corruption, in bytes.
@@ -20,7 +20,7 @@ pub struct Damage {
     pub what: String,
 }
 
-impl Damage {
+impl Corruption {
     pub(crate) fn new(file: impl Into<PathBuf>, offset: u64, what: impl Into<String>) -> Self {
         Self {
             file: file.into(),
@@ -118,7 +118,7 @@ pub enum OpenError {
     },
     /// Synced data is missing or corrupt.
     #[error(transparent)]
-    Damaged(#[from] Damage),
+    Corrupt(#[from] Corruption),
     /// The disk is too full to start.
     #[error("no space left to write {} ({source}); free up disk space and restart", path.display())]
     NoSpace {
@@ -139,10 +139,10 @@ pub enum OpenError {
 
 fn remedy(refused: &io::Error) -> &'static str {
     if crate::disk::is_out_of_files(refused) {
-"raise the limit on open files (`ulimit -n`)"
-} else {
-"check the disk"
-}
+        "raise the limit on open files (`ulimit -n`)"
+    } else {
+        "check the disk"
+    }
 }
 
 impl OpenError {
@@ -162,7 +162,7 @@ impl OpenError {
 /// nothing about the file's content, so they remain errors.
 pub(crate) fn unless_corrupt<T>(result: Result<T, OpenError>) -> Result<Option<T>, OpenError> {
     match result {
-        Err(OpenError::Damaged(_) | OpenError::OtherFormat { .. }) => Ok(None),
+        Err(OpenError::Corrupt(_) | OpenError::OtherFormat { .. }) => Ok(None),
         other => other.map(Some),
     }
 }
@@ -235,7 +235,7 @@ pub enum ReadError {
     },
     /// Synced data is missing or corrupt.
     #[error(transparent)]
-    Damaged(#[from] Damage),
+    Corrupt(#[from] Corruption),
     /// The file could not be read.
     #[error("{} could not be read: {source}; check the disk", file.display())]
     Io {

@@ -9,7 +9,7 @@ use little_raft_core::{Codec, Identity, Member, ReplicaId};
 
 use crate::FORMAT_VERSION;
 use crate::disk::{Disk, replace};
-use crate::error::{Damage, OpenError};
+use crate::error::{Corruption, OpenError};
 use crate::recovery_plan::FormerCluster;
 use crate::small_file::{SmallFile, encode_small_file};
 
@@ -46,7 +46,7 @@ impl Bootstrap {
             cluster: self.cluster,
             replica: self.replica,
             directory_id: self.directory_id.max(1),
-            boot: 0,
+            incarnation: 0,
             initial_members: sorted_by_id(&self.initial_members),
         }
     }
@@ -151,7 +151,7 @@ pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, Open
     }
     match Identity::from_bytes(file.content(&path)?) {
         Ok(identity) => Ok(Some(identity)),
-        Err(error) => Err(Damage::new(&path, 0, error.to_string()).into()),
+        Err(error) => Err(Corruption::new(&path, 0, error.to_string()).into()),
     }
 }
 

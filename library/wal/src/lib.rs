@@ -21,38 +21,38 @@
 //! - `corrupt_dir.rs` inspects a corrupt directory before a repair.
 
 mod corrupt_dir;
+mod crash_recovery;
 mod directory;
 mod disk;
 mod error;
 mod identity;
 mod log_state;
+mod maintenance;
 mod manifest;
-mod recovery_plan;
 mod reader;
 mod real_disk;
 mod record;
-mod crash_recovery;
+mod recovery_plan;
 mod segment;
 mod small_file;
 mod snapshot;
 mod survivor;
-mod maintenance;
 mod wal;
 
 #[cfg(test)]
 mod tests;
 
-pub use corrupt_dir::DamagedDirectory;
+pub use corrupt_dir::CorruptDirectory;
+pub use crash_recovery::Torn;
 pub use disk::{Disk, DiskFile, DiskLock};
-pub use error::{AppendError, Damage, OpenError, ReadError};
+pub use error::{AppendError, Corruption, OpenError, ReadError};
 pub use identity::{Bootstrap, fresh_directory_id};
+pub use maintenance::Maintainer;
 pub use reader::Reader;
 pub use real_disk::RealDisk;
-pub use crash_recovery::Torn;
 pub use snapshot::{NewestSnapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
-pub use survivor::{Rewrite, Survivor};
-pub use maintenance::Maintainer;
-pub use wal::{Appended, Options, Recovered, Wal};
+pub use survivor::{OfflineWal, Rewrite};
+pub use wal::{Appended, Options, RecoveredLog, Wal};
 
 /// The format version of all files. Directories with a different version are rejected.
 pub(crate) const FORMAT_VERSION: u32 = 4;

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use little_raft_core::{SnapshotMeta, Entry, EntryKind, HardState, Position, Write};
+use little_raft_core::{Entry, EntryKind, HardState, Position, SnapshotMeta, Write};
 
 /// A range of bytes in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use crate::disk::{Disk, DiskFile, DiskLock, is_full, is_out_of_files};
 use crate::error::AppendError;
 use crate::log_state::LogState;
-use crate::manifest::{SegmentList, LogOffset, Manifest};
+use crate::manifest::{LogOffset, Manifest, SegmentList};
 use crate::segment::{Segment, segment_path};
 use crate::{Appended, Options};
 
@@ -275,14 +275,16 @@ impl Shared {
         let failed = |path: &Path, error| PrepareError::Failed(path.to_path_buf(), error);
         let is_new = number > listed.last;
         let synced = self.disk.sync_dir(&self.dir);
-        synced.map_err(|error| if is_new && is_out_of_files(&error) {
-// Nothing was synced and the manifest does not list the new segment yet, so a later
-            // call can retry. Replacing a smaller spare with the same number cannot be retried,
-            // because the rename has removed the listed file.
-PrepareError::Full
-} else {
-failed(&self.dir, error)
-})?;
+        synced.map_err(|error| {
+            if is_new && is_out_of_files(&error) {
+                // Nothing was synced and the manifest does not list the new segment yet, so a later
+                // call can retry. Replacing a smaller spare with the same number cannot be retried,
+                // because the rename has removed the listed file.
+                PrepareError::Full
+            } else {
+                failed(&self.dir, error)
+            }
+        })?;
         let change = upkeep.manifest.change(SegmentList {
             last: number,
             last_bytes: bytes,
@@ -378,11 +380,11 @@ pub(crate) fn reserve(
         let zeros = vec![0; FILL_BYTES.min(bytes) as usize];
         let mut offset = 0;
         while offset < bytes {
-            let piece = &zeros[..FILL_BYTES.min(bytes - offset) as usize];
-            file.write_at(piece, offset)?;
+            let chunk = &zeros[..FILL_BYTES.min(bytes - offset) as usize];
+            file.write_at(chunk, offset)?;
             // Sync in small steps, to avoid delaying the syncs of appends.
             file.sync_data()?;
-            offset += piece.len() as u64;
+            offset += chunk.len() as u64;
         }
     } else {
         file.sync_data()?;

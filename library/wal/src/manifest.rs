@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::FORMAT_VERSION;
 use crate::disk::{Disk, DiskFile, read_small, replace};
-use crate::error::{Damage, OpenError};
+use crate::error::{Corruption, OpenError};
 use crate::identity::other_format;
 
 const NAME: &str = "manifest";
@@ -76,7 +76,7 @@ impl Manifest {
         let path = dir.join(NAME);
         let bytes = match read_small(disk, &path, 2 * SLOT_BYTES) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(Damage::new(path, 0, "the file is missing").into());
+                return Err(Corruption::new(path, 0, "the file is missing").into());
             }
             other => other.map_err(|error| OpenError::io(&path, error))?,
         };
@@ -93,7 +93,7 @@ impl Manifest {
                 .max_by_key(|slot| slot.0);
         }
         let Some((generation, listed)) = newest else {
-            return Err(Damage::new(path, 0, "neither of its two slots is valid").into());
+            return Err(Corruption::new(path, 0, "neither of its two slots is valid").into());
         };
         let file = disk
             .open(&path)

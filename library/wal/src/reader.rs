@@ -5,11 +5,11 @@ use std::sync::{Arc, PoisonError};
 use bytes::Bytes;
 use little_raft_core::Entry;
 
-use crate::error::{Damage, OpenError, ReadError};
+use crate::error::{Corruption, OpenError, ReadError};
 use crate::log_state::{LogState, Run};
+use crate::maintenance::Shared;
 use crate::record::decode_entry;
 use crate::segment::Segment;
-use crate::maintenance::Shared;
 
 /// A handle for reading durable entries from any thread. It is cheap to clone. If it outlives the
 /// log, it reads the entries that were durable when the log was closed.
@@ -99,7 +99,7 @@ impl Reader {
         let mut entries = self
             .read(first, last, usize::MAX)
             .map_err(|error| match error {
-                ReadError::Damaged(damage) => OpenError::Damaged(damage),
+                ReadError::Corrupt(corruption) => OpenError::Corrupt(corruption),
                 ReadError::Io { file, source } => OpenError::io(&file, source),
                 ReadError::Compacted { .. } => unreachable!("the tail starts after the base"),
             })?;
@@ -142,7 +142,7 @@ fn read_run(segment: &Segment, run: &Run, stop: u64) -> Result<Vec<Entry>, ReadE
         let entry = decode_entry(&mut input).filter(|entry| entry.position.index == index);
         let Some(entry) = entry else {
             let what = format!("entry {index} does not match its checksum");
-            return Err(Damage::new(&segment.path, offset, what).into());
+            return Err(Corruption::new(&segment.path, offset, what).into());
         };
         entries.push(entry);
     }

@@ -188,7 +188,8 @@ mod tests {
         let name = format!("little-raft-lock-{}", std::process::id());
         let path = std::env::temp_dir().join(name);
         let file = File::create(&path).expect("temp dir should be writable");
-        flock(&file, FlockOperation::NonBlockingLockExclusive).expect("new file should not be locked");
+        flock(&file, FlockOperation::NonBlockingLockExclusive)
+            .expect("new file should not be locked");
         // A child process that is being started shares the open file in the same way.
         let of_the_child = file.try_clone().expect("file should be clonable");
         drop(RealLock { file });

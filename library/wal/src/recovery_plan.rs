@@ -16,7 +16,7 @@ use bytes::{Bytes, BytesMut};
 use little_raft_core::{Codec, DecodeError, Identity, Member, ReplicaId, Write};
 
 use crate::disk::{Disk, replace};
-use crate::error::{AppendError, Damage, OpenError};
+use crate::error::{AppendError, Corruption, OpenError};
 use crate::identity::{self, other_format};
 use crate::record::{Record, decode_record, encode_write};
 use crate::small_file::{SmallFile, encode_small_file};
@@ -68,15 +68,15 @@ impl Plan {
         if file.version > FORMAT_VERSION && file.is_valid {
             return Err(other_format(&path, file.version));
         }
-        let damaged = |what: &str| Err(Damage::new(&path, 0, what).into());
+        let corrupt = |what: &str| Err(Corruption::new(&path, 0, what).into());
         match Self::decode(file.content(&path)?) {
             Ok((replica, directory_id, plan)) => {
                 if (replica, directory_id) != (owner.replica, owner.directory_id) {
-                    return damaged("it belongs to another data directory");
+                    return corrupt("it belongs to another data directory");
                 }
                 Ok(Some(plan))
             }
-            Err(error) => damaged(&error.to_string()),
+            Err(error) => corrupt(&error.to_string()),
         }
     }
 
@@ -90,10 +90,9 @@ impl Plan {
         match Self::load(disk, dir, owner)? {
             None => Ok(()),
             Some(_) => {
-                let what =
-                    "a recovery plan exists, but the identity shows that the replica was never \
+                let what = "a recovery plan exists, but the identity shows that the replica was never \
                      started";
-                Err(Damage::new(dir.join(NAME), 0, what).into())
+                Err(Corruption::new(dir.join(NAME), 0, what).into())
             }
         }
     }
@@ -159,7 +158,7 @@ impl Plan {
         let (base, entries) = (self.write.base.as_deref(), &self.write.entries);
         if !wal.with_log(|log| log.can_append_after(base, entries)) {
             let what = "the log has lost the entries that precede the recovery";
-            return Err(Damage::new(wal.dir().join(NAME), 0, what).into());
+            return Err(Corruption::new(wal.dir().join(NAME), 0, what).into());
         }
         wal.append(&[&self.write]).map_err(open_error)?;
         Ok(())

@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::FORMAT_VERSION;
 use crate::disk::{Disk, read_small};
-use crate::error::{Damage, OpenError};
+use crate::error::{Corruption, OpenError};
 
 const HEADER_BYTES: usize = 16;
 
@@ -37,7 +37,7 @@ impl SmallFile {
         };
         let mut bytes = Bytes::from(bytes);
         if bytes.len() < HEADER_BYTES || &bytes[..8] != magic {
-            return Err(Damage::new(path, 0, wrong_magic).into());
+            return Err(Corruption::new(path, 0, wrong_magic).into());
         }
         bytes.advance(8);
         let (version, checksum) = (bytes.get_u32_le(), bytes.get_u32_le());
@@ -51,10 +51,10 @@ impl SmallFile {
     /// Returns the content if the checksum and the format version match.
     pub(crate) fn content(self, path: &Path) -> Result<Bytes, OpenError> {
         if self.version == FORMAT_VERSION && self.is_valid {
-Ok(self.content)
-} else {
-Err(Damage::new(path, 0, "checksum mismatch").into())
-}
+            Ok(self.content)
+        } else {
+            Err(Corruption::new(path, 0, "checksum mismatch").into())
+        }
     }
 }
 

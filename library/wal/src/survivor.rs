@@ -7,21 +7,21 @@ use std::sync::Arc;
 
 use little_raft_core::{Identity, Member, Restored, Write};
 
+use crate::crash_recovery::{Torn, recover};
 use crate::directory::{lock, make_durable};
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::identity;
+use crate::maintenance::MaintenanceState;
 use crate::manifest::Manifest;
 use crate::recovery_plan::{FormerCluster, Plan};
-use crate::crash_recovery::{Torn, recover};
 use crate::segment::Segment;
 use crate::snapshot::SnapshotStore;
-use crate::maintenance::MaintenanceState;
 use crate::{Options, Wal};
 
 /// The data directory of a stopped replica, which stays locked until this value is dropped. Only
 /// [`rewrite`](Self::rewrite) and [`finish`](Self::finish) modify it.
-pub struct Survivor {
+pub struct OfflineWal {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     options: Options,
@@ -45,7 +45,7 @@ pub struct Rewrite {
     pub write: Write,
 }
 
-impl Survivor {
+impl OfflineWal {
     /// Reads the directory `dir`. Returns `None` if it contains no replica.
     ///
     /// # Errors
@@ -62,7 +62,7 @@ impl Survivor {
         }
         let lock = lock(&*disk, dir)?;
         let recorded = identity::load(&*disk, dir)?;
-        let Some(recorded) = recorded.filter(|identity| identity.boot > 0) else {
+        let Some(recorded) = recorded.filter(|identity| identity.incarnation > 0) else {
             return Ok(None);
         };
         let plan = Plan::load(&*disk, dir, &recorded)?;

@@ -8,21 +8,21 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use bytes::{BufMut, BytesMut};
 use little_raft_core::{Identity, Restored, Write};
 
+use crate::crash_recovery::{ScanResult, Torn, check_length, recover};
 use crate::directory::{create, lock, make_durable};
 use crate::disk::{Disk, DiskFile};
-use crate::error::{AppendError, Damage, OpenError, ReadError};
+use crate::error::{AppendError, Corruption, OpenError, ReadError};
 use crate::identity::{self, Bootstrap};
 use crate::log_state::{LogState, Run};
+use crate::maintenance::{Index, Maintainer, MaintenanceState, Shared};
 use crate::manifest::{LogOffset, Manifest};
-use crate::recovery_plan::Plan;
 use crate::reader::Reader;
 use crate::record::{encode_opening, encode_write, entry_is_sound};
-use crate::crash_recovery::{ScanResult, Torn, check_length, recover};
+use crate::recovery_plan::Plan;
 use crate::segment::{
     ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Chain, SEGMENT_HEADER_BYTES, Segment,
     SegmentHeader, segment_identity,
 };
-use crate::maintenance::{Index, Shared, MaintenanceState, Maintainer};
 
 /// The size limit of one append, in bytes.
 const APPEND_BYTES_MAX: usize = 1 << 30;
@@ -35,7 +35,7 @@ pub struct Options {
     /// The full size of a segment, at least 1 KiB. The first segment is 1 MiB, and sizes double
     /// until they reach this value.
     pub segment_bytes: u64,
-    /// The size limit for the newest entries that are returned in [`Recovered`], measured by
+    /// The size limit for the newest entries that are returned in [`RecoveredLog`], measured by
     /// [`Entry::bytes`]. The last entry is always included.
     ///
     /// [`Entry::bytes`]: little_raft_core::Entry::bytes
@@ -68,7 +68,7 @@ impl Options {
 
 /// The contents of a data directory, as returned by [`Wal::open`].
 #[derive(Debug)]
-pub struct Recovered {
+pub struct RecoveredLog {
     /// The replica's identity, with the incarnation number of this startup.
     pub identity: Identity,
     /// The stored state.
@@ -121,12 +121,12 @@ impl Wal {
         dir: &Path,
         options: Options,
         bootstrap: &Bootstrap,
-    ) -> Result<(Self, Recovered), OpenError> {
+    ) -> Result<(Self, RecoveredLog), OpenError> {
         disk.create_dir(dir)
             .map_err(|error| OpenError::io(dir, error))?;
         let lock = lock(&*disk, dir)?;
         let (mut identity, plan) = match identity::load(&*disk, dir)? {
-            Some(recorded) if recorded.boot > 0 => {
+            Some(recorded) if recorded.incarnation > 0 => {
                 let plan = Plan::load(&*disk, dir, &recorded)?;
                 let identity = match &plan {
                     Some(plan) => plan.new_identity(recorded),
@@ -151,9 +151,9 @@ impl Wal {
             .clone()
             .map(|range| (&*found.active, range));
         let mut recycled = make_durable(&*disk, dir, &identity, &manifest, newest_batch, &options)?;
-        identity.boot = identity.boot.checked_add(1).ok_or_else(|| {
+        identity.incarnation = identity.incarnation.checked_add(1).ok_or_else(|| {
             let what = "the incarnation number overflows";
-            Damage::new(dir.join("identity"), 0, what)
+            Corruption::new(dir.join("identity"), 0, what)
         })?;
         store_identity(&*disk, dir, &identity, &mut recycled)?;
         let upkeep = MaintenanceState {
@@ -170,7 +170,7 @@ impl Wal {
         let restored = wal.restored()?;
         Ok((
             wal,
-            Recovered {
+            RecoveredLog {
                 identity,
                 restored,
                 torn,
@@ -186,7 +186,7 @@ impl Wal {
     /// See [`OpenError`].
     pub fn identity(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenError> {
         let recorded = identity::load(disk, dir)?;
-        let Some(recorded) = recorded.filter(|identity| identity.boot > 0) else {
+        let Some(recorded) = recorded.filter(|identity| identity.incarnation > 0) else {
             return Ok(None);
         };
         Ok(Some(match Plan::load(disk, dir, &recorded)? {
@@ -320,7 +320,7 @@ impl Wal {
     /// a deleted file succeed, but a restart would not find them.
     ///
     /// # Errors
-    /// [`ReadError::Damaged`] if either file or the directory was deleted, renamed or replaced, or
+    /// [`ReadError::Corrupt`] if either file or the directory was deleted, renamed or replaced, or
     /// the segment was truncated. Do not acknowledge further appends after that.
     /// [`ReadError::Io`] if the check itself failed, which proves nothing about the files.
     pub fn check_files(&self) -> Result<(), ReadError> {
@@ -422,7 +422,7 @@ impl Wal {
             if needed + kept > self.active.bytes {
                 self.next_segment(0)?;
             }
-            self.write_here(buffer)?
+            self.write_to_active_segment(buffer)?
         };
         for run in runs.iter_mut().flatten() {
             run.span.segment = self.active.number;
@@ -432,10 +432,10 @@ impl Wal {
     }
 
     /// Writes the batch at the end of the active segment. Returns the offset of its body.
-    fn write_here(&mut self, buffer: &mut BytesMut) -> Result<u64, AppendError> {
+    fn write_to_active_segment(&mut self, buffer: &mut BytesMut) -> Result<u64, AppendError> {
         let identity = segment_identity(self.shared.directory_id, self.active.number);
         let checksum = BatchHeader::write(buffer, identity, self.chain, false);
-        self.write_flushed(&self.active, buffer, self.end)?;
+        self.write_synced(&self.active, buffer, self.end)?;
         Ok(self.advance(self.end, buffer.len(), checksum))
     }
 
@@ -454,7 +454,7 @@ impl Wal {
         buffer[..SEGMENT_HEADER_BYTES].copy_from_slice(&header.to_bytes());
         let batch = &mut buffer[SEGMENT_HEADER_BYTES..];
         let checksum = BatchHeader::write(batch, identity, self.chain, true);
-        self.write_flushed(&next, buffer, 0)?;
+        self.write_synced(&next, buffer, 0)?;
         self.begin(next);
         let bytes = buffer.len() - SEGMENT_HEADER_BYTES;
         Ok(self.advance(SEGMENT_HEADER_BYTES as u64, bytes, checksum))
@@ -472,7 +472,7 @@ impl Wal {
         })
     }
 
-    fn write_flushed(
+    fn write_synced(
         &self,
         segment: &Segment,
         bytes: &[u8],
@@ -543,7 +543,7 @@ fn check_location(file: &dyn DiskFile, path: &Path) -> Result<(), ReadError> {
         .map_err(|error| ReadError::io(path, error))?
     {
         let what = "the file or its directory was deleted, renamed or replaced while in use (if it was renamed, move it back)";
-        return Err(Damage::new(path, 0, what).into());
+        return Err(Corruption::new(path, 0, what).into());
     }
     Ok(())
 }

@@ -39,7 +39,7 @@ fn bootstrap() -> Bootstrap {
     }
 }
 
-fn open(dir: &Path) -> Result<(Wal, little_raft_wal::Recovered), OpenError> {
+fn open(dir: &Path) -> Result<(Wal, little_raft_wal::RecoveredLog), OpenError> {
     Wal::open(Arc::new(RealDisk), dir, Options::default(), &bootstrap())
 }
 
@@ -62,14 +62,16 @@ fn log_persists_across_restarts_and_is_locked() {
     let scratch = Scratch::new();
     let dir = scratch.0.join("deep").join("down");
     let (mut wal, recovered) = open(&dir).expect("opens");
-    assert_eq!(recovered.identity.boot, 1);
+    assert_eq!(recovered.identity.incarnation, 1);
     wal.append(&[&vote(8)]).expect("appends");
     wal.maintenance().expect("upkeep");
-    let error = open(&dir).map(|_| ()).expect_err("directory should be locked");
+    let error = open(&dir)
+        .map(|_| ())
+        .expect_err("directory should be locked");
     assert!(matches!(error, OpenError::Locked { .. }), "{error}");
     drop(wal);
     let (_wal, recovered) = open(&dir).expect("opens");
-    assert_eq!(recovered.identity.boot, 2);
+    assert_eq!(recovered.identity.incarnation, 2);
     assert_eq!(recovered.restored.hard_state, vote(8).hard_state);
 }
 
@@ -77,7 +79,9 @@ fn log_persists_across_restarts_and_is_locked() {
 fn error_names_a_file_in_place_of_the_directory() {
     let scratch = Scratch::new();
     fs::write(&scratch.0, "a file").expect("writes");
-    let error = open(&scratch.0).map(|_| ()).expect_err("a file should not open as a directory");
+    let error = open(&scratch.0)
+        .map(|_| ())
+        .expect_err("a file should not open as a directory");
     let named = error.to_string().contains(&*scratch.0.to_string_lossy());
     fs::remove_file(&scratch.0).expect("removes");
     assert!(named, "{error}");

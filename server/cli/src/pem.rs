@@ -31,11 +31,13 @@ fn all_of<T>(
     found: impl Iterator<Item = Result<T, PemError>>,
 ) -> Result<Vec<T>, FileError> {
     let all: Result<Vec<_>, _> = found.collect();
-    let all = all.and_then(|all| if all.is_empty() {
-Err(PemError::NoItemsFound)
-} else {
-Ok(all)
-});
+    let all = all.and_then(|all| {
+        if all.is_empty() {
+            Err(PemError::NoItemsFound)
+        } else {
+            Ok(all)
+        }
+    });
     all.map_err(|reason| in_file(path, reason))
 }
 

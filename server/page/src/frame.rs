@@ -52,7 +52,7 @@ pub struct Replica {
     /// The Raft state.
     pub state: State,
     /// The membership role.
-    pub part: Part,
+    pub part: MemberRole,
     /// The condition of the process.
     pub condition: Condition,
     /// The current term.
@@ -70,7 +70,7 @@ pub struct Replica {
     pub followers: Vec<Follower>,
     /// The metrics for the last second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub figures: Option<Figures>,
+    pub figures: Option<ReplicaMetrics>,
     /// The time since which archiving has made no progress, if this replica writes an archive that
     /// is lagging.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -95,7 +95,7 @@ pub enum State {
 /// A replica's membership role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Part {
+pub enum MemberRole {
     /// Votes and stores all data.
     #[default]
     Voter,
@@ -168,7 +168,7 @@ pub struct Follower {
 
 /// A replica's metrics for the last second.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Figures {
+pub struct ReplicaMetrics {
     /// The number of entries committed.
     pub writes: f64,
     /// The number of log syncs.

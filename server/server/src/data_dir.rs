@@ -12,7 +12,7 @@ use little_raft::internals::WalStorage;
 use little_raft::storage::{Identity, Storage};
 use rustix::io::Errno;
 
-const MARK: &str = "This directory is a witness's: little-raft serve --witness\n";
+const WITNESS_MARKER: &str = "This directory is a witness's: little-raft serve --witness\n";
 
 /// An error that makes a data directory unusable.
 #[derive(Debug, thiserror::Error)]
@@ -139,7 +139,7 @@ pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
     match is_witness {
         true if store_file(data_dir).exists() => Err(DirError::HasData(data_dir.into())),
         true if mark.exists() => Ok(()),
-        true => write(&mark, MARK).map_err(failed),
+        true => write(&mark, WITNESS_MARKER).map_err(failed),
         false if mark.exists() => Err(DirError::IsWitness(data_dir.into())),
         false => Ok(()),
     }

@@ -12,8 +12,8 @@ use little_raft_cli::client::{self, ClientCommand, ClientError, Connection};
 use little_raft_cli::demo::{self, DemoArgs, DemoError};
 use little_raft_server::backup::{self, ArchiveCommand, SnapshotCommand, SnapshotError};
 use little_raft_server::config::{ServeArgs, environment, go_flags};
-use little_raft_server::replay::{self, ReplayArgs, PlayError};
 use little_raft_server::recover::{self, RecoverArgs, RecoverError};
+use little_raft_server::replay::{self, PlayError, ReplayArgs};
 use little_raft_server::serve::{self, ServeError};
 use little_raft_server::skip::{self, SkipArgs};
 use manual::{CompletionArgs, ManualArgs};
@@ -80,9 +80,10 @@ fn main() -> ExitCode {
         Command::Snapshot(command) => {
             end(backup::run(connection, command), SnapshotError::exit_code)
         }
-        Command::Archive(command) => {
-            end(backup::inspect(connection, command), SnapshotError::exit_code)
-        }
+        Command::Archive(command) => end(
+            backup::inspect(connection, command),
+            SnapshotError::exit_code,
+        ),
         Command::Completion(args) => end(manual::print_completions(command, &args), failure),
         Command::Manual(args) => end(manual::write_manual(command, &args), failure),
     }

@@ -22,11 +22,11 @@ use crate::command::command::Kind;
 use crate::command::{Caller, Command};
 use crate::metrics::Metrics;
 use crate::status::{
-    log_full, no_leader, not_changed, refused, stopped, timed_out, too_many_requests,
+    log_full, members_error_status, no_leader, rejected, stopped, timed_out, too_many_requests,
     transfer_took_too_long,
 };
 use crate::store::{
-    Answer, LeaseAnswer, LeaseQuestion, LeaseTime, Refusal, Store, encode, encode_for, txn_cost,
+    Answer, LeaseAnswer, LeaseQuery, LeaseTime, Rejection, Store, encode, encode_for, txn_cost,
 };
 use crate::traces;
 use crate::views::Views;
@@ -41,7 +41,7 @@ const ROOM_INTERVAL: Duration = Duration::from_millis(100);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The retry interval for a leader query that the leader cannot answer yet.
-const ASK_INTERVAL: Duration = Duration::from_millis(50);
+const QUERY_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The total timeout for those retries.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -92,19 +92,19 @@ impl Node {
     pub async fn propose_for(&self, caller: Caller, command: Kind) -> Result<Answer, Status> {
         let may_nest = matches!(command, Kind::Txn(_));
         let patience = if frees_space(&command) {
-ROOM_TIMEOUT
-} else {
-Duration::ZERO
-};
+            ROOM_TIMEOUT
+        } else {
+            Duration::ZERO
+        };
         // An anonymous caller is omitted from the log entry.
         let caller = Some(caller).filter(|caller| !caller.user.is_empty());
         let command = encode_for(caller, command);
         if command.len() > self.request_bytes_max {
-            return Err(refused(Refusal::TooLarge));
+            return Err(rejected(Rejection::TooLarge));
         }
         // A log entry that cannot be decoded would stop every member.
         if may_nest && Command::decode(command.clone()).is_err() {
-            return Err(refused(Refusal::TooManyOps));
+            return Err(rejected(Rejection::TooManyOps));
         }
         let begun = Instant::now();
         let pending = self.metrics.propose();
@@ -120,14 +120,14 @@ Duration::ZERO
         if applied.is_err() {
             self.metrics.proposal_failed();
         }
-        let applied = applied.map_err(not_proposed)?;
+        let applied = applied.map_err(propose_error_status)?;
         self.views.answered(begun.elapsed());
-        let applied = applied.map_err(refused)?;
+        let applied = applied.map_err(rejected)?;
         if applied.is_long() {
-offload(|| applied.answer()).await
-} else {
-applied.answer().map_err(refused)
-}
+            offload(|| applied.answer()).await
+        } else {
+            applied.answer().map_err(rejected)
+        }
     }
 
     /// Proposes a command that takes effect only in `term`.
@@ -157,10 +157,10 @@ applied.answer().map_err(refused)
         keeps_alive: bool,
     ) -> Result<Vec<LeaseTime>, Status> {
         let (count, begun) = (ids.len(), Instant::now());
-        let question = Bytes::from(LeaseQuestion { ids, keeps_alive }.encode_to_vec());
+        let query = Bytes::from(LeaseQuery { ids, keeps_alive }.encode_to_vec());
         loop {
-            let answer = self.replica.ask_leader(question.clone()).await;
-            let times = LeaseAnswer::decode(answer.map_err(not_read)?)
+            let answer = self.replica.query_leader(query.clone()).await;
+            let times = LeaseAnswer::decode(answer.map_err(read_error_status)?)
                 .unwrap_or_default()
                 .times;
             if times.len() == count && !times.iter().any(|time| time.is_ending) {
@@ -169,7 +169,7 @@ applied.answer().map_err(refused)
             if begun.elapsed() > LEADER_TIMEOUT {
                 return Err(timed_out());
             }
-            tokio::time::sleep(ASK_INTERVAL).await;
+            tokio::time::sleep(QUERY_RETRY_INTERVAL).await;
         }
     }
 
@@ -187,8 +187,9 @@ applied.answer().map_err(refused)
     }
 
     /// Waits until this replica is no longer the leader of `term`.
-    pub async fn leads_no_longer(&self, term: u64) {
-        let is_over = move |status: &ReplicaStatus| (status.state, status.term) != (State::Leader, term);
+    pub async fn leadership_lost(&self, term: u64) {
+        let is_over =
+            move |status: &ReplicaStatus| (status.state, status.term) != (State::Leader, term);
         drop(self.replica.status_when(is_over).await);
     }
 
@@ -205,7 +206,7 @@ applied.answer().map_err(refused)
     /// Returns an etcd-compatible status if there is no leader or this replica cannot serve the
     /// read.
     pub async fn barrier(&self) -> Result<(), Status> {
-        self.replica.read(|_| ()).await.map_err(not_read)
+        self.replica.read(|_| ()).await.map_err(read_error_status)
     }
 
     /// Waits until this replica has applied a commit index that a leader confirmed after this
@@ -236,7 +237,7 @@ applied.answer().map_err(refused)
     pub async fn change_members(&self, change: MemberChange) -> Result<Membership, Status> {
         let change = change.within(CHANGE_TIMEOUT);
         let changed = self.replica.change_members(change).await;
-        changed.map_err(not_changed)
+        changed.map_err(members_error_status)
     }
 
     /// Changes the cluster-wide timeouts.
@@ -248,7 +249,7 @@ applied.answer().map_err(refused)
         let changed = tokio::time::timeout(CHANGE_TIMEOUT, self.replica.set_timing(timing)).await;
         changed
             .unwrap_or(Err(MembersError::Unknown))
-            .map_err(not_changed)
+            .map_err(members_error_status)
     }
 
     /// Transfers leadership to the voter `to` and waits until this replica observes the new leader.
@@ -262,10 +263,10 @@ applied.answer().map_err(refused)
         match self.replica.transfer_leadership(Some(to)).await {
             Ok(_) => Ok(()),
             Err(TransferError::NotLeader { leader }) if leader == Some(to) => Ok(()),
-            Err(TransferError::NotTaken) if self.replica.status().stopped.is_some() => {
+            Err(TransferError::TimedOut) if self.replica.status().stopped.is_some() => {
                 Err(stopped())
             }
-            Err(TransferError::NotTaken) => Err(transfer_took_too_long()),
+            Err(TransferError::TimedOut) => Err(transfer_took_too_long()),
             Err(error) => Err(Status::failed_precondition(error.to_string())),
         }
     }
@@ -279,7 +280,9 @@ applied.answer().map_err(refused)
     /// Waits for a leadership or membership change, for at most `time`.
     pub async fn changed_or(&self, time: Duration) {
         let seen = self.replica.status().revision;
-        let changed = self.replica.status_when(move |status| status.revision > seen);
+        let changed = self
+            .replica
+            .status_when(move |status| status.revision > seen);
         drop(tokio::time::timeout(time, changed).await);
     }
 
@@ -367,7 +370,7 @@ pub async fn until<M: RawStateMachine>(
     }
 }
 
-fn not_read(error: ReadError) -> Status {
+fn read_error_status(error: ReadError) -> Status {
     match error {
         ReadError::Busy => too_many_requests(),
         ReadError::Stopped | ReadError::Repairing => stopped(),
@@ -379,12 +382,12 @@ fn not_read(error: ReadError) -> Status {
 
 /// Converts a proposal error to a gRPC status. Clients take "no leader" to mean that nothing was
 /// proposed, so an unknown outcome is reported as a timeout.
-pub fn not_proposed(error: ProposeError) -> Status {
+pub fn propose_error_status(error: ProposeError) -> Status {
     match error {
-        ProposeError::NoLeader | ProposeError::Refused(_) => no_leader(),
+        ProposeError::NoLeader | ProposeError::Rejected(_) => no_leader(),
         ProposeError::Busy => too_many_requests(),
         ProposeError::DiskFull => log_full(),
-        ProposeError::TooLarge { .. } => refused(Refusal::TooLarge),
+        ProposeError::TooLarge { .. } => rejected(Rejection::TooLarge),
         ProposeError::Stopped | ProposeError::Repairing => stopped(),
         _ => timed_out(),
     }

@@ -10,7 +10,7 @@ use little_raft::raw::{DurableStateMachine, Position};
 use little_raft_archive::args::KeyArgs;
 use little_raft_archive::{ArchiveError, Branch};
 use little_raft_cli::progress;
-use little_raft_tools::recover::{Recovered, Recovery, Survivor, inspect_group, recover_group};
+use little_raft_tools::recover::{Recovered, Recovery, Survivor, inspect_cluster, recover_cluster};
 
 use crate::backup::bump::{self, Bump};
 use crate::data_dir::{log_dir, store_file};
@@ -45,7 +45,7 @@ pub struct RecoverArgs {
 pub enum RecoverError {
     /// The member cannot be recovered.
     #[error(transparent)]
-    Group(#[from] little_raft_tools::RecoverError),
+    Cluster(#[from] little_raft_tools::RecoverError),
     /// The store cannot be opened.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -61,8 +61,8 @@ impl RecoverError {
     /// Returns the exit code: 3 for corrupt data and 1 otherwise.
     pub fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Group(little_raft_tools::RecoverError::Damaged(_))
-            | Self::Store(StoreError::Damaged { .. }) => ExitCode::from(3),
+            Self::Cluster(little_raft_tools::RecoverError::Corrupt(_))
+            | Self::Store(StoreError::Corrupt { .. }) => ExitCode::from(3),
             _ => ExitCode::from(1),
         }
     }
@@ -80,7 +80,7 @@ pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
         args.key.open(url)?;
     }
     let log = log_dir(&args.data_dir);
-    let survivor = inspect_group(&log)?;
+    let survivor = inspect_cluster(&log)?;
     let mut out = io::stdout().lock();
     out.write_all(describe_survivor(&survivor, &args.data_dir).as_bytes())?;
     let replica = survivor.replica;
@@ -115,7 +115,7 @@ fn recover(args: &RecoverArgs, log: &Path) -> Result<Recovered, RecoverError> {
         let Branch { id, revision } = args.key.open(url)?.create_timeline(own, bump)?;
         (recovery, bump) = (recovery.cluster_id(id.0), revision - own);
     }
-    Ok(recover_group(
+    Ok(recover_cluster(
         log,
         &recovery.first_command(bump::raise(bump)),
     )?)
@@ -133,15 +133,15 @@ fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {
     let snapshot = survivor.snapshot.map(place);
     let snapshot = snapshot.unwrap_or_else(|| "none".into());
     let torn = if survivor.is_torn {
-", followed by a torn write that was never acknowledged"
-} else {
-""
-};
+        ", followed by a torn write that was never acknowledged"
+    } else {
+        ""
+    };
     let unfinished = if survivor.is_unfinished {
-"  recovery:   interrupted by a crash; it completes on the next start\n"
-} else {
-""
-};
+        "  recovery:   interrupted by a crash; it completes on the next start\n"
+    } else {
+        ""
+    };
     let members = survivor.membership.members.iter();
     let members: Vec<String> = members.map(|entry| member(entry, survivor)).collect();
     format!(

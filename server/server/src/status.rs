@@ -3,32 +3,34 @@
 use little_raft::error::{ChangeError, MembersError};
 use tonic::{Code, Status};
 
-use crate::store::{AuthRefusal, Refusal, ShrinkError};
+use crate::store::{AuthRejection, Rejection, ShrinkError};
 
 /// Returns the status for a rejected request.
-pub fn refused(refusal: Refusal) -> Status {
-    let code = match refusal {
-        Refusal::EmptyKey
-        | Refusal::KeyNotFound
-        | Refusal::ValueProvided
-        | Refusal::LeaseProvided
-        | Refusal::TooManyOps
-        | Refusal::DuplicateKey
-        | Refusal::InvalidSortOption
-        | Refusal::TooLarge => Code::InvalidArgument,
-        Refusal::LeaseNotFound => Code::NotFound,
-        Refusal::LeaseExists => Code::FailedPrecondition,
-        Refusal::Compacted | Refusal::FutureRevision | Refusal::TtlTooLarge => Code::OutOfRange,
-        Refusal::StreamOrder | Refusal::StreamFilter => Code::Unimplemented,
-        Refusal::ReadsTooMuch | Refusal::NoSpace => Code::ResourceExhausted,
-        Refusal::Auth(refusal) => auth_code(refusal),
-        Refusal::Corrupt => Code::DataLoss,
+pub fn rejected(rejection: Rejection) -> Status {
+    let code = match rejection {
+        Rejection::EmptyKey
+        | Rejection::KeyNotFound
+        | Rejection::ValueProvided
+        | Rejection::LeaseProvided
+        | Rejection::TooManyOps
+        | Rejection::DuplicateKey
+        | Rejection::InvalidSortOption
+        | Rejection::TooLarge => Code::InvalidArgument,
+        Rejection::LeaseNotFound => Code::NotFound,
+        Rejection::LeaseExists => Code::FailedPrecondition,
+        Rejection::Compacted | Rejection::FutureRevision | Rejection::TtlTooLarge => {
+            Code::OutOfRange
+        }
+        Rejection::StreamOrder | Rejection::StreamFilter => Code::Unimplemented,
+        Rejection::ReadsTooMuch | Rejection::NoSpace => Code::ResourceExhausted,
+        Rejection::Auth(rejection) => auth_code(rejection),
+        Rejection::Corrupt => Code::DataLoss,
     };
-    Status::new(code, refusal.to_string())
+    Status::new(code, rejection.to_string())
 }
 
 /// Returns the status for a failed defragmentation.
-pub fn not_shrunk(error: &ShrinkError) -> Status {
+pub fn shrink_error_status(error: &ShrinkError) -> Status {
     let code = match error {
         ShrinkError::NoRoom => Code::ResourceExhausted,
         ShrinkError::Store(_) => Code::Internal,
@@ -42,13 +44,13 @@ pub fn no_leader() -> Status {
 }
 
 /// Returns the status for a failed membership change.
-pub fn not_changed(error: MembersError) -> Status {
+pub fn members_error_status(error: MembersError) -> Status {
     match error {
         MembersError::NoLeader => no_leader(),
         MembersError::Busy => too_many_requests(),
         MembersError::DiskFull => log_full(),
         MembersError::Stopped | MembersError::Repairing => stopped(),
-        MembersError::Refused(error) => change_refused(error),
+        MembersError::Rejected(error) => change_rejected(error),
         MembersError::BadAddress { .. } => bad_member_urls(),
         MembersError::InProgress | MembersError::OtherVersion { .. } => {
             Status::unavailable(format!("etcdserver: {error}"))
@@ -57,7 +59,7 @@ pub fn not_changed(error: MembersError) -> Status {
     }
 }
 
-fn change_refused(error: ChangeError) -> Status {
+fn change_rejected(error: ChangeError) -> Status {
     match error {
         ChangeError::Unknown(_) => member_not_found(),
         ChangeError::Known(_) => member_exists(),
@@ -65,7 +67,7 @@ fn change_refused(error: ChangeError) -> Status {
         ChangeError::NoVoters => not_enough_started(),
         ChangeError::Lagging(..) => lags(),
         error => {
-            let text = MembersError::Refused(error).to_string();
+            let text = MembersError::Rejected(error).to_string();
             Status::invalid_argument(format!("etcdserver: {text}"))
         }
     }
@@ -137,24 +139,24 @@ statuses! {
     transfer_took_too_long: Unavailable "request timed out, leader transfer took too long";
 }
 
-fn auth_code(refusal: AuthRefusal) -> Code {
-    match refusal {
-        AuthRefusal::NoUser
-        | AuthRefusal::NoRole
-        | AuthRefusal::NoPermission
-        | AuthRefusal::Failed
-        | AuthRefusal::InvalidManagement
-        | AuthRefusal::OldRevision => Code::InvalidArgument,
-        AuthRefusal::Denied => Code::PermissionDenied,
-        AuthRefusal::BadToken => Code::Unauthenticated,
-        AuthRefusal::NoRoot
-        | AuthRefusal::RootLacksRootRole
-        | AuthRefusal::UserExists
-        | AuthRefusal::UserNotFound
-        | AuthRefusal::RoleExists
-        | AuthRefusal::RoleNotFound
-        | AuthRefusal::RoleNotGranted
-        | AuthRefusal::PermissionNotGranted
-        | AuthRefusal::NotEnabled => Code::FailedPrecondition,
+fn auth_code(rejection: AuthRejection) -> Code {
+    match rejection {
+        AuthRejection::NoUser
+        | AuthRejection::NoRole
+        | AuthRejection::NoPermission
+        | AuthRejection::Failed
+        | AuthRejection::InvalidManagement
+        | AuthRejection::OldRevision => Code::InvalidArgument,
+        AuthRejection::Denied => Code::PermissionDenied,
+        AuthRejection::BadToken => Code::Unauthenticated,
+        AuthRejection::NoRoot
+        | AuthRejection::RootLacksRootRole
+        | AuthRejection::UserExists
+        | AuthRejection::UserNotFound
+        | AuthRejection::RoleExists
+        | AuthRejection::RoleNotFound
+        | AuthRejection::RoleNotGranted
+        | AuthRejection::PermissionNotGranted
+        | AuthRejection::NotEnabled => Code::FailedPrecondition,
     }
 }

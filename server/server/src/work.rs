@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
-use crate::status::{refused, stopped, too_many_requests};
-use crate::store::Refusal;
+use crate::status::{rejected, stopped, too_many_requests};
+use crate::store::Rejection;
 
 /// The maximum number of concurrent short reads. They mostly wait for the disk.
 const SHORT_READS_MAX: usize = 64;
@@ -18,7 +18,7 @@ const LARGE_BYTES_MAX: usize = 128 << 20;
 
 /// The server's work queues. There is one per kind of work, so that a flood of one kind does not
 /// delay the others.
-pub struct Work {
+pub struct WorkQueues {
     /// Password hashing and verification.
     pub passwords: Queue,
     /// Commands that scan many keys. They run one at a time, because each blocks all later commands
@@ -29,7 +29,7 @@ pub struct Work {
     large_bytes: Semaphore,
 }
 
-impl Default for Work {
+impl Default for WorkQueues {
     fn default() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, |count| count.get());
         let half = (cores / 2).max(1);
@@ -43,7 +43,7 @@ impl Default for Work {
     }
 }
 
-impl Work {
+impl WorkQueues {
     /// Runs a read on the store. A short read never waits for long ones.
     ///
     /// # Errors
@@ -53,13 +53,13 @@ impl Work {
         &self,
         origin: Origin,
         is_long: bool,
-        read: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
+        read: impl FnOnce() -> Result<T, Rejection> + Send + 'static,
     ) -> Result<T, Status> {
         if is_long {
-self.long_reads.run(origin, read).await?.map_err(refused)
-} else {
-offload(read).await
-}
+            self.long_reads.run(origin, read).await?.map_err(rejected)
+        } else {
+            offload(read).await
+        }
     }
 
     /// Runs `decode` for a large request of `bytes` bytes.
@@ -86,11 +86,14 @@ offload(read).await
 ///
 /// Returns the read's error as an etcd-compatible status.
 pub async fn offload<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
+    read: impl FnOnce() -> Result<T, Rejection> + Send + 'static,
 ) -> Result<T, Status> {
     static TURNS: Semaphore = Semaphore::const_new(SHORT_READS_MAX);
-    let turn = TURNS.acquire().await.expect("semaphore should never be closed");
-    on_thread(turn, read).await?.map_err(refused)
+    let turn = TURNS
+        .acquire()
+        .await
+        .expect("semaphore should never be closed");
+    on_thread(turn, read).await?.map_err(rejected)
 }
 
 /// Runs `work` on a blocking thread. The thread owns the permit, because it keeps running if the

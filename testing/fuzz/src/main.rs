@@ -85,10 +85,7 @@ fn fuzz(target: &Target, time: Duration) {
         .size_min(ENTROPY_BYTES_MIN)
         .size_max(ENTROPY_BYTES_MAX)
         .run();
-    println!(
-        "{}: {inputs} inputs in {time:?}, no failures",
-        target.name
-    );
+    println!("{}: {inputs} inputs in {time:?}, no failures", target.name);
 }
 
 /// Reproduces the failure with this seed, and then minimizes it for `time`. Returns whether the

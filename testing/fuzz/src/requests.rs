@@ -115,12 +115,12 @@ fn compare(u: &mut Unstructured<'_>) -> Result<Compare> {
 
 fn key(u: &mut Unstructured<'_>) -> Result<Bytes> {
     if u.ratio(1, 20)? {
-payload(u)
-} else {
-Ok(Bytes::from_static(
+        payload(u)
+    } else {
+        Ok(Bytes::from_static(
             u.choose(&[b"a", b"b", b"c", b"d"])?.as_slice(),
         ))
-}
+    }
 }
 
 /// Generates a range end: a single key, several keys, all keys from the start, or a reversed range.
@@ -146,8 +146,8 @@ fn signed(u: &mut Unstructured<'_>) -> Result<i64> {
 /// Generates an enum value, usually a valid one.
 fn enum_value(u: &mut Unstructured<'_>) -> Result<i32> {
     if u.ratio(1, 20)? {
-u.arbitrary()
-} else {
-u.int_in_range(0..=4)
-}
+        u.arbitrary()
+    } else {
+        u.int_in_range(0..=4)
+    }
 }

@@ -11,8 +11,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    SnapshotMeta, Change, Codec, Entry, EntryKind, HardState, Identity, Member, Membership, Message,
-    Position, Proposal, Rejection, ReplicaId, Role, Timing,
+    Change, Codec, Entry, EntryKind, HardState, Identity, Member, Membership, Message, Position,
+    Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing,
 };
 
 const LIST_MAX: usize = 4;
@@ -125,7 +125,7 @@ pub fn identity(u: &mut Unstructured<'_>) -> Result<Identity> {
         cluster: number(u)?,
         replica: id(u)?,
         directory_id: number(u)?,
-        boot: number(u)?,
+        incarnation: number(u)?,
         initial_members: list(u, member)?,
     })
 }
@@ -148,10 +148,10 @@ fn content(u: &mut Unstructured<'_>, kind: EntryKind, proposed: bool) -> Result<
     match kind {
         EntryKind::Noop => Ok(Bytes::new()),
         EntryKind::Membership if u.ratio(3, 4)? => Ok(if proposed {
-list(u, change)?.to_bytes()
-} else {
-membership(u)?.to_bytes()
-}),
+            list(u, change)?.to_bytes()
+        } else {
+            membership(u)?.to_bytes()
+        }),
         _ => payload(u),
     }
 }
@@ -172,10 +172,10 @@ fn kind(u: &mut Unstructured<'_>) -> Result<EntryKind> {
 /// Returns a checksum for the payload, usually the correct one.
 fn checksum(u: &mut Unstructured<'_>, payload: &Bytes) -> Result<u32> {
     if u.ratio(9, 10)? {
-Ok(crc32c::crc32c(payload))
-} else {
-u.arbitrary()
-}
+        Ok(crc32c::crc32c(payload))
+    } else {
+        u.arbitrary()
+    }
 }
 
 pub fn entry(u: &mut Unstructured<'_>) -> Result<Entry> {
@@ -273,7 +273,7 @@ fn append_outcome(u: &mut Unstructured<'_>) -> Result<AppendOutcome> {
     })
 }
 
-fn piece(u: &mut Unstructured<'_>) -> Result<InstallSnapshot> {
+fn chunk(u: &mut Unstructured<'_>) -> Result<InstallSnapshot> {
     Ok(InstallSnapshot {
         number: number(u)?,
         base: base(u)?,
@@ -286,20 +286,20 @@ fn piece(u: &mut Unstructured<'_>) -> Result<InstallSnapshot> {
 
 fn snapshot_content(u: &mut Unstructured<'_>) -> Result<Content> {
     Ok(if u.arbitrary()? {
-Content::Streamed(number(u)?)
-} else {
-Content::Stored {
+        Content::Streamed(number(u)?)
+    } else {
+        Content::Stored {
             length: number(u)?,
             checksum: u.arbitrary()?,
         }
-})
+    })
 }
 
 fn snapshot_outcome(u: &mut Unstructured<'_>) -> Result<SnapshotOutcome> {
     Ok(match u.int_in_range(0..=2)? {
         0 => SnapshotOutcome::Stored(number(u)?),
         1 => SnapshotOutcome::Received,
-        _ => SnapshotOutcome::Refused,
+        _ => SnapshotOutcome::Rejected,
     })
 }
 
@@ -323,7 +323,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             applied: number(u)?,
             outcome: append_outcome(u)?,
         }),
-        4 => Body::InstallSnapshot(piece(u)?.into()),
+        4 => Body::InstallSnapshot(chunk(u)?.into()),
         5 => Body::InstallSnapshotReply(InstallSnapshotReply {
             number: number(u)?,
             outcome: snapshot_outcome(u)?,
@@ -333,7 +333,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             number: number(u)?,
             proposal: proposal(u)?,
         }),
-        7 => Body::ForwardRefused(number(u)?, refusal(u)?),
+        7 => Body::ForwardRejected(number(u)?, refusal(u)?),
         8 => Body::ReadIndex(number(u)?),
         9 => Body::ReadIndexReply {
             number: number(u)?,
@@ -345,9 +345,9 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             committed: number(u)?,
         }),
         12 => Body::Removed(number(u)?),
-        13 => Body::Ask(number(u)?, payload(u)?),
+        13 => Body::Query(number(u)?, payload(u)?),
         15 => Body::Replaced(number(u)?),
-        16 => Body::LaterStart(number(u)?),
+        16 => Body::LaterIncarnation(number(u)?),
         17 => Body::BeginLogAfter(base(u)?.into()),
         18 => Body::Renew {
             of: number(u)?,
@@ -365,7 +365,7 @@ pub fn message(u: &mut Unstructured<'_>) -> Result<Message> {
         from_directory_id: number(u)?,
         bound_in: number(u)?,
         to_directory_id: optional(u, number)?,
-        boot: number(u)?,
+        incarnation: number(u)?,
         term: number(u)?,
         body: body(u)?,
     })

@@ -57,10 +57,10 @@ pub fn check_each(history: Vec<Operation>) -> Result<(), Vec<Violation>> {
         .filter_map(|of_key| check(of_key).err());
     let violations: Vec<Violation> = violations.map(|violation| *violation).collect();
     if violations.is_empty() {
-Ok(())
-} else {
-Err(violations)
-}
+        Ok(())
+    } else {
+        Err(violations)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -91,14 +91,21 @@ fn is_relevant(history: &[Operation]) -> Vec<bool> {
         .iter()
         .filter_map(|operation| operation.found?.0)
         .collect();
-    let mut is_relevant: Vec<bool> = history.iter().map(|operation| operation.ended.is_some()).collect();
+    let mut is_relevant: Vec<bool> = history
+        .iter()
+        .map(|operation| operation.ended.is_some())
+        .collect();
     for operation in history.iter().filter(|operation| operation.ended.is_some()) {
         seen.extend(compared_with(operation));
     }
     loop {
         let before = seen.len();
         for (which, operation) in history.iter().enumerate() {
-            if !is_relevant[which] && operation.written().is_some_and(|value| seen.contains(&value)) {
+            if !is_relevant[which]
+                && operation
+                    .written()
+                    .is_some_and(|value| seen.contains(&value))
+            {
                 is_relevant[which] = true;
                 seen.extend(compared_with(operation));
             }
@@ -214,7 +221,8 @@ impl<'a> Search<'a> {
                 .pending
                 .iter()
                 .filter(|index| !configuration.has_applied(**index));
-            let next = pending.filter_map(|index| configuration.after(*index, &self.history[*index]));
+            let next =
+                pending.filter_map(|index| configuration.after(*index, &self.history[*index]));
             for next in next.map(|configuration| self.with_pending_reads(configuration)) {
                 if visited.insert(next.clone()) {
                     unfinished.push(next);

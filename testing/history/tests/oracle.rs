@@ -28,7 +28,9 @@ fn checker_agrees_with_brute_force() {
 /// Tries every order. A completed operation must follow those that completed before its invocation.
 /// An operation with an unknown outcome may be omitted.
 fn any_order_explains(history: &[Operation], held: Held, done: &mut Vec<usize>) -> bool {
-    let left: Vec<usize> = (0..history.len()).filter(|index| !done.contains(index)).collect();
+    let left: Vec<usize> = (0..history.len())
+        .filter(|index| !done.contains(index))
+        .collect();
     if left.iter().all(|index| history[*index].ended.is_none()) {
         return true;
     }

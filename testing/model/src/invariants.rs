@@ -137,7 +137,7 @@ impl History {
         if raft.state() != State::Leader {
             return Ok(());
         }
-        let us = (replica.id(), replica.boot);
+        let us = (replica.id(), replica.incarnation);
         let known = *self.leaders.entry(raft.term()).or_insert(us);
         ensure(known == us, Invariant::ElectionSafety)?;
         let earlier = self

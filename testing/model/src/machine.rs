@@ -37,7 +37,7 @@ impl Machine {
     }
 
     /// Returns the snapshot as a single chunk.
-    pub(crate) fn piece(&self) -> InstallSnapshot {
+    pub(crate) fn chunk(&self) -> InstallSnapshot {
         InstallSnapshot {
             number: 0,
             base: self.at.clone(),
@@ -48,10 +48,10 @@ impl Machine {
         }
     }
 
-    pub(crate) fn of(piece: &InstallSnapshot) -> Self {
-        let digest = piece.data[..].try_into().expect("chunk should contain a digest");
+    pub(crate) fn of(chunk: &InstallSnapshot) -> Self {
+        let digest = chunk.data[..].try_into().expect("chunk should contain a digest");
         Self {
-            at: piece.base.clone(),
+            at: chunk.base.clone(),
             digest: u64::from_le_bytes(digest),
         }
     }

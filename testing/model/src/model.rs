@@ -239,9 +239,9 @@ impl State {
     fn propose(&mut self, id: ReplicaId, proposal: Proposal) {
         // The count increases, because the remaining bounds only decrease.
         let count = u64::from(u8::MAX - self.left.proposals - self.left.changes);
-        let number = |boot: u64| (((id.0 << 8) + boot) << 32) + count;
+        let number = |incarnation: u64| (((id.0 << 8) + incarnation) << 32) + count;
         self.step(id, |replica| {
-            let number = number(replica.boot);
+            let number = number(replica.incarnation);
             replica.step(Input::Propose { number, proposal })
         });
     }

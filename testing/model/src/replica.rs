@@ -27,7 +27,7 @@ pub(crate) fn directory_id(id: ReplicaId) -> u64 {
 #[derive(Clone, Debug)]
 pub(crate) struct Replica {
     pub(crate) raft: Raft,
-    pub(crate) boot: u64,
+    pub(crate) incarnation: u64,
     /// The time on its clock, in nanoseconds.
     pub(crate) clock: u64,
     pub(crate) durable: Disk,
@@ -59,7 +59,7 @@ impl Replica {
         let machine = Machine::new(initial_members);
         Self {
             raft: start(id, 1, &disk, 0, shared_config),
-            boot: 1,
+            incarnation: 1,
             clock: 0,
             durable: disk.clone(),
             writes: VecDeque::new(),
@@ -118,9 +118,9 @@ impl Replica {
         }
         let mut inputs = Vec::new();
         effects.messages.extend(self.snapshots());
-        for (_, piece) in outputs.pieces {
-            self.saved = Machine::of(&piece);
-            inputs.push(Input::SnapshotStored(piece.base));
+        for (_, chunk) in outputs.chunks {
+            self.saved = Machine::of(&chunk);
+            inputs.push(Input::SnapshotStored(chunk.base));
         }
         if let Some(base) = outputs.install {
             assert_eq!(base, self.saved.at, "the last stored snapshot should be installed");
@@ -142,8 +142,8 @@ impl Replica {
             .iter()
             .filter(|(to, index)| self.served.get(to) != Some(index));
         let snapshot = |to| {
-            let piece = Body::InstallSnapshot(self.machine.piece().into());
-            *self.raft.snapshot_message(to, piece)
+            let chunk = Body::InstallSnapshot(self.machine.chunk().into());
+            *self.raft.snapshot_message(to, chunk)
         };
         let messages = new.map(|(to, _)| snapshot(*to)).collect();
         self.served = needs;
@@ -198,13 +198,13 @@ impl Replica {
         self.logical = self.durable.clone();
         self.machine = self.saved.clone();
         self.served.clear();
-        self.boot += 1;
+        self.incarnation += 1;
         let config = self.raft.config();
         let shared_config = SharedConfig {
             timing: config.timing,
             leases: config.leases,
         };
-        self.raft = start(self.id(), self.boot, &self.durable, self.clock, shared_config);
+        self.raft = start(self.id(), self.incarnation, &self.durable, self.clock, shared_config);
         let mut effects = Effects::default();
         let index = self.machine.at.position.index;
         self.step_into(Input::Applied(index), &mut effects);
@@ -216,7 +216,7 @@ impl Replica {
     pub(crate) fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.raft.fingerprint(&mut hasher);
-        (&self.durable, self.boot).hash(&mut hasher);
+        (&self.durable, self.incarnation).hash(&mut hasher);
         (&self.machine, &self.saved, &self.served).hash(&mut hasher);
         for (write, reply) in &self.writes {
             reply.hash(&mut hasher);
@@ -234,12 +234,12 @@ fn at(clock: u64) -> Now {
     }
 }
 
-fn start(id: ReplicaId, boot: u64, disk: &Disk, clock: u64, shared_config: SharedConfig) -> Raft {
+fn start(id: ReplicaId, incarnation: u64, disk: &Disk, clock: u64, shared_config: SharedConfig) -> Raft {
     let identity = Identity {
         cluster: 1,
         replica: id,
         directory_id: directory_id(id),
-        boot,
+        incarnation,
         initial_members: Vec::new(),
     };
     let config = Config {

@@ -61,10 +61,10 @@ impl Arguments {
     pub(crate) fn jobs(&self) -> usize {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         if self.trace {
-1
-} else {
-self.jobs.unwrap_or(cores).max(1)
-}
+            1
+        } else {
+            self.jobs.unwrap_or(cores).max(1)
+        }
     }
 
     pub(crate) fn range(&self) -> Range<u64> {
@@ -119,7 +119,9 @@ fn range(text: &str) -> Result<(u64, u64), String> {
     let (low, high) = text.split_once("..").unwrap_or((text, text));
     match (number(low), number(high)) {
         (Some(low), Some(high)) if 0 < low && low <= high && high <= 9 => Ok((low, high)),
-        _ => Err(format!("{text} is not a replica count or range between 1 and 9")),
+        _ => Err(format!(
+            "{text} is not a replica count or range between 1 and 9"
+        )),
     }
 }
 
@@ -129,7 +131,9 @@ mod tests {
 
     /// Parses the arguments after `--`.
     fn repeated(command: &str) -> Arguments {
-        let (_, flags) = command.split_once(" -- ").expect("command should contain `--`");
+        let (_, flags) = command
+            .split_once(" -- ")
+            .expect("command should contain `--`");
         Arguments::parse_from(["littleraft-sim"].into_iter().chain(flags.split(' ')))
     }
 
@@ -137,7 +141,9 @@ mod tests {
     fn printed_command_reproduces_the_run() {
         let arguments = Arguments::parse_from(["littleraft-sim", "--replicas", "5"]);
         let mut options = arguments.options();
-        options.faults = "kill,all-lose-power".parse().expect("fault names should be valid");
+        options.faults = "kill,all-lose-power"
+            .parse()
+            .expect("fault names should be valid");
         options.rough_ms = 5_333;
         let again = repeated(&arguments.command_of(7, &options));
         assert_eq!((again.range(), again.options()), (7..8, options));

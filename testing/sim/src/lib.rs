@@ -35,7 +35,7 @@ mod report;
 
 pub use batch::in_order;
 pub use cluster::{
-    Chance, LeaderTasks, Failed, Faults, Histogram, Options, Passed, SimDisk, Simulation, simulate,
+    Chance, Failed, Faults, Histogram, LeaderTasks, Options, Passed, SimDisk, Simulation, simulate,
     simulate_durable,
 };
 pub use coverage::Coverage;

@@ -28,10 +28,10 @@ fn main() -> ExitCode {
         print::report(report, &arguments);
         let has_failed = report.violation.is_some() && !arguments.keep_going;
         if has_failed || arguments.is_over(began.elapsed()) {
-ControlFlow::Break(())
-} else {
-ControlFlow::Continue(())
-}
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
     };
     let options = arguments.options();
     let run = |seed| simulation(&options).run(seed);

@@ -22,7 +22,9 @@ fn summary_is_independent_of_job_count() {
     let with = |jobs| last_line(&["--json", "--seeds", "3", "--jobs", jobs]);
     let (alone, together) = (with("1"), with("3"));
     let hash = |line: &str| {
-        let (_, rest) = line.split_once("\"hash\": ").expect("summary should contain a hash");
+        let (_, rest) = line
+            .split_once("\"hash\": ")
+            .expect("summary should contain a hash");
         rest.to_owned()
     };
     assert_eq!(hash(&alone), hash(&together));
@@ -52,7 +54,12 @@ fn recording_file_matches_the_run() {
         Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);
     simulation.options.rough_ms = 2_000;
     simulation.options.record = true;
-    let events = |records| format!("{:?}", timeline_of(records).expect("recordings should replay"));
+    let events = |records| {
+        format!(
+            "{:?}",
+            timeline_of(records).expect("recordings should replay")
+        )
+    };
     let run = simulation.run(7).records;
     assert!(events(&run).contains("Leader"));
     assert!(events(&written) == events(&run));

@@ -68,10 +68,7 @@ fn bytes(chance: &mut Chance<'_>) -> Vec<u8> {
 fn correct_state_machine_passes() {
     let passed = simulate(Histogram::default, bytes, 1..=20).expect("simulation should pass");
     assert!(passed.applied > 1_000, "{passed:?}");
-    assert!(
-        passed.reached["command retried"] > 100,
-        "{passed:?}"
-    );
+    assert!(passed.reached["command retried"] > 100, "{passed:?}");
     for met in [
         "witness dropped replicated entries",
         "witness transferred leadership",
@@ -103,14 +100,25 @@ fn each_bug_is_detected_and_diagnosed() {
 #[test]
 fn failure_shows_the_diverging_command() {
     let command = |_: &mut Chance<'_>| "pay 5 to Zoë".into();
-    let failed = simulate(|| BuggyMachine(HashMap::new(), Bug::Clock), command, 1..=200);
+    let failed = simulate(
+        || BuggyMachine(HashMap::new(), Bug::Clock),
+        command,
+        1..=200,
+    );
     let text = failed.expect_err("simulation should fail").to_string();
-    assert!(text.contains("responded to \"pay 5 to Zoë\" with "), "{text}");
+    assert!(
+        text.contains("responded to \"pay 5 to Zoë\" with "),
+        "{text}"
+    );
 }
 
 #[test]
 fn printed_command_reproduces_the_failure() {
-    let failed = simulate(|| BuggyMachine(HashMap::new(), Bug::Snapshot), bytes, 1..=200);
+    let failed = simulate(
+        || BuggyMachine(HashMap::new(), Bug::Snapshot),
+        bytes,
+        1..=200,
+    );
     let failed = failed.expect_err("simulation should fail");
     if std::env::var_os("LITTLE_RAFT_REPEAT").is_some() {
         panic!("{failed}");
@@ -119,8 +127,12 @@ fn printed_command_reproduces_the_failure() {
     let (_, command) = text
         .split_once("Reproduce it with: ")
         .expect("failure should contain a command");
-    let (variable, cargo) = command.split_once(' ').expect("command should set a variable");
-    let (name, run) = variable.split_once('=').expect("variable should have a value");
+    let (variable, cargo) = command
+        .split_once(' ')
+        .expect("command should set a variable");
+    let (name, run) = variable
+        .split_once('=')
+        .expect("variable should have a value");
     let test = "printed_command_reproduces_the_failure";
     let flags = format!("{test} -- --exact --nocapture");
     assert_eq!(cargo, format!("cargo test -p littleraft-sim {flags}"));
@@ -132,18 +144,29 @@ fn printed_command_reproduces_the_failure() {
         .output();
     let again = again.expect("test binary should start").stderr;
     let again = String::from_utf8_lossy(&again);
-    let first = text.lines().next().expect("failure message should not be empty");
+    let first = text
+        .lines()
+        .next()
+        .expect("failure message should not be empty");
     assert!(again.contains(first), "{again}\nfirst: {first}");
 }
 
 #[test]
 fn shrunk_options_reproduce_the_failure() {
     let mut simulation = Simulation::new(|| BuggyMachine(HashMap::new(), Bug::Snapshot), bytes);
-    let failed = simulation.run_all(1..=200).expect_err("simulation should fail");
-    assert_ne!(failed.options, simulation.options, "options were not shrunk");
+    let failed = simulation
+        .run_all(1..=200)
+        .expect_err("simulation should fail");
+    assert_ne!(
+        failed.options, simulation.options,
+        "options were not shrunk"
+    );
     simulation.options = failed.options;
     let violation = simulation.run(failed.seed).violation;
-    assert_eq!(violation.map(|violation| violation.invariant), Some(failed.invariant));
+    assert_eq!(
+        violation.map(|violation| violation.invariant),
+        Some(failed.invariant)
+    );
 }
 
 #[test]

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use little_raft::Replica;
 use little_raft::cluster::{ReplicaId, Role};
-use little_raft::raw::{Question, RawStateMachine};
+use little_raft::raw::{LeaderQuery, RawStateMachine};
 use little_raft::status::{Follower, Status};
 use tokio::time::{sleep, timeout};
 
@@ -28,12 +28,12 @@ pub(super) type Reports = HashMap<ReplicaId, Instant>;
 
 impl DiskSpace {
     /// Answers another replica's query. Call this from [`RawStateMachine::answer`].
-    pub fn answer(&self, question: &Question) -> Bytes {
-        if question.question == FULL {
-self.reports().insert(question.from, Instant::now())
-} else {
-self.reports().remove(&question.from)
-};
+    pub fn answer(&self, query: &LeaderQuery) -> Bytes {
+        if query.query == FULL {
+            self.reports().insert(query.from, Instant::now())
+        } else {
+            self.reports().remove(&query.from)
+        };
         encode(self.0.is_cluster_full.load(Relaxed))
     }
 
@@ -65,7 +65,9 @@ self.reports().remove(&question.from)
         let voters = status.members.iter();
         let voters = voters.filter(|member| member.role == Some(Role::Voter));
         let voters = Vec::from_iter(voters.map(|member| member.id));
-        let has_space = |follower: &&Follower| voters.contains(&follower.id) && !reports.contains_key(&follower.id);
+        let has_space = |follower: &&Follower| {
+            voters.contains(&follower.id) && !reports.contains_key(&follower.id)
+        };
         let followers = status.followers.iter().filter(has_space);
 
         let is_leader_full = self.is_replica_full();
@@ -82,7 +84,7 @@ self.reports().remove(&question.from)
         if !self.0.has_new_data.swap(false, Relaxed) && !self.is_full() {
             return;
         }
-        let reply = replica.ask_leader(encode(self.is_replica_full()));
+        let reply = replica.query_leader(encode(self.is_replica_full()));
         // Without a leader, the last reply stays in effect.
         if let Ok(Ok(reply)) = timeout(REPORT_TTL, reply).await {
             self.0.is_cluster_full.store(reply == FULL, Relaxed);

@@ -63,7 +63,11 @@ impl DiskSpace {
         space.0.update(&reserve);
         let state = Arc::downgrade(&space.0);
         thread::Builder::new().name("disk".into()).spawn(move || {
-            while state.upgrade().map(|state| state.update(&reserve)).is_some() {
+            while state
+                .upgrade()
+                .map(|state| state.update(&reserve))
+                .is_some()
+            {
                 thread::sleep(INTERVAL);
             }
         })?;

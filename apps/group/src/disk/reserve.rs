@@ -60,10 +60,10 @@ impl Reserve {
         options.write(true).create(true).truncate(false);
         let file = options.mode(0o600).open(&self.path)?;
         if bytes > file.metadata()?.len() {
-allocate(&file, bytes)
-} else {
-file.set_len(bytes)
-}
+            allocate(&file, bytes)
+        } else {
+            file.set_len(bytes)
+        }
     }
 }
 
@@ -72,10 +72,10 @@ impl Usage {
     pub(super) fn is_full(self, was_full: bool) -> bool {
         // Two thresholds keep the result from flapping.
         let margin = if was_full {
-FREE_BYTES_TARGET
-} else {
-FREE_BYTES_MIN
-};
+            FREE_BYTES_TARGET
+        } else {
+            FREE_BYTES_MIN
+        };
         self.free < FREE_BYTES_MIN || self.free + self.reserved < self.complete + margin
     }
 
@@ -83,10 +83,10 @@ FREE_BYTES_MIN
     pub(super) fn target(self) -> u64 {
         let available = (self.free + self.reserved).saturating_sub(FREE_BYTES_TARGET);
         if available >= self.complete || self.free < FREE_BYTES_MIN {
-available.min(self.complete).max(self.minimum())
-} else {
-self.reserved
-}
+            available.min(self.complete).max(self.minimum())
+        } else {
+            self.reserved
+        }
     }
 
     /// Returns the size below which a running replica does not shrink the reserve.

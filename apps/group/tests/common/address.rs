@@ -23,8 +23,12 @@ pub fn free_address() -> SocketAddr {
     });
     let is_free = |address: &SocketAddr| {
         let socket = TcpSocket::new_v4().expect("socket should be created");
-        socket.set_reuseaddr(true).expect("SO_REUSEADDR should be supported");
+        socket
+            .set_reuseaddr(true)
+            .expect("SO_REUSEADDR should be supported");
         socket.bind(*address).is_ok()
     };
-    addresses.find(is_free).expect("loopback should have a free port")
+    addresses
+        .find(is_free)
+        .expect("loopback should have a free port")
 }

@@ -79,10 +79,16 @@ impl Archived {
             fs::remove_dir_all(self.path(&id.to_string())).expect("data directory should exist");
             self.restore_one(id, flags).expect("restore should succeed")
         };
-        let said = restore(1, &["--at", moment]);
+        let printed = restore(1, &["--at", moment]);
         for id in 2..=self.size {
-            let mut words = said.split(' ').skip_while(|word| *word != "--timeline");
-            restore(id, &["--timeline", words.nth(1).expect("restore should print the timeline ID")]);
+            let mut words = printed.split(' ').skip_while(|word| *word != "--timeline");
+            restore(
+                id,
+                &[
+                    "--timeline",
+                    words.nth(1).expect("restore should print the timeline ID"),
+                ],
+            );
         }
     }
 
@@ -116,10 +122,10 @@ fn outcome(command: &mut Command) -> Result<String, String> {
     let output = command.output().expect("process should start");
     let text = |bytes| String::from_utf8(bytes).expect("output should be UTF-8");
     if output.status.success() {
-Ok(text(output.stdout))
-} else {
-Err(text(output.stderr))
-}
+        Ok(text(output.stdout))
+    } else {
+        Err(text(output.stderr))
+    }
 }
 
 /// Returns the current time in the format of `--at`.

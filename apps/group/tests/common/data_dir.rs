@@ -33,20 +33,22 @@ pub fn check_running_replicas_are_repaired(
     let write_and_check = |replica, item| {
         eventually(|| write(replica, item));
         for replica in &replicas {
-            eventually(|| count(replica).and_then(|items| ensure(items == item, items.to_string())));
+            eventually(|| {
+                count(replica).and_then(|items| ensure(items == item, items.to_string()))
+            });
         }
     };
     write_and_check(&replicas[0], 1);
 
-    let damages: [fn(&Path); 2] = [remove_log, |dir| {
+    let corruptions: [fn(&Path); 2] = [remove_log, |dir| {
         // The replica may be creating a file in it.
         eventually(|| fs::remove_dir_all(dir).map_err(|error| error.to_string()));
     }];
-    for (index, damage) in damages.into_iter().enumerate() {
+    for (index, corruption) in corruptions.into_iter().enumerate() {
         let (id, replica) = (index + 1, &replicas[index]);
         let member_file = cluster.path(&format!("{id}.member"));
         eventually(|| ensure(member_file.exists(), "no member file".into()));
-        damage(&cluster.path(&id.to_string()));
+        corruption(&cluster.path(&id.to_string()));
         eventually(|| ensure(replica.log().contains("is repaired"), replica.log()));
         write_and_check(replica, index + 2);
         assert_eq!(replica.log().matches("has started").count(), 1);

@@ -35,7 +35,10 @@ impl Program {
 
     /// Adds `--listen` to a `serve` command, runs it, and waits until it is listening.
     pub fn serve(command: &mut Command) -> Self {
-        Self::serve_in(tempfile::tempdir().expect("temp dir should be created"), command)
+        Self::serve_in(
+            tempfile::tempdir().expect("temp dir should be created"),
+            command,
+        )
     }
 
     fn serve_in(directory: TempDir, command: &mut Command) -> Self {
@@ -95,9 +98,13 @@ impl Program {
     /// Sends `text` and reads the response until the server closes the connection.
     pub fn exchange(&self, text: &str) -> String {
         let mut stream = TcpStream::connect(self.address).expect("server should be listening");
-        stream.write_all(text.as_bytes()).expect("request should be sent");
+        stream
+            .write_all(text.as_bytes())
+            .expect("request should be sent");
         let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("response should be readable");
+        stream
+            .read_to_string(&mut answer)
+            .expect("response should be readable");
         answer
     }
 

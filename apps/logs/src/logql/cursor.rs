@@ -50,15 +50,18 @@ impl<'a> Cursor<'a> {
     /// If it does not come next.
     pub fn expect(&mut self, text: &'static str) -> Result<(), QueryError> {
         if self.skip(text) {
-Ok(())
-} else {
-Err(self.expected(text))
-}
+            Ok(())
+        } else {
+            Err(self.expected(text))
+        }
     }
 
     /// Parses a range such as `[5m]`.
     pub fn range(&mut self) -> Result<Time, QueryError> {
-        let range = self.0.strip_prefix('[').and_then(|rest| rest.split_once(']'));
+        let range = self
+            .0
+            .strip_prefix('[')
+            .and_then(|rest| rest.split_once(']'));
         let range = range.and_then(|(range, rest)| Some((duration(range)?, rest)));
         let (range, rest) = range.ok_or_else(|| self.expected("a range such as [5m]"))?;
         self.0 = rest.trim_start();

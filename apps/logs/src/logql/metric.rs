@@ -132,10 +132,10 @@ impl Grouping {
     pub fn of_line(&self, line: &Line) -> Labels {
         let labels = self.of(&line.labels);
         if line.record.metadata.is_empty() {
-labels
-} else {
-labels.with(self.of(&line.record.metadata))
-}
+            labels
+        } else {
+            labels.with(self.of(&line.record.metadata))
+        }
     }
 }
 

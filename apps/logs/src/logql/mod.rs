@@ -1,14 +1,14 @@
 //! LogQL log queries, such as `{app="mail", host=~"a.*"} |= "error" | trace_id="7"`.
 
-mod metric;
 mod cursor;
+mod metric;
 
 use regex::Regex;
 use thiserror::Error;
 
-pub use metric::{Aggregation, Function, Grouping, Metric, Operator};
 use cursor::Cursor;
 pub use cursor::duration;
+pub use metric::{Aggregation, Function, Grouping, Metric, Operator};
 
 use crate::line::{Labels, Line};
 
@@ -60,10 +60,10 @@ impl Expr {
     /// If the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         if text.trim_start().starts_with('{') {
-Query::parse(text).map(Self::Lines)
-} else {
-Metric::parse(text).map(Self::Numbers)
-}
+            Query::parse(text).map(Self::Lines)
+        } else {
+            Metric::parse(text).map(Self::Numbers)
+        }
     }
 }
 
@@ -187,10 +187,10 @@ impl Stage {
         if let Some((is_negated, is_regex)) = operator {
             let value = rest.string()?;
             let pattern = if is_regex {
-Pattern::regex(&value)?
-} else {
-Pattern::Text(value)
-};
+                Pattern::regex(&value)?
+            } else {
+                Pattern::Text(value)
+            };
             let matcher = Matcher {
                 is_negated,
                 pattern,
@@ -250,11 +250,11 @@ impl Matcher {
         let (is_negated, is_regex) = operator.ok_or_else(|| rest.expected("=, !=, =~ or !~"))?;
         let value = rest.string()?;
         let pattern = if is_regex {
-// The whole value must match.
-Pattern::regex(&format!("^(?:{value})$"))?
-} else {
-Pattern::Text(value)
-};
+            // The whole value must match.
+            Pattern::regex(&format!("^(?:{value})$"))?
+        } else {
+            Pattern::Text(value)
+        };
         let matcher = Self {
             is_negated,
             pattern,

@@ -21,12 +21,12 @@ type Fingerprint = (Time, u64);
 /// The fingerprints of recent lines, in two generations. The older generation is dropped all at
 /// once.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Seen {
+pub struct Fingerprints {
     newer: OrdSet<Fingerprint>,
     older: OrdSet<Fingerprint>,
 }
 
-impl Seen {
+impl Fingerprints {
     /// Removes the lines that an earlier request contained, and records the others. Identical lines
     /// within one request are kept, because an application can log the same text twice in one clock
     /// tick.
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn only_the_oldest_generation_is_dropped() {
-        let is_new = |seen: &mut Seen, time| {
+        let is_new = |seen: &mut Fingerprints, time| {
             let line = Record {
                 time,
                 ..Record::default()
@@ -79,9 +79,9 @@ mod tests {
             !streams[0].1.is_empty()
         };
         let others: OrdSet<_> = (1..GENERATION_LINES as u64).map(|hash| (0, hash)).collect();
-        let mut seen = Seen {
+        let mut seen = Fingerprints {
             newer: others.clone(),
-            ..Seen::default()
+            ..Fingerprints::default()
         };
         assert!(is_new(&mut seen, 1) && is_new(&mut seen, 2));
         assert!(!is_new(&mut seen, 1));

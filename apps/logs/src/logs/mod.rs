@@ -2,11 +2,11 @@
 //! a clock.
 
 mod budget;
-mod read;
 mod dedup;
+mod read;
 
 pub use budget::StreamLimit;
-pub use read::{IsCanceled, Part, SelectError};
+pub use read::{IsCanceled, ReadUnit, SelectError};
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,8 +17,8 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use self::budget::{LabelBudget, TENANT_BYTES_MAX};
-use self::dedup::Seen;
-use crate::chunk::{Chunk, Content};
+use self::dedup::Fingerprints;
+use crate::chunk::{Chunk, ChunkLocation};
 use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Line, Record, Time};
 use crate::parquet::Row;
 
@@ -65,7 +65,7 @@ pub struct Logs {
     /// The idempotency keys of the last hour. `came` orders them by arrival time.
     names: OrdSet<[u8; 16]>,
     came: OrdSet<(Time, [u8; 16])>,
-    seen: Seen,
+    seen: Fingerprints,
     /// Totals over all stored lines.
     lines: u64,
     bytes: u64,
@@ -113,7 +113,7 @@ impl Logs {
     /// Adds a batch and applies retention. Returns the added lines, which are empty for a duplicate
     /// batch.
     pub fn push(&mut self, now: Time, mut batch: Batch, keep: Retention) -> Vec<Line> {
-        self.forget_names(now);
+        self.expire_idempotency_keys(now);
         if let Some(name) = batch.name {
             if self.names.insert(name).is_some() {
                 return Vec::new();
@@ -157,7 +157,7 @@ impl Logs {
     }
 
     /// Expires old idempotency keys.
-    fn forget_names(&mut self, now: Time) {
+    fn expire_idempotency_keys(&mut self, now: Time) {
         while let Some((time, name)) = self.came.get_min().copied() {
             if time + REPEATED_WITHIN > now && self.came.len() < NAMES_MAX {
                 return;
@@ -232,7 +232,7 @@ impl Logs {
             bytes: mem::take(&mut self.new_bytes),
             streams: streams.collect(),
             metadata: names(&rows),
-            content: Content::Memory(rows.into()),
+            content: ChunkLocation::Memory(rows.into()),
         };
         self.last_chunk += 1;
         self.chunks.insert(self.last_chunk, chunk);
@@ -318,7 +318,7 @@ impl Logs {
     /// If `content` fails.
     pub fn set_contents(
         &mut self,
-        mut content: impl FnMut(u64, &Chunk) -> io::Result<Content>,
+        mut content: impl FnMut(u64, &Chunk) -> io::Result<ChunkLocation>,
     ) -> io::Result<()> {
         let numbers: Vec<_> = self.chunks.keys().copied().collect();
         for number in numbers {
@@ -380,7 +380,10 @@ mod tests {
         for app in ["a", "b", "c"] {
             push(&mut logs, app.to_owned());
         }
-        let apps: BTreeSet<_> = logs.labels().filter_map(|labels| labels.get("app")).collect();
+        let apps: BTreeSet<_> = logs
+            .labels()
+            .filter_map(|labels| labels.get("app"))
+            .collect();
         assert_eq!(apps, ["a", "b", "c", "first"].into());
     }
 

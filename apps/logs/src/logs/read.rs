@@ -38,8 +38,11 @@ pub enum SelectError {
 }
 
 /// Reads parts concurrently and returns the matching lines.
-fn read_all(parts: &[Part<'_>], wants: &(impl Fn(&Line) -> bool + Sync)) -> io::Result<Vec<Line>> {
-    let read = |part: &Part<'_>| -> io::Result<Vec<Line>> {
+fn read_all(
+    parts: &[ReadUnit<'_>],
+    wants: &(impl Fn(&Line) -> bool + Sync),
+) -> io::Result<Vec<Line>> {
+    let read = |part: &ReadUnit<'_>| -> io::Result<Vec<Line>> {
         Ok(part.read()?.into_iter().filter(wants).collect())
     };
     if let [part] = parts {
@@ -76,7 +79,10 @@ impl Logs {
         let new = self.new.values().filter(|(stream, _)| is_visible(stream));
         let new = new.map(|(_, record)| (1, record.bytes() as u64));
         let chunks = self.chunks().map(|chunk| {
-            let streams = chunk.streams.iter().filter(|(stream, _)| is_visible(stream));
+            let streams = chunk
+                .streams
+                .iter()
+                .filter(|(stream, _)| is_visible(stream));
             let lines: u64 = streams.map(|(_, lines)| u64::from(*lines)).sum();
             (lines, chunk.bytes * lines / chunk.lines)
         });
@@ -92,19 +98,26 @@ impl Logs {
         times: Range<Time>,
         is_backward: bool,
         wants: impl Fn(&Labels) -> bool,
-    ) -> Vec<Part<'_>> {
-        let streams = self.streams.iter().filter(|(_, stream)| wants(&stream.labels));
+    ) -> Vec<ReadUnit<'_>> {
+        let streams = self
+            .streams
+            .iter()
+            .filter(|(_, stream)| wants(&stream.labels));
         let wanted = streams.map(|(number, stream)| (*number, Arc::clone(&stream.labels)));
         let wanted: Arc<BTreeMap<_, _>> = Arc::new(wanted.collect());
-        let part = |of: (Time, Time), source| Part {
+        let part = |of: (Time, Time), source| ReadUnit {
             first: of.0,
             last: of.1,
             times: times.clone(),
             wanted: Arc::clone(&wanted),
             source,
         };
-        let has_wanted =
-            |chunk: &&Chunk| chunk.streams.iter().any(|(stream, _)| wanted.contains_key(stream));
+        let has_wanted = |chunk: &&Chunk| {
+            chunk
+                .streams
+                .iter()
+                .any(|(stream, _)| wanted.contains_key(stream))
+        };
         let chunks = self.chunks().filter(has_wanted);
         let chunks = chunks.map(|chunk| part(chunk.times, Source::Chunk(chunk)));
         let new = self.new.get_min().zip(self.new.get_max());
@@ -115,10 +128,10 @@ impl Logs {
             .filter(|part| part.first < times.end && part.last >= times.start)
             .collect();
         if is_backward {
-parts.sort_by_key(|part| Reverse(part.last))
-} else {
-parts.sort_by_key(|part| part.first)
-}
+            parts.sort_by_key(|part| Reverse(part.last))
+        } else {
+            parts.sort_by_key(|part| part.first)
+        }
         parts
     }
 
@@ -136,16 +149,20 @@ parts.sort_by_key(|part| part.first)
         wants: impl Fn(&Line) -> bool + Sync,
         is_canceled: IsCanceled<'_>,
     ) -> Result<Vec<Line>, SelectError> {
-        let parts = self.parts(times, is_backward, |labels| !is_canceled() && wants_stream(labels));
+        let parts = self.parts(times, is_backward, |labels| {
+            !is_canceled() && wants_stream(labels)
+        });
         let wants = |line: &Line| !is_canceled() && wants(line);
         let (mut found, mut rest, mut at_once) = (Vec::<Line>::new(), &parts[..], 1);
         while let Some(part) = rest.first() {
             let last = found.last().filter(|_| found.len() >= limit);
-            let is_complete = last.is_some_and(|last| if is_backward {
-part.last < last.record.time
-} else {
-part.first > last.record.time
-});
+            let is_complete = last.is_some_and(|last| {
+                if is_backward {
+                    part.last < last.record.time
+                } else {
+                    part.first > last.record.time
+                }
+            });
             if is_complete || limit == 0 || is_canceled() {
                 break;
             }
@@ -164,10 +181,10 @@ part.first > last.record.time
             (rest, at_once) = (later, AT_ONCE_MAX.min(2 * at_once));
         }
         if is_canceled() {
-Err(SelectError::Canceled)
-} else {
-Ok(found)
-}
+            Err(SelectError::Canceled)
+        } else {
+            Ok(found)
+        }
     }
 
     /// Returns the labels of all streams that have lines.
@@ -187,7 +204,7 @@ Ok(found)
 }
 
 /// A unit of reading: one chunk, or the new lines.
-pub struct Part<'a> {
+pub struct ReadUnit<'a> {
     first: Time,
     last: Time,
     times: Range<Time>,
@@ -200,9 +217,9 @@ enum Source<'a> {
     Chunk(&'a Chunk),
 }
 
-impl Part<'_> {
+impl ReadUnit<'_> {
     /// Returns the ascending timestamps of each wanted stream, without reading the lines. If
-    /// `are_alike` holds for the first and last timestamp, the first is used for all lines.
+    /// `share_points` holds for the first and last timestamp, the first is used for all lines.
     ///
     /// Returns `None` for the new lines, or if the metadata may contain a needed name.
     ///
@@ -211,17 +228,17 @@ impl Part<'_> {
     pub fn read_times(
         &self,
         is_needed: impl Fn(&str) -> bool,
-        are_alike: impl Fn(Time, Time) -> bool,
+        share_points: impl Fn(Time, Time) -> bool,
     ) -> io::Result<Option<Vec<Times>>> {
         let chunk = match self.source {
             Source::Chunk(chunk) if chunk.has_no_metadata(is_needed) => chunk,
             _ => return Ok(None),
         };
-        if are_alike(self.first, self.last) {
-Ok(Some(chunk.first_times(&self.wanted)))
-} else {
-chunk.read_times(&self.times, &self.wanted).map(Some)
-}
+        if share_points(self.first, self.last) {
+            Ok(Some(chunk.first_times(&self.wanted)))
+        } else {
+            chunk.read_times(&self.times, &self.wanted).map(Some)
+        }
     }
 
     /// Returns the wanted lines in unspecified order.

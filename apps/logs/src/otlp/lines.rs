@@ -44,10 +44,10 @@ impl Budget {
         self.0 += bytes;
         let reason = "lines are too large with their attributes expanded; send smaller batches";
         if self.0 <= BYTES_MAX {
-Ok(())
-} else {
-Err(HttpError::too_large(reason))
-}
+            Ok(())
+        } else {
+            Err(HttpError::too_large(reason))
+        }
     }
 }
 
@@ -132,9 +132,16 @@ fn record_parts(
 
 /// Flattens attributes into strings with valid label names. For example, `method` in the map `http`
 /// becomes `http_method`.
-fn flatten(prefix: &str, attributes: Vec<KeyValue>, budget: &mut Budget) -> Result<Pairs, HttpError> {
+fn flatten(
+    prefix: &str,
+    attributes: Vec<KeyValue>,
+    budget: &mut Budget,
+) -> Result<Pairs, HttpError> {
     let mut pairs = Pairs::new();
-    for KeyValue { key, value } in attributes.into_iter().filter(|attribute| !attribute.key.is_empty()) {
+    for KeyValue { key, value } in attributes
+        .into_iter()
+        .filter(|attribute| !attribute.key.is_empty())
+    {
         budget.spend(size_of::<(String, String)>() + prefix.len() + key.len())?;
         let key = label_name(&key);
         let name = match prefix {
@@ -171,8 +178,8 @@ fn number(number: impl Into<u64>) -> String {
 /// Formats a trace or span ID. All zeros means unset in OTLP, and yields an empty string.
 fn id(id: &[u8]) -> String {
     if id.iter().all(|byte| *byte == 0) {
-String::new()
-} else {
-hex::encode(id)
-}
+        String::new()
+    } else {
+        hex::encode(id)
+    }
 }

@@ -222,6 +222,10 @@ fn number(json: Json) -> Value {
 /// Parses a timestamp in nanoseconds, which may be quoted.
 fn time<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
     let text = text(Json::deserialize(from)?);
-    let bad = |_| D::Error::custom(format!("invalid timestamp {text:?}; expected Unix time in nanoseconds"));
+    let bad = |_| {
+        D::Error::custom(format!(
+            "invalid timestamp {text:?}; expected Unix time in nanoseconds"
+        ))
+    };
     text.parse().map_err(bad)
 }

@@ -15,8 +15,8 @@ use axum::response::{IntoResponse, Response};
 use prost::Message;
 
 use self::messages::{ExportRequest, ExportResponse, PartialSuccess};
-use crate::error::HttpError;
 use crate::body::{self, BODY_BYTES_MAX, header_value};
+use crate::error::HttpError;
 use crate::service::Service;
 use crate::store::store;
 use crate::tenant::Tenant;
@@ -36,10 +36,10 @@ pub async fn export(
     let body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut permit).await?;
     let (format, now) = (Format::of(&headers)?, service.time());
     let parse = move |body: &[u8]| lines::streams(format.decode(body)?, now);
-    let refusal = store(&service, tenant, body, permit, parse).await?;
-    let partial_success = refusal.map(|refusal| PartialSuccess {
-        rejected_log_records: refusal.count() as i64,
-        error_message: refusal.to_string(),
+    let rejection = store(&service, tenant, body, permit, parse).await?;
+    let partial_success = rejection.map(|rejection| PartialSuccess {
+        rejected_log_records: rejection.count() as i64,
+        error_message: rejection.to_string(),
     });
     Ok(format.encode(ExportResponse { partial_success }))
 }
@@ -64,7 +64,9 @@ impl Format {
         match header_value(headers, header::CONTENT_TYPE)? {
             json if json.starts_with(JSON) => Ok(Self::Json),
             protobuf if protobuf.starts_with(PROTOBUF) => Ok(Self::Protobuf),
-            other => unknown(format!("unsupported content type {other:?}; use {JSON} or {PROTOBUF}")),
+            other => unknown(format!(
+                "unsupported content type {other:?}; use {JSON} or {PROTOBUF}"
+            )),
         }
     }
 

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use crate::files::new_file::NewFile;
 use crate::files::open::{ChangedPages, OpenFile};
 use crate::files::pages::PagesError;
-use crate::files::turns::lock;
 use crate::files::view::View;
+use crate::files::write_queue::lock;
 
 /// The number of remaining changed pages at which a copy is ready. Copying them takes a few
 /// milliseconds.

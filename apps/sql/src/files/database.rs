@@ -15,9 +15,9 @@ use crate::files::new_file::NewFile;
 use crate::files::open::OpenFile;
 use crate::files::pages::{Page, PagesError, Stamp};
 use crate::files::stored::{FileName, StoredFile};
-use crate::files::turns::lock;
 use crate::files::view::View;
 use crate::files::wal;
+use crate::files::write_queue::lock;
 use crate::statements::ClientQueues;
 
 /// The maximum number of pages (256 MB) that may change during a repair. Beyond that, the repair
@@ -107,7 +107,7 @@ impl Database {
     pub fn index(&self) -> Option<u64> {
         let stored = self.stored();
         let index = stored.index.load(Ordering::SeqCst);
-        stored.damage().is_none().then_some(index)
+        stored.corruption().is_none().then_some(index)
     }
 
     /// Sets the expected state without changing the file, at startup or after a snapshot or fork.
@@ -141,8 +141,8 @@ impl Database {
         let _permit = self.common.gate.enter()?;
         let mut open = lock(&self.open);
         let (stored, expected) = (self.stored(), self.expected());
-        if let Some(damage) = stored.damage() {
-            return Err(PagesError::damaged(damage));
+        if let Some(corruption) = stored.corruption() {
+            return Err(PagesError::corrupt(corruption));
         }
         let is_reached = stored.index.load(Ordering::SeqCst) >= expected.index;
         if let Some(file) = open.as_ref() {
@@ -164,10 +164,10 @@ impl Database {
         let file = OpenFile::open(Arc::clone(stored))?;
         let found = file.stamp();
         if found == expected || found.index > expected.index {
-Ok(file)
-} else {
-Err(is_behind())
-}
+            Ok(file)
+        } else {
+            Err(is_behind())
+        }
     }
 
     /// Closes the database, unless it is in use or was used since the last attempt. Returns whether
@@ -224,7 +224,7 @@ Err(is_behind())
         self.was_used.store(true, Ordering::Relaxed);
         let opened = self.open();
         match opened.and_then(|file| file.stored.watch(file.change(&pages, stamp))) {
-            Err(PagesError::Damaged(_)) => note_missed(&mut missed, pages())?,
+            Err(PagesError::Corrupt(_)) => record_missed(&mut missed, pages())?,
             changed => changed?,
         }
         *lock(&self.expected) = stamp;
@@ -337,11 +337,11 @@ Err(is_behind())
         if stamp.index > 0 && !target.stored().path.exists() {
             let copied = self.copy_at(stamp).and_then(|new| target.install(new));
             if let Err(error) = copied {
-                if !error.is_damage() && !matches!(error, PagesError::Outdated) {
+                if !error.is_corruption() && !matches!(error, PagesError::Outdated) {
                     return Err(error);
                 }
                 let text = format!("the fork could not be copied locally: {error}");
-                drop(target.stored().watch::<()>(Err(PagesError::Damaged(text))));
+                drop(target.stored().watch::<()>(Err(PagesError::Corrupt(text))));
             }
         }
         target.expect(stamp);
@@ -360,10 +360,10 @@ Err(is_behind())
 }
 
 fn is_behind() -> PagesError {
-    PagesError::damaged("the file is missing committed changes")
+    PagesError::corrupt("the file is missing committed changes")
 }
 
-fn note_missed(
+fn record_missed(
     missed: &mut Option<Missed>,
     pages: impl Iterator<Item = Result<Page, PagesError>>,
 ) -> Result<(), PagesError> {

@@ -16,7 +16,7 @@ use crate::files::directory::{DATABASES, files_with_prefix};
 use crate::files::gate::Gate;
 use crate::files::pages::PagesError;
 use crate::files::stored::{FileName, StoredFile};
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 
 /// The maximum number of open databases, if the file descriptor limit allows it.
 const OPEN_MAX: u64 = 512;
@@ -46,7 +46,7 @@ pub struct Env {
     pub directory: PathBuf,
     /// Guards access to the files.
     pub gate: Arc<Gate>,
-    on_damage: Arc<Notify>,
+    on_corruption: Arc<Notify>,
     open: Mutex<VecDeque<Weak<Database>>>,
     open_max: usize,
 }
@@ -61,7 +61,7 @@ impl Databases {
         let common = Arc::new(Env {
             directory: directory.to_owned(),
             gate: Arc::default(),
-            on_damage: Arc::default(),
+            on_corruption: Arc::default(),
             open: Mutex::default(),
             open_max: OPEN_MAX.min(files_max / FILES_EACH) as usize,
         });
@@ -85,7 +85,7 @@ impl Databases {
     /// If a thread cannot be started.
     pub fn start_maintenance(self: &Arc<Self>) -> io::Result<()> {
         self.repeat("sql-close", CLOSING_INTERVAL, |databases| {
-            databases.common.close_beyond(databases.common.open_max);
+            databases.common.close_excess(databases.common.open_max);
         })?;
         self.repeat("sql-shrink", SHRINKING_INTERVAL, Self::shrink_wals)?;
         self.repeat("sql-verify", VERIFYING_INTERVAL, Self::verify_due)
@@ -182,8 +182,8 @@ impl Databases {
     }
 
     /// Waits until corruption is found, or returns at once if any was found since the last wait.
-    pub async fn damage_found(&self) {
-        self.common.on_damage.notified().await;
+    pub async fn corruption_found(&self) {
+        self.common.on_corruption.notified().await;
     }
 }
 
@@ -203,7 +203,7 @@ fn verify(database: &Arc<Database>) -> Result<(), PagesError> {
         Ok(())
     });
     match verified {
-        Err(PagesError::Damaged(_) | PagesError::Closed) => Ok(()),
+        Err(PagesError::Corrupt(_) | PagesError::Closed) => Ok(()),
         other => other,
     }
 }
@@ -211,19 +211,19 @@ fn verify(database: &Arc<Database>) -> Result<(), PagesError> {
 impl Env {
     /// Creates the handle for a database file.
     pub fn stored_file(&self, name: FileName) -> Arc<StoredFile> {
-        let (gate, on_damage) = (Arc::clone(&self.gate), Arc::clone(&self.on_damage));
-        Arc::new(StoredFile::new(&self.directory, name, gate, on_damage))
+        let (gate, on_corruption) = (Arc::clone(&self.gate), Arc::clone(&self.on_corruption));
+        Arc::new(StoredFile::new(&self.directory, name, gate, on_corruption))
     }
 
     /// Registers an open database. Closing one requires fsyncs, so the caller does that only if the
     /// background thread falls behind.
     pub fn has_opened(&self, database: &Arc<Database>) {
         lock(&self.open).push_back(Arc::downgrade(database));
-        self.close_beyond(self.open_max + self.open_max / 4);
+        self.close_excess(self.open_max + self.open_max / 4);
     }
 
     /// Closes databases until at most `count` are open, using the second-chance algorithm.
-    fn close_beyond(&self, count: usize) {
+    fn close_excess(&self, count: usize) {
         let attempts = 2 * lock(&self.open).len();
         for _ in 0..attempts {
             let mut open = lock(&self.open);
@@ -231,7 +231,10 @@ impl Env {
                 return;
             };
             drop(open);
-            if oldest.upgrade().is_some_and(|database| !database.close_if_idle()) {
+            if oldest
+                .upgrade()
+                .is_some_and(|database| !database.close_if_idle())
+            {
                 lock(&self.open).push_back(oldest);
             }
         }

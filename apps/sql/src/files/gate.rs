@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::files::pages::PagesError;
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 
 /// Admits users of the files until it is closed.
 #[derive(Default)]
@@ -41,10 +41,10 @@ impl Gate {
     /// If it is closed.
     pub fn check(&self) -> Result<(), PagesError> {
         if self.is_closed.load(Ordering::SeqCst) {
-Err(PagesError::Closed)
-} else {
-Ok(())
-}
+            Err(PagesError::Closed)
+        } else {
+            Ok(())
+        }
     }
 
     /// Stops issuing permits, permanently.

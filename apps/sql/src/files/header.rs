@@ -35,7 +35,11 @@ pub enum Field {
 impl Field {
     /// Reads the field from page 1.
     pub fn get(self, first: &[u8]) -> u32 {
-        u32::from_be_bytes(first[self as usize..][..4].try_into().expect("slice should have four bytes"))
+        u32::from_be_bytes(
+            first[self as usize..][..4]
+                .try_into()
+                .expect("slice should have four bytes"),
+        )
     }
 
     /// Writes the field to page 1.

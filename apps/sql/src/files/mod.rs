@@ -16,8 +16,8 @@ pub mod open;
 pub mod pages;
 mod preimages;
 pub mod stored;
-pub mod turns;
 pub mod view;
 mod wal;
 #[cfg(test)]
 mod wal_tests;
+pub mod write_queue;

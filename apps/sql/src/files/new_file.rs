@@ -10,7 +10,7 @@ use tempfile::NamedTempFile;
 
 use crate::files::directory::{create_temp_file, sync_dir};
 use crate::files::pages::{PAGE_BYTES, Page, STAMP, Stamp, numbers};
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 
 /// The number of bytes between syncs. One large sync would delay the syncs of the Raft log.
 const STEP_BYTES: u64 = 4 << 20;
@@ -58,10 +58,12 @@ impl NewFile {
             new.write(&page)?;
         }
         if checksum == new.stamp.checksum {
-Ok(new)
-} else {
-Err(io::Error::other("checksum mismatch in the received database"))
-}
+            Ok(new)
+        } else {
+            Err(io::Error::other(
+                "checksum mismatch in the received database",
+            ))
+        }
     }
 
     /// Writes one page.

@@ -20,9 +20,9 @@ use crate::files::header::{self, HEADER_BYTES};
 use crate::files::pages::{self, Page, PagesError, Stamp, checksum_with, count, numbers, write};
 use crate::files::preimages::Preimages;
 use crate::files::stored::StoredFile;
-use crate::files::turns::{Turns, lock};
 use crate::files::view::View;
 use crate::files::wal;
+use crate::files::write_queue::{WriteQueue, lock};
 use crate::statements::pool::Pool;
 
 /// The numbers of the pages that have changed since the set was last drained.
@@ -45,8 +45,8 @@ pub struct OpenFile {
     /// The idle client connections.
     pub pool: Pool,
     /// The queue of writers.
-    pub turns: Arc<Turns>,
-    own: Mutex<Own>,
+    pub turns: Arc<WriteQueue>,
+    own: Mutex<LockedState>,
     /// The open views. A change holds this lock from saving their pages until it has committed.
     pub(super) views: Mutex<Vec<Weak<Mutex<Preimages>>>>,
     /// The WAL index, which lists the pages that a transaction has written.
@@ -60,7 +60,7 @@ pub struct OpenFile {
 }
 
 /// The state that is locked during each change.
-struct Own {
+struct LockedState {
     connection: Connection,
     stamp: Stamp,
     watchers: Vec<Weak<ChangedPages>>,
@@ -81,7 +81,7 @@ impl OpenFile {
             pool: Pool::default(),
             turns: Arc::default(),
             frames: Frames::open(&stored.path)?,
-            own: Mutex::new(Own {
+            own: Mutex::new(LockedState {
                 connection,
                 stamp,
                 watchers: Vec::new(),
@@ -155,13 +155,17 @@ impl OpenFile {
         self.stored.watch(self.compare_in(&own, written))
     }
 
-    fn compare_in(&self, own: &Own, written: Vec<Page>) -> Result<Option<Change>, PagesError> {
+    fn compare_in(
+        &self,
+        own: &LockedState,
+        written: Vec<Page>,
+    ) -> Result<Option<Change>, PagesError> {
         let reading = own.connection.unchecked_transaction()?;
         let (hashes, mut pages) = (lock(&self.stored.hashes), Vec::new());
         for page in written {
             let old = Page::read(&reading, page.number)?;
             if old.as_ref().map(Page::hash) != hashes.get(page.number as usize - 1).copied() {
-                return Err(PagesError::damaged("a page does not match its hash"));
+                return Err(PagesError::corrupt("a page does not match its hash"));
             }
             if old.as_ref() != Some(&page) {
                 pages.push(page);
@@ -201,7 +205,7 @@ impl OpenFile {
 
     fn change_in<I>(
         &self,
-        own: &mut Own,
+        own: &mut LockedState,
         pages: impl Fn() -> I,
         stamp: Stamp,
     ) -> Result<(), PagesError>
@@ -217,7 +221,9 @@ impl OpenFile {
             }
         });
         if checksum_with(&own.connection, noted)? != stamp.checksum {
-            return Err(PagesError::damaged("checksum mismatch when applying a change"));
+            return Err(PagesError::corrupt(
+                "checksum mismatch when applying a change",
+            ));
         }
         let views = lock(&self.views);
         for view in views.iter().filter_map(Weak::upgrade) {
@@ -243,7 +249,7 @@ impl OpenFile {
         Ok(own.connection.release_memory()?)
     }
 
-    fn remember(&self, own: &mut Own, stamp: Stamp, count: u32, new: &[(u32, u64)]) {
+    fn remember(&self, own: &mut LockedState, stamp: Stamp, count: u32, new: &[(u32, u64)]) {
         own.stamp = stamp;
         self.stored.index.store(stamp.index, Ordering::SeqCst);
         let mut hashes = lock(&self.stored.hashes);
@@ -276,11 +282,11 @@ fn open_plain(path: &Path) -> Result<File, PagesError> {
     let mut first = [0; HEADER_BYTES];
     let opened = File::open(path).and_then(|mut file| file.read_exact(&mut first).map(|()| file));
     let file = opened.map_err(|error| match error.kind() {
-        ErrorKind::NotFound => PagesError::damaged("the file is missing"),
-        ErrorKind::UnexpectedEof => PagesError::damaged("the file is empty"),
+        ErrorKind::NotFound => PagesError::corrupt("the file is missing"),
+        ErrorKind::UnexpectedEof => PagesError::corrupt("the file is empty"),
         _ => error.into(),
     })?;
-    header::check(&first).map_err(PagesError::damaged)?;
+    header::check(&first).map_err(PagesError::corrupt)?;
     Ok(file)
 }
 

@@ -50,7 +50,7 @@ pub enum PagesError {
     File(#[from] io::Error),
     /// This replica's file is corrupt.
     #[error("{0}")]
-    Damaged(String),
+    Corrupt(String),
     /// The database has changed since the transaction began.
     #[error("another transaction was committed first")]
     Outdated,
@@ -61,20 +61,20 @@ pub enum PagesError {
 
 impl PagesError {
     /// Creates a corruption error.
-    pub fn damaged(finding: &str) -> Self {
-        Self::Damaged(finding.to_owned())
+    pub fn corrupt(finding: &str) -> Self {
+        Self::Corrupt(finding.to_owned())
     }
 
     /// Returns whether this error indicates corruption. A full disk or a failed system call does
     /// not, except for `EIO` on a read, which SQLite itself reports as corruption.
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         use rusqlite::ErrorCode::{DatabaseCorrupt, NotADatabase};
         match self {
             Self::Sqlite(error) => error.sqlite_error().is_some_and(|error| {
                 matches!(error.code, DatabaseCorrupt | NotADatabase)
                     || error.extended_code.get() == SQLITE_IOERR_CORRUPTFS
             }),
-            other => matches!(other, Self::Damaged(_)),
+            other => matches!(other, Self::Corrupt(_)),
         }
     }
 }
@@ -88,7 +88,7 @@ impl From<PagesError> for io::Error {
         };
         match error {
             PagesError::File(error) => error,
-            error if error.is_damage() => Self::new(io::ErrorKind::InvalidData, error),
+            error if error.is_corruption() => Self::new(io::ErrorKind::InvalidData, error),
             PagesError::Sqlite(error) if error.sqlite_error().is_some_and(is_full) => {
                 Self::new(io::ErrorKind::StorageFull, error)
             }
@@ -138,7 +138,9 @@ impl Page {
         }
         match self.number {
             0 | LOCK_PAGE => Err("invalid page number"),
-            1 if *self != Self::new(1, self.content.to_vec()) => Err("page 1 contains replica-specific bytes"),
+            1 if *self != Self::new(1, self.content.to_vec()) => {
+                Err("page 1 contains replica-specific bytes")
+            }
             1 => header::check(&self.content),
             _ => Ok(()),
         }
@@ -269,7 +271,7 @@ pub fn write(
     pages: impl IntoIterator<Item = Result<Page, PagesError>>,
     stamp: Stamp,
 ) -> Result<(Schema, Schema), PagesError> {
-    let mut first = read(connection, 1)?.ok_or_else(|| PagesError::damaged("the file is empty"))?;
+    let mut first = read(connection, 1)?.ok_or_else(|| PagesError::corrupt("the file is empty"))?;
     let before = Schema::of(&first);
     let write = "INSERT INTO main.sqlite_dbpage (pgno, data) VALUES (?, ?)";
     let mut write = connection.prepare_cached(write)?;

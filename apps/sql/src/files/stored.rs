@@ -62,15 +62,20 @@ pub struct StoredFile {
     pub verified_at: Mutex<Option<Instant>>,
     /// Guards access to the path.
     pub gate: Arc<Gate>,
-    damage: OnceLock<String>,
-    on_damage: Arc<Notify>,
+    corruption: OnceLock<String>,
+    on_corruption: Arc<Notify>,
     is_obsolete: AtomicBool,
 }
 
 impl StoredFile {
-    /// Creates the handle without accessing the file. `on_damage` is notified when corruption is
+    /// Creates the handle without accessing the file. `on_corruption` is notified when corruption is
     /// found.
-    pub fn new(directory: &Path, name: FileName, gate: Arc<Gate>, on_damage: Arc<Notify>) -> Self {
+    pub fn new(
+        directory: &Path,
+        name: FileName,
+        gate: Arc<Gate>,
+        on_corruption: Arc<Notify>,
+    ) -> Self {
         Self {
             path: name.path(directory),
             name,
@@ -78,31 +83,31 @@ impl StoredFile {
             hashes: Mutex::default(),
             verified_at: Mutex::default(),
             gate,
-            damage: OnceLock::new(),
-            on_damage,
+            corruption: OnceLock::new(),
+            on_corruption,
             is_obsolete: AtomicBool::default(),
         }
     }
 
     /// Describes the corruption that was found, if any. A corrupt file is never used again.
-    pub fn damage(&self) -> Option<&str> {
-        self.damage.get().map(String::as_str)
+    pub fn corruption(&self) -> Option<&str> {
+        self.corruption.get().map(String::as_str)
     }
 
     /// Returns `result`, and marks the file as corrupt if the error indicates that.
     ///
     /// # Errors
-    /// Returns the error in `result`. Corruption becomes [`PagesError::Damaged`].
+    /// Returns the error in `result`. Corruption becomes [`PagesError::Corrupt`].
     pub fn watch<T>(&self, result: Result<T, PagesError>) -> Result<T, PagesError> {
         let finding = match result {
-            Err(error) if error.is_damage() => error.to_string(),
+            Err(error) if error.is_corruption() => error.to_string(),
             other => return other,
         };
-        if self.damage.set(finding.clone()).is_ok() {
+        if self.corruption.set(finding.clone()).is_ok() {
             apps_group::log!("database {} is corrupt: {finding}", self.name.database);
-            self.on_damage.notify_one();
+            self.on_corruption.notify_one();
         }
-        Err(PagesError::Damaged(finding))
+        Err(PagesError::Corrupt(finding))
     }
 
     /// Marks the file for removal once it is no longer in use.

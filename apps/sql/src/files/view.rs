@@ -10,7 +10,7 @@ use crate::files::header;
 use crate::files::open::OpenFile;
 use crate::files::pages::{self, LOCK_PAGE, PAGE_BYTES, Page, PagesError, Stamp, count, numbers};
 use crate::files::preimages::Preimages;
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 
 /// The state of a database at the time when the view was opened.
 pub struct View {
@@ -55,7 +55,7 @@ impl View {
             let page = self.page(number)?;
             checksum = checksum.wrapping_add(page.hash());
             if number == self.count && checksum != self.stamp.checksum {
-                let wrong = PagesError::damaged("checksum mismatch");
+                let wrong = PagesError::corrupt("checksum mismatch");
                 return self.file.stored.watch(Err(wrong));
             }
             Ok(page)
@@ -73,7 +73,8 @@ impl View {
         // A change saves a page before it commits, so this finds any page that was read too late.
         let original = lock(&self.preimages).get(number)?;
         let page = original.map_or(current, |page| Ok(Some(page)));
-        let page = page.and_then(|found| found.ok_or_else(|| PagesError::damaged("a page is missing")));
+        let page =
+            page.and_then(|found| found.ok_or_else(|| PagesError::corrupt("a page is missing")));
         self.file.stored.watch(page)
     }
 

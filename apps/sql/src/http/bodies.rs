@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::failure::Failure;
-use crate::http::refuse;
+use crate::http::reject;
 
 /// The maximum size of a body in bytes.
 pub const BODY_MAX: usize = 64 << 20;
@@ -41,10 +41,10 @@ pub async fn collect(State(budget): State<MemoryBudget>, request: Request, next:
     let (parts, body) = request.into_parts();
     match timeout(TIMEOUT, budget.read(body)).await {
         Ok(Ok((body, _permit))) => next.run(Request::from_parts(parts, body.into())).await,
-        Ok(Err((status, failure))) => refuse(status, failure),
+        Ok(Err((status, failure))) => reject(status, failure),
         Err(_) => {
             let failure = Failure::invalid("timed out reading the request body");
-            refuse(StatusCode::REQUEST_TIMEOUT, failure)
+            reject(StatusCode::REQUEST_TIMEOUT, failure)
         }
     }
 }
@@ -66,7 +66,8 @@ impl MemoryBudget {
             let bytes = bytes.map_err(cut_off)?;
             let length = whole.len() + bytes.len();
             if length > BODY_MAX {
-                let failure = Failure::invalid(format!("request body too large (limit: {BODY_MAX} bytes)"));
+                let failure =
+                    Failure::invalid(format!("request body too large (limit: {BODY_MAX} bytes)"));
                 return Err((StatusCode::PAYLOAD_TOO_LARGE, failure));
             }
             permit.merge(self.take(length.saturating_sub(FREE) - permit.num_permits())?);

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::http::Api;
-use crate::statements::call::{Call, Origin, Requests, ExecutionPath};
+use crate::statements::call::{Call, ExecutionPath, Origin, Requests};
 use crate::statements::hrana::Statements;
 use crate::statements::session::{Freshness, Session};
 use crate::statements::writer;
@@ -34,7 +34,13 @@ pub async fn pipeline(
     body: Bytes,
 ) -> Result<Response, Failure> {
     let requests = Requests::Pipeline(parse(&body)?);
-    answer(&api, &database, origin.map(|extension| extension.0), requests).await
+    answer(
+        &api,
+        &database,
+        origin.map(|extension| extension.0),
+        requests,
+    )
+    .await
 }
 
 /// Executes a batch and returns its results as JSON lines.
@@ -45,7 +51,13 @@ pub async fn cursor(
     body: Bytes,
 ) -> Result<Response, Failure> {
     let requests = Requests::Cursor(parse(&body)?);
-    answer(&api, &database, origin.map(|extension| extension.0), requests).await
+    answer(
+        &api,
+        &database,
+        origin.map(|extension| extension.0),
+        requests,
+    )
+    .await
 }
 
 /// Parses a JSON request body.
@@ -55,11 +67,13 @@ pub async fn cursor(
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     let unreadable = |error| Failure::invalid(format!("invalid request body: {error}"));
     // `libsql_hrana` borrows base64 strings from the input, which fails if they contain escapes.
-    let retry = |error| if body.contains(&b'\\') {
-serde_json::from_slice(&unescape_base64(body))
-} else {
-Err(error)
-};
+    let retry = |error| {
+        if body.contains(&b'\\') {
+            serde_json::from_slice(&unescape_base64(body))
+        } else {
+            Err(error)
+        }
+    };
     serde_json::from_slice(body)
         .or_else(retry)
         .map_err(unreadable)
@@ -124,9 +138,9 @@ async fn attempt(
     call: &Arc<Call>,
     is_stale: bool,
 ) -> Result<Bytes, Failure> {
-    let way = call.requests.way();
+    let execution_path = call.requests.execution_path();
     // On a full disk, a session runs the deletions and rejects all other writes.
-    if way == ExecutionPath::Writer
+    if execution_path == ExecutionPath::Writer
         && !is_stale
         && api.service.disk.admit().is_ok()
         && let Some(answer) = writer::write(&api.service, database, Arc::clone(call)).await?
@@ -142,7 +156,7 @@ async fn attempt(
     } else {
         Freshness::CaughtUp
     };
-    let reader = match way {
+    let reader = match execution_path {
         ExecutionPath::Reader => database.traffic.readers.acquire().await.ok(),
         _ => None,
     };

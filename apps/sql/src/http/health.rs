@@ -9,7 +9,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 use crate::http::Api;
 use crate::http::repair::check_cluster_id;
 

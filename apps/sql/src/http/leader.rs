@@ -22,8 +22,8 @@ use crate::failure::Failure;
 use crate::http::calls::json;
 use crate::http::names::{ENCODED_NAME, NAME, Name};
 use crate::http::peers::PeerError;
-use crate::http::{READS, Api};
-use crate::state::receipts::{Awaited, Found};
+use crate::http::{Api, READS};
+use crate::state::receipts::{ReceiptGuard, ReceiptStatus};
 use crate::statements::call::Origin;
 
 /// Marks a forwarded request. The value is `TERM NUMBER`.
@@ -35,7 +35,7 @@ const BACKOFF: Duration = Duration::from_millis(20);
 
 /// Marks the response to a request that had no effect because this replica is no longer the leader.
 #[derive(Clone)]
-pub struct NothingDone;
+pub struct NotExecuted;
 
 /// A buffered request that can be retried.
 struct Pending {
@@ -57,25 +57,32 @@ pub async fn forward(State(api): State<Arc<Api>>, request: Request, next: Next) 
     let (parts, body) = request.into_parts();
     let body = to_bytes(body, usize::MAX).await;
     let body = body.expect("`bodies::collect` should have buffered the body");
-    let passed = parts.headers.get(FORWARDED).map(origin);
+    let prepare_forward = parts.headers.get(FORWARDED).map(origin);
     let call = Pending {
         api,
         parts,
         body,
         next,
     };
-    match passed {
+    match prepare_forward {
         None => call.find_leader().await,
         Some(origin) => {
-            let misdirected = (StatusCode::MISDIRECTED_REQUEST, "this replica is not the leader");
-            let answer = call.answer_here(origin.unwrap_or_default()).await;
+            let misdirected = (
+                StatusCode::MISDIRECTED_REQUEST,
+                "this replica is not the leader",
+            );
+            let answer = call.handle_locally(origin.unwrap_or_default()).await;
             answer.unwrap_or_else(|| misdirected.into_response())
         }
     }
 }
 
 fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {
-    match headers.get_all(READS).iter().find(|value| *value != "stale") {
+    match headers
+        .get_all(READS)
+        .iter()
+        .find(|value| *value != "stale")
+    {
         None => Ok(headers.contains_key(READS)),
         Some(value) => Err(Failure::invalid(format!(
             "unknown value {value:?} for {READS}; use \"stale\", or omit the header for \
@@ -96,7 +103,11 @@ pub async fn forward_upload(
     let Some((term, leader)) = leadership.filter(|(_, id)| *id != api.id && !is_passed) else {
         return Ok(next.run(request).await);
     };
-    match api.peers.send(leader, passed(request, term, 0)).await {
+    match api
+        .peers
+        .send(leader, prepare_forward(request, term, 0))
+        .await
+    {
         Ok(answer) => Ok(answer.map(Body::new)),
         Err(PeerError::Refused) => Err(Failure::no_leader("the leader is unreachable")),
         Err(PeerError::Lost(reason)) => Err(Failure::unknown(reason)),
@@ -104,7 +115,7 @@ pub async fn forward_upload(
 }
 
 /// Prepares a request for forwarding to the leader.
-fn passed(mut request: Request, term: u64, number: u128) -> Request {
+fn prepare_forward(mut request: Request, term: u64, number: u128) -> Request {
     let Name(name) = request
         .extensions_mut()
         .remove()
@@ -141,14 +152,14 @@ impl Pending {
     async fn attempt(&self) -> Option<Response> {
         let (term, leader) = (*self.api.service.leadership.borrow())?;
         if leader != self.api.id {
-            return self.answer_at(leader, term).await;
+            return self.forward_to(leader, term).await;
         }
         let (term, number) = (Some(term), None);
-        self.answer_here(Origin { term, number }).await
+        self.handle_locally(Origin { term, number }).await
     }
 
     /// Returns `None`, without any effect, if this replica is not the leader in the request's term.
-    async fn answer_here(&self, origin: Origin) -> Option<Response> {
+    async fn handle_locally(&self, origin: Origin) -> Option<Response> {
         let (api, term) = (&self.api, origin.term?);
         if *api.service.leadership.borrow() != Some((term, api.id)) {
             return None;
@@ -163,19 +174,19 @@ impl Pending {
         let answer = self.next.clone().run(request).await;
         answer
             .extensions()
-            .get::<NothingDone>()
+            .get::<NotExecuted>()
             .is_none()
             .then_some(answer)
     }
 
     /// Returns `None` if the request had no effect and never will.
-    async fn answer_at(&self, leader: ReplicaId, term: u64) -> Option<Response> {
+    async fn forward_to(&self, leader: ReplicaId, term: u64) -> Option<Response> {
         let awaited = self.api.service.local.receipts.expect();
         let sent = tokio::select! {
             biased;
             sent = self.send(leader, term, awaited.call) => sent,
             // A frozen or partitioned leader does not close its connections.
-            () = self.later_leader(term) => Err(PeerError::Lost("the leader has changed".to_owned())),
+            () = self.wait_for_new_leader(term) => Err(PeerError::Lost("the leader has changed".to_owned())),
         };
         match sent {
             Ok(answer) => Some(answer),
@@ -187,26 +198,29 @@ impl Pending {
     async fn find_outcome(
         &self,
         term: u64,
-        awaited: &Awaited<'_>,
+        awaited: &ReceiptGuard<'_>,
         reason: &str,
     ) -> Option<Response> {
         let settled = async {
-            self.later_leader(term).await;
+            self.wait_for_new_leader(term).await;
             while self.api.service.barrier().await.is_err() {
                 sleep(BACKOFF).await;
             }
         };
         let is_settled = timeout(TIMEOUT, settled).await.is_ok();
         match awaited.found() {
-            Found::Answer(answer) => Some(json(answer)),
-            Found::Nothing if is_settled => None,
-            Found::Nothing | Found::NoAnswer => Some(Failure::unknown(reason).into_response()),
+            ReceiptStatus::Answer(answer) => Some(json(answer)),
+            ReceiptStatus::Nothing if is_settled => None,
+            ReceiptStatus::Nothing | ReceiptStatus::NoAnswer => {
+                Some(Failure::unknown(reason).into_response())
+            }
         }
     }
 
-    async fn later_leader(&self, term: u64) {
+    async fn wait_for_new_leader(&self, term: u64) {
         let mut leadership = self.api.service.leadership.clone();
-        let is_later = leadership.wait_for(|current| current.is_some_and(|(later, _)| later > term));
+        let is_later =
+            leadership.wait_for(|current| current.is_some_and(|(later, _)| later > term));
         if is_later.await.is_err() {
             // This replica has stopped.
             std::future::pending().await
@@ -219,14 +233,16 @@ impl Pending {
         term: u64,
         number: u128,
     ) -> Result<Response, PeerError> {
-        let request = passed(self.request(), term, number);
+        let request = prepare_forward(self.request(), term, number);
         let (parts, body) = self.api.peers.send(leader, request).await?.into_parts();
         // The leader may fail in the middle of its response.
         let body = to_bytes(Body::new(body), usize::MAX).await;
         let body = body.map_err(|error| PeerError::Lost(error.to_string()))?;
         match parts.status {
             StatusCode::MISDIRECTED_REQUEST => Err(PeerError::Refused),
-            StatusCode::BAD_GATEWAY => Err(PeerError::Lost("the leader could not determine the outcome".to_owned())),
+            StatusCode::BAD_GATEWAY => Err(PeerError::Lost(
+                "the leader could not determine the outcome".to_owned(),
+            )),
             _ => Ok(Response::from_parts(parts, body.into())),
         }
     }

@@ -22,9 +22,12 @@ type Series = (
 );
 
 const SERIES: [Series; 4] = [
-    ("bytes", "gauge", "Size of the database in bytes", |database| {
-        Some(database.bytes as f64)
-    }),
+    (
+        "bytes",
+        "gauge",
+        "Size of the database in bytes",
+        |database| Some(database.bytes as f64),
+    ),
     (
         "statements_total",
         "counter",
@@ -71,11 +74,7 @@ fn page(api: &Api) -> String {
             "Number of idle streams that are waiting for their client's next request",
             api.streams.count() as u64,
         ),
-        (
-            "databases",
-            "Number of databases",
-            databases.len() as u64,
-        ),
+        ("databases", "Number of databases", databases.len() as u64),
     ];
     let own = [&own[..], &service.archiving.metric_values()].concat();
     let mut page = apps_group::metrics("sql", &service.replica.status(), &own);

@@ -165,7 +165,7 @@ fn namespaces() -> Router<Arc<Api>> {
 }
 
 /// Returns an HTTP-level error, as opposed to the error of one statement.
-fn refuse(status: StatusCode, failure: Failure) -> Response {
+fn reject(status: StatusCode, failure: Failure) -> Response {
     (status, Json(error(failure))).into_response()
 }
 
@@ -182,9 +182,9 @@ impl IntoResponse for Failure {
             _ => StatusCode::BAD_REQUEST,
         };
         let is_leaderless = self.code == "NO_LEADER";
-        let mut response = refuse(status, self);
+        let mut response = reject(status, self);
         if is_leaderless {
-            response.extensions_mut().insert(leader::NothingDone);
+            response.extensions_mut().insert(leader::NotExecuted);
         }
         response
     }

@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 
 use crate::failure::Failure;
-use crate::http::{Api, refuse};
+use crate::http::{Api, reject};
 use crate::state::catalog::{DEFAULT, is_name};
 
 /// The header with the plain database name. Replicas also use it when they forward a request.
@@ -76,11 +76,11 @@ pub async fn not_found() -> Response {
     let text = "unknown endpoint; clients connect to http://HOST:PORT/dev/NAME/, including the \
          trailing slash. Other endpoints: /dev/NAME/file, /v1/namespaces, and /create, \
          /fork/TO, /restore and /config under /v1/namespaces/NAME";
-    refuse(StatusCode::NOT_FOUND, Failure::invalid(text))
+    reject(StatusCode::NOT_FOUND, Failure::invalid(text))
 }
 
 /// Responds to a method that the endpoint does not support.
 pub async fn wrong_method(method: Method) -> Response {
     let text = format!("method {method} is not allowed; see the `Allow` header");
-    refuse(StatusCode::METHOD_NOT_ALLOWED, Failure::invalid(text))
+    reject(StatusCode::METHOD_NOT_ALLOWED, Failure::invalid(text))
 }

@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 
 use crate::failure::Failure;
 use crate::files::directory::free_bytes;
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 use crate::http::calls::parse;
 use crate::http::restore::{self, Timestamp};
 use crate::http::{Api, access, names};
@@ -20,7 +20,7 @@ use crate::service::Service;
 use crate::state::catalog::{NewSettings, Record};
 use crate::state::command::{Action, Command};
 use crate::statements::call::Origin;
-use crate::statements::statistics::Slow;
+use crate::statements::statistics::SlowStatement;
 
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -59,7 +59,7 @@ pub struct Description {
     /// The number of statements executed on this replica since startup.
     pub statements: u64,
     /// The slowest of those statements.
-    pub slowest: Vec<Slow>,
+    pub slowest: Vec<SlowStatement>,
     /// The corruption of the local file, until it is repaired.
     pub damage: Option<String>,
 }
@@ -82,7 +82,7 @@ fn describe(service: &Service, name: String, record: &Record) -> Option<Descript
         has_token: settings.token.is_some(),
         statements: statistics.count(),
         slowest: statistics.slowest(),
-        damage: database.stored().damage().map(str::to_owned),
+        damage: database.stored().corruption().map(str::to_owned),
     })
 }
 
@@ -197,10 +197,10 @@ fn dispatch(service: &Service, action: Action, origin: Origin) -> Result<(), Fai
 
 fn config(body: &[u8]) -> Result<Config, Failure> {
     if body.is_empty() {
-Ok(Config::default())
-} else {
-parse(body)
-}
+        Ok(Config::default())
+    } else {
+        parse(body)
+    }
 }
 
 fn settings(api: &Api, config: Config) -> Result<NewSettings, Failure> {
@@ -224,7 +224,8 @@ fn settings(api: &Api, config: Config) -> Result<NewSettings, Failure> {
 
 fn check_token(api: &Api, token: &str) -> Result<(), Failure> {
     if api.options.token.is_none() {
-        let text = "database tokens require --token-file, because without it anyone could change them";
+        let text =
+            "database tokens require --token-file, because without it anyone could change them";
         return Err(Failure::invalid(text));
     }
     if api.options.token.as_deref().map(access::hash) == Some(access::hash(token)) {
@@ -232,7 +233,10 @@ fn check_token(api: &Api, token: &str) -> Result<(), Failure> {
             "a database token must differ from the operator token",
         ));
     }
-    let is_fit = token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|byte| byte.is_ascii_graphic());
-    let text = format!("a token must have at least {TOKEN_BYTES_MIN} printable ASCII characters and no spaces");
+    let is_fit =
+        token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|byte| byte.is_ascii_graphic());
+    let text = format!(
+        "a token must have at least {TOKEN_BYTES_MIN} printable ASCII characters and no spaces"
+    );
     is_fit.then_some(()).ok_or_else(|| Failure::invalid(text))
 }

@@ -24,20 +24,31 @@ impl Database {
     }
 
     fn with_header(&self, call: &str, (name, value): (&str, &str), body: String) -> (u16, Value) {
-        let (method, path) = call.split_once(' ').expect("request should have a method and a path");
+        let (method, path) = call
+            .split_once(' ')
+            .expect("request should have a method and a path");
         let request = Request::builder()
             .method(method)
             .uri(path)
             .header(name, value);
-        let (status, body) = self.answer(request.body(body.into()).expect("request should be valid"));
+        let (status, body) =
+            self.answer(request.body(body.into()).expect("request should be valid"));
         (status, serde_json::from_slice(&body).unwrap_or_default())
     }
 
     fn names(&self) -> Vec<String> {
         let (_, list) = self.with_header("GET /v1/namespaces", ("accept", "*/*"), String::new());
-        let all = list["namespaces"].as_array().expect("namespaces should be an array").iter();
-        all.map(|database| database["name"].as_str().expect("name should be a string").to_owned())
-            .collect()
+        let all = list["namespaces"]
+            .as_array()
+            .expect("namespaces should be an array")
+            .iter();
+        all.map(|database| {
+            database["name"]
+                .as_str()
+                .expect("name should be a string")
+                .to_owned()
+        })
+        .collect()
     }
 }
 
@@ -202,7 +213,8 @@ fn metrics_and_config_report_each_database() {
     let database = Database::new();
     let slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 900000) SELECT count(*) FROM n";
     database.call(&["SELECT 1", slow, "SELECT 2"]);
-    let page = String::from_utf8(database.send("GET", "/metrics", ()).1.into()).expect("metrics should be UTF-8");
+    let page = String::from_utf8(database.send("GET", "/metrics", ()).1.into())
+        .expect("metrics should be UTF-8");
     for line in [
         "bytes{database=\"default\"} 8192\n",
         "statements_total{database=\"default\"} 3\n",

@@ -16,7 +16,7 @@ use little_raft::cluster::ReplicaId;
 use thiserror::Error;
 use tokio::time::sleep;
 
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 use crate::http::connections::IDLE_MAX;
 use crate::service::Service;
 use crate::state::command::{Action, Command};
@@ -95,14 +95,13 @@ impl Peers {
         let headers = request.headers_mut();
         headers.insert(HOST, HeaderValue::from_static("localhost"));
         headers.remove(ORIGIN);
-        self.client
-            .request(request)
-            .await
-            .map_err(|error| if error.is_connect() {
-PeerError::Refused
-} else {
-PeerError::Lost(error.to_string())
-})
+        self.client.request(request).await.map_err(|error| {
+            if error.is_connect() {
+                PeerError::Refused
+            } else {
+                PeerError::Lost(error.to_string())
+            }
+        })
     }
 
     /// Fetches an internal endpoint. The path includes the cluster ID, so that a replica of another
@@ -123,9 +122,12 @@ PeerError::Lost(error.to_string())
             .extend(self.token.clone().map(|token| (AUTHORIZATION, token)));
         let answer = self.send(from, request).await?;
         if answer.status().is_success() {
-Ok(Body::new(answer.into_body()))
-} else {
-Err(PeerError::Lost(format!("unexpected status {}", answer.status())))
-}
+            Ok(Body::new(answer.into_body()))
+        } else {
+            Err(PeerError::Lost(format!(
+                "unexpected status {}",
+                answer.status()
+            )))
+        }
     }
 }

@@ -33,22 +33,22 @@ type AnyError = Box<dyn Error + Send + Sync>;
 
 /// Starts the repair task, and installs the callback that queries a snapshot recipient's inventory.
 pub fn start(api: &Arc<Api>) {
-    tokio::spawn(keep_repairing(Arc::clone(api)));
+    tokio::spawn(repair_loop(Arc::clone(api)));
     let (asking, runtime) = (Arc::downgrade(api), Handle::current());
     let ask = move |recipient| {
         let api = asking.upgrade()?;
         runtime.block_on(async {
-            timeout(TIMEOUT, ask_inventory(&api, recipient))
+            timeout(TIMEOUT, request_inventory(&api, recipient))
                 .await
                 .ok()?
         })
     };
     // A replica that does not respond gets all databases.
     let ask = Box::new(move |recipient| ask(recipient).unwrap_or_default());
-    api.service.local.ask_inventory.get_or_init(|| ask);
+    api.service.local.request_inventory.get_or_init(|| ask);
 }
 
-async fn ask_inventory(api: &Api, replica: ReplicaId) -> Option<Inventory> {
+async fn request_inventory(api: &Api, replica: ReplicaId) -> Option<Inventory> {
     let body = api.peers.get(replica, "databases").await.ok()?;
     serde_json::from_slice(&to_bytes(body, usize::MAX).await.ok()?).ok()
 }
@@ -84,27 +84,36 @@ pub fn check_cluster_id(api: &Api, cluster: u64) -> Result<(), StatusCode> {
     is_ours.then_some(()).ok_or(StatusCode::NOT_FOUND)
 }
 
-async fn keep_repairing(api: Arc<Api>) {
+async fn repair_loop(api: Arc<Api>) {
     let mut reopened = api.service.reopened.clone();
     loop {
         let databases = Arc::clone(&api.service.state().databases);
-        let mut damaged = databases.all();
-        damaged.retain(|candidate| candidate.index().is_none() && api.service.record(candidate).is_ok());
-        let mut is_whole = true;
-        for database in damaged {
-            is_whole &= repair(&api, &database).await;
+        let mut corrupt = databases.all();
+        corrupt.retain(|candidate| {
+            candidate.index().is_none() && api.service.record(candidate).is_ok()
+        });
+        let mut is_complete = true;
+        for database in corrupt {
+            is_complete &= repair(&api, &database).await;
         }
         tokio::select! {
-            () = databases.damage_found() => {}
+            () = databases.corruption_found() => {}
             Ok(()) = reopened.changed() => {}
-            () = sleep(BACKOFF), if !is_whole => {}
+            () = sleep(BACKOFF), if !is_complete => {}
         }
     }
 }
 
 /// Returns whether the database was fetched from another replica.
 async fn repair(api: &Arc<Api>, database: &Arc<Database>) -> bool {
-    let mut others = Vec::from_iter(api.service.replica.status().members.iter().map(|member| member.id));
+    let mut others = Vec::from_iter(
+        api.service
+            .replica
+            .status()
+            .members
+            .iter()
+            .map(|member| member.id),
+    );
     others.retain(|id| *id != api.id);
     others.shuffle(&mut rand::rng());
     let (name, mut reasons) = (&database.name, String::new());

@@ -14,12 +14,12 @@ use tokio::task::spawn_blocking;
 
 use crate::failure::Failure;
 use crate::files::directory::free_bytes;
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 use crate::http::calls::parse;
 use crate::http::file::check_room;
 use crate::http::namespaces::SPARE_BYTES;
 use crate::http::{Api, names, upload};
-use crate::past::PastDatabase;
+use crate::past::ArchivedDatabase;
 use crate::service::Service;
 use crate::state::catalog::{NewSettings, Record};
 use crate::state::command::{Action, Command};
@@ -54,7 +54,7 @@ pub async fn restore(
     let RestoreRequest { timestamp } = parse(&body)?;
     api.service.barrier().await?;
     let source = name.clone();
-    with_past(api, source, timestamp, move |service, past, caller| {
+    with_archived(api, source, timestamp, move |service, past, caller| {
         service.catch_up()?;
         let Some((database, _)) = service.find(&name) else {
             let target = (name, NewSettings::default());
@@ -72,7 +72,7 @@ pub async fn fork(
     target: (String, NewSettings),
     origin: Origin,
 ) -> Result<(), Failure> {
-    with_past(api, source, at, move |service, past, caller| {
+    with_archived(api, source, at, move |service, past, caller| {
         create(service, past, target, origin, caller)
     })
     .await
@@ -80,11 +80,11 @@ pub async fn fork(
 
 /// Fetches a database from the archive and passes it to `then`, on a blocking thread. Only one such
 /// request runs at a time.
-async fn with_past(
+async fn with_archived(
     api: Arc<Api>,
     name: String,
     Timestamp(at): Timestamp,
-    then: impl FnOnce(&Service, PastDatabase, Caller) -> Result<(), Failure> + Send + 'static,
+    then: impl FnOnce(&Service, ArchivedDatabase, Caller) -> Result<(), Failure> + Send + 'static,
 ) -> Result<(), Failure> {
     let permit = Arc::clone(&api.restoring).try_acquire_owned();
     let permit = permit.map_err(|_| Failure::busy("another restore is in progress"))?;
@@ -98,24 +98,27 @@ async fn with_past(
     done.await?
 }
 
-fn fetch(service: &Service, name: &str, at: SystemTime) -> Result<PastDatabase, Failure> {
+fn fetch(service: &Service, name: &str, at: SystemTime) -> Result<ArchivedDatabase, Failure> {
     let text = "point-in-time recovery requires an archive; start the replicas with --archive-url";
     let archive = service.archiving.flushed();
     let archive = archive.ok_or_else(|| Failure::new("NO_ARCHIVE", text))?;
     let state = service.state();
     let directory = state.databases.directory();
-    if free_bytes(directory)? < bytes_of_all(service) + SPARE_BYTES {
+    if free_bytes(directory)? < total_bytes(service) + SPARE_BYTES {
         let text = "not enough disk space on the leader to replay all databases; run `sql export` on \
              another host and upload the file";
         return Err(Failure::new("SQLITE_FULL", text));
     }
-    apps_group::log!("replaying the archive up to {} for database {name}", time::Utc(at));
-    let past = PastDatabase::fetch(&archive, name, RecoveryTarget::At(at), directory)?;
+    apps_group::log!(
+        "replaying the archive up to {} for database {name}",
+        time::Utc(at)
+    );
+    let past = ArchivedDatabase::fetch(&archive, name, RecoveryTarget::At(at), directory)?;
     check_room(past.record.bytes(), None, directory)?;
     Ok(past)
 }
 
-fn bytes_of_all(service: &Service) -> u64 {
+fn total_bytes(service: &Service) -> u64 {
     let state = service.state();
     let catalog = lock(&state.catalog);
     catalog.databases.values().map(Record::bytes).sum()
@@ -125,7 +128,7 @@ fn bytes_of_all(service: &Service) -> u64 {
 /// token.
 fn create(
     service: &Service,
-    past: PastDatabase,
+    past: ArchivedDatabase,
     (name, given): (String, NewSettings),
     origin: Origin,
     caller: Caller,

@@ -24,7 +24,9 @@ use crate::statements::streams::Streams;
 fn infinite_statement_stops_when_the_client_disconnects() {
     let database = Database::new();
     let address = database.runtime.block_on(async {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind should succeed");
+        let listener = TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("bind should succeed");
         let address = listener.local_addr().expect("listener should be bound");
         let pages = database.pages.clone();
         tokio::spawn(axum::serve(listener, pages).into_future());
@@ -62,10 +64,13 @@ fn statement_is_interrupted_promptly_after_disconnect() {
     let database = Database::new();
     let client = database.client();
     let (connection, watched) = (
-        client.connection.lock().expect("lock should not be poisoned"),
+        client
+            .connection
+            .lock()
+            .expect("lock should not be poisoned"),
         &client.watched,
     );
-    watched.work_for(Some(Caller::new()), Duration::from_secs(60));
+    watched.set_interrupt(Some(Caller::new()), Duration::from_secs(60));
     let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 50) SELECT count(*) FROM n";
     let result = watched.for_client(|| connection.query_row(sql, [], |_| Ok(())));
     let code = result.map_err(|error| Failure::from(error).code);
@@ -75,7 +80,11 @@ fn statement_is_interrupted_promptly_after_disconnect() {
 #[test]
 fn partial_bodies_share_a_budget_and_do_not_starve_small_requests() {
     let database = Database::new();
-    let post = |path, body| Request::post(path).body(body).expect("request should be valid");
+    let post = |path, body| {
+        Request::post(path)
+            .body(body)
+            .expect("request should be valid")
+    };
     let megabyte = Bytes::from(vec![b' '; 1 << 20]);
     database.runtime.block_on(async {
         let pages = database.pages.clone();
@@ -88,10 +97,10 @@ fn partial_bodies_share_a_budget_and_do_not_starve_small_requests() {
             calls.spawn(pages.clone().oneshot(post("/v2/pipeline", body)));
         }
         let first = timeout(Duration::from_secs(30), calls.join_next()).await;
-        let Ok(Some(Ok(Ok(refused)))) = first else {
+        let Ok(Some(Ok(Ok(rejected)))) = first else {
             panic!("one of the five bodies should be rejected");
         };
-        assert_eq!(refused.status(), 503);
+        assert_eq!(rejected.status(), 503);
         let small = post("/v2/pipeline", pipeline(&["SELECT 1"]).into());
         let Ok(answer) = pages.oneshot(small).await;
         assert_eq!(answer.status(), 200);
@@ -117,7 +126,9 @@ fn transaction_expires_when_the_stream_limit_is_reached() {
     let batons = [(); 2].map(|()| {
         let mut session = database.session();
         assert_eq!(code(&mut session, "BEGIN"), None);
-        streams.put(session).expect("session with a transaction should get a baton")
+        streams
+            .put(session)
+            .expect("session with a transaction should get a baton")
     });
     let codes = batons.map(|baton| streams.take(&baton, 0).err().map(|failure| failure.code));
     assert_eq!(codes, [None, Some("STREAM_EXPIRED")]);
@@ -155,7 +166,9 @@ fn unknown_read_consistency_is_rejected() {
         (&["stale", "strong"], 400),
     ] {
         let request = Request::post("/v2/pipeline");
-        let request = (values.iter()).fold(request, |builder, value| builder.header(super::READS, *value));
+        let request = (values.iter()).fold(request, |builder, value| {
+            builder.header(super::READS, *value)
+        });
         let request = request.body(pipeline(&["SELECT 1"]).into()).unwrap();
         assert_eq!(database.answer(request).0, status, "{values:?}");
     }

@@ -20,7 +20,7 @@ use crate::files::pages::{PAGE_BYTES, Page, count, numbers};
 use crate::files::view::View;
 use crate::service::Service;
 use crate::statements::client::{Caller, STEPS};
-use crate::statements::sandbox::{self, is_refused_call};
+use crate::statements::sandbox::{self, is_rejected_call};
 
 /// The timeout for the replicas to write a new database.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -57,7 +57,7 @@ pub fn replace(
     }
 
     let open = database.open()?;
-    let _turn = service.wait_for_turn(&open)?;
+    let _turn = service.acquire_write_permit(&open)?;
     service.catch_up()?;
     let (base, cookie) = base_and_cookie(View::open(Arc::clone(&open))?)?;
     // The file may have the same cookie by chance, and open connections would then apply their old
@@ -73,10 +73,10 @@ pub fn replace(
             while service.catch_up().is_err() && begun.elapsed() < TIMEOUT {}
             let record = service.record(database);
             if record.is_ok_and(|current| current.stamp.checksum == checksum) {
-Ok(())
-} else {
-Err(failure)
-}
+                Ok(())
+            } else {
+                Err(failure)
+            }
         }
         result => result,
     }
@@ -116,11 +116,11 @@ fn open(path: &Path, caller: Caller) -> rusqlite::Result<Connection> {
     // innocuous ones there.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
     connection.authorizer(Some(|context: AuthContext<'_>| {
-        if is_refused_call(&context) {
-Authorization::Deny
-} else {
-Authorization::Allow
-}
+        if is_rejected_call(&context) {
+            Authorization::Deny
+        } else {
+            Authorization::Allow
+        }
     }))?;
     connection.progress_handler(STEPS, Some(move || caller.strong_count() == 0))?;
     Ok(connection)

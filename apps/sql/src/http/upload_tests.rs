@@ -59,7 +59,10 @@ impl Plain {
         assert_eq!(text("PRAGMA integrity_check").as_deref(), Ok("ok"));
         let fields = "SELECT json_array(user_version, application_id, encoding)
              FROM pragma_user_version, pragma_application_id, pragma_encoding";
-        (dump(&self.connection), text(fields).expect("header fields should be readable"))
+        (
+            dump(&self.connection),
+            text(fields).expect("header fields should be readable"),
+        )
     }
 }
 
@@ -116,7 +119,10 @@ fn open_connection_sees_the_uploaded_schema() {
     // Both files have the same schema cookie, but `t` has a different root page.
     database.upload(Plain::with("CREATE TABLE t (x); CREATE TABLE u (x)").bytes());
     let client = database.client();
-    let client = client.connection.lock().expect("lock should not be poisoned");
+    let client = client
+        .connection
+        .lock()
+        .expect("lock should not be poisoned");
     let mut prepared = client
         .prepare("SELECT count(*) FROM t")
         .expect("statement should be valid");
@@ -181,13 +187,13 @@ fn infinite_file_check_stops_when_the_client_disconnects() {
         "CREATE VIEW v AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i AS rowid, '' AS x FROM n;
          CREATE VIRTUAL TABLE f USING fts4(x, content=v)",
     );
-    let refused = replace(
+    let rejected = replace(
         &database.service,
         &database.default(),
         endless.file,
         Caller::new(),
     );
-    assert!(refused.is_err());
+    assert!(rejected.is_err());
 }
 
 /// Returns a valid file with a random header and random rows.
@@ -258,7 +264,8 @@ fn random_write(chance: &mut StdRng) -> String {
 /// Run more seeds with `SEEDS=1000 cargo test random_files`.
 #[test]
 fn random_files_are_uploaded_written_and_restored() {
-    let seeds = std::env::var("SEEDS").map_or(25, |count| count.parse().expect("SEEDS should be a number"));
+    let seeds =
+        std::env::var("SEEDS").map_or(25, |count| count.parse().expect("SEEDS should be a number"));
     // Reuse the database, so that each file replaces one of a different kind.
     let database = Database::new();
     for seed in 0..seeds {
@@ -297,8 +304,8 @@ fn backup_includes_the_lock_byte_page() {
 async fn upload_stops_before_the_disk_is_full() {
     let file = NamedTempFile::new().expect("temp file should be created");
     let check = |length| check_room(length, Some(100), file.path());
-    let refused = receive(vec![0; 101].into(), &file, check).await;
-    assert_eq!(refused.map_err(|failure| failure.code), Err("SQLITE_FULL"));
+    let rejected = receive(vec![0; 101].into(), &file, check).await;
+    assert_eq!(rejected.map_err(|failure| failure.code), Err("SQLITE_FULL"));
     assert_eq!(receive(vec![0; 100].into(), &file, check).await, Ok(()));
     assert!(check_room(u64::MAX / 2, None, file.path()).is_err());
 }

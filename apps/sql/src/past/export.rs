@@ -6,7 +6,7 @@ use std::path::{self, PathBuf};
 use little_raft_archive::WorkDir;
 use little_raft_archive::args::RecoveryTargetArgs;
 
-use super::PastDatabase;
+use super::ArchivedDatabase;
 
 /// The options of the `export` subcommand.
 #[derive(clap::Args)]
@@ -25,18 +25,22 @@ impl ExportOptions {
     /// Writes the file atomically.
     ///
     /// # Errors
-    /// If the file exists, or [`PastDatabase::fetch`] fails.
+    /// If the file exists, or [`ArchivedDatabase::fetch`] fails.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
         let (path, name, shown) = (path::absolute(&self.file)?, &self.name, self.file.display());
         let folder = path.parent().filter(|_| !path.exists());
-        let folder = folder.ok_or_else(|| format!("{shown} already exists; choose a new file name"))?;
+        let folder =
+            folder.ok_or_else(|| format!("{shown} already exists; choose a new file name"))?;
         let archive = self.moment.open(&self.url)?;
         apps_group::init_logging();
         let scratch = WorkDir::temporary(folder)?;
-        let past = PastDatabase::fetch(&archive, name, self.moment.moment(), scratch.path())?;
+        let past = ArchivedDatabase::fetch(&archive, name, self.moment.moment(), scratch.path())?;
         past.file.as_file().sync_all()?;
         past.file.persist_noclobber(&path)?;
-        println!("exported database `{name}` to {shown}, as of {}", past.moment);
+        println!(
+            "exported database `{name}` to {shown}, as of {}",
+            past.moment
+        );
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::time::SystemTime;
 
-use apps_group::{ReplayError, Replayed, Restorable};
+use apps_group::{ReplayError, ReplayedState, Restorable};
 use little_raft_archive::time::Utc;
 use little_raft_archive::{Archive, RecoveryTarget};
 use tempfile::NamedTempFile;
@@ -22,13 +22,13 @@ pub use self::export::ExportOptions;
 use crate::failure::Failure;
 use crate::files::directory::create_temp_file;
 use crate::files::pages::PagesError;
-use crate::files::turns::lock;
 use crate::files::view::View;
+use crate::files::write_queue::lock;
 use crate::state::catalog::Record;
 use crate::state::machine::Machine;
 
 /// A database at a point in time.
-pub struct PastDatabase {
+pub struct ArchivedDatabase {
     /// The content, as a plain SQLite file.
     pub file: NamedTempFile,
     /// The size and settings.
@@ -37,7 +37,7 @@ pub struct PastDatabase {
     pub moment: String,
 }
 
-impl PastDatabase {
+impl ArchivedDatabase {
     /// Replays all databases in a temporary directory under `dir`, and keeps a copy of one of them
     /// in `dir`.
     ///
@@ -54,7 +54,7 @@ impl PastDatabase {
             Some(record) => check(machine, name, &record),
             None => Ok(()),
         };
-        let replayed = Replayed::new(archive, moment, dir, check_one)?;
+        let replayed = ReplayedState::new(archive, moment, dir, check_one)?;
         let machine = replayed.past.machine();
         let record = find(machine, name).ok_or_else(|| missing(name, replayed.past.time))?;
         let file = create_temp_file(dir)?;
@@ -76,28 +76,28 @@ impl Restorable for Machine {
 
     fn check(&self) -> io::Result<()> {
         let all = lock(&self.shared.catalog).databases.clone();
-        let mut damage = Vec::new();
+        let mut corruption = Vec::new();
         for (name, record) in &all {
             match check(self, name, record) {
-                Err(error) if error.kind() == InvalidData => damage.push(error.to_string()),
+                Err(error) if error.kind() == InvalidData => corruption.push(error.to_string()),
                 checked => checked?,
             }
         }
-        if damage.is_empty() {
-Ok(())
-} else {
-Err(io::Error::new(InvalidData, damage.join(", and ")))
-}
+        if corruption.is_empty() {
+            Ok(())
+        } else {
+            Err(io::Error::new(InvalidData, corruption.join(", and ")))
+        }
     }
 }
 
 impl From<ReplayError> for Failure {
     fn from(error: ReplayError) -> Self {
         if error.is_target_unavailable() {
-Self::new("MOMENT_NOT_FOUND", error.to_string())
-} else {
-Self::new("ARCHIVE_FAILED", error.to_string())
-}
+            Self::new("MOMENT_NOT_FOUND", error.to_string())
+        } else {
+            Self::new("ARCHIVE_FAILED", error.to_string())
+        }
     }
 }
 
@@ -107,7 +107,7 @@ fn find(machine: &Machine, name: &str) -> Option<Record> {
 
 fn check(machine: &Machine, name: &str, record: &Record) -> io::Result<()> {
     match view(machine, name, record) {
-        Err(error) if error.is_damage() => {
+        Err(error) if error.is_corruption() => {
             let text = format!("database `{name}` is corrupt ({error})");
             Err(io::Error::new(InvalidData, text))
         }
@@ -120,10 +120,10 @@ fn view(machine: &Machine, name: &str, record: &Record) -> Result<View, PagesErr
     let database = machine.shared.databases.get_or_add(record.id, name);
     let view = View::open(database.open_verified()?)?;
     if view.stamp == record.stamp {
-Ok(view)
-} else {
-Err(PagesError::damaged("the file is ahead of the catalog"))
-}
+        Ok(view)
+    } else {
+        Err(PagesError::corrupt("the file is ahead of the catalog"))
+    }
 }
 
 fn copy(view: &View, file: &NamedTempFile) -> io::Result<()> {

@@ -10,12 +10,12 @@ use little_raft::raw::{Encoding, InMemory, RawStateMachine};
 use little_raft_archive::{Archive, Archiver, RecoveryTarget, Settings};
 use tempfile::TempDir;
 
-use super::PastDatabase;
+use super::ArchivedDatabase;
 use crate::failure::Failure;
 use crate::files::new_file::NewFile;
 use crate::files::pages::PagesError;
-use crate::files::turns::lock;
 use crate::files::view::View;
+use crate::files::write_queue::lock;
 use crate::state::catalog::{DEFAULT, NewSettings};
 use crate::state::command::{Action, Command};
 use crate::state::machine::Machine;
@@ -77,7 +77,8 @@ impl TestCluster {
         let (files, (sender, waiting)) = (Arc::new(Mutex::new(Replica::new())), mpsc::channel());
         let shared = Arc::clone(&files);
         let factory = move || PausingMachine(Arc::clone(&shared), sender.clone());
-        let started = options_in(&dir.path().join("data")).start("sql", |builder| builder.start(factory));
+        let started =
+            options_in(&dir.path().join("data")).start("sql", |builder| builder.start(factory));
         let archive = Archive::open(&format!("{}/archive", dir.path().display()));
         let mut cluster = Self {
             hold: None,
@@ -103,7 +104,11 @@ impl TestCluster {
     /// archived.
     fn finish_snapshot(&mut self) {
         self.hold = None;
-        self.hold = Some(self.waiting.recv_timeout(TIMEOUT).expect("next snapshot should start"));
+        self.hold = Some(
+            self.waiting
+                .recv_timeout(TIMEOUT)
+                .expect("next snapshot should start"),
+        );
     }
 
     fn apply(&self, action: Action) {
@@ -118,7 +123,8 @@ impl TestCluster {
     }
 
     fn row(&self, name: &str) -> Result<String, Failure> {
-        let past = PastDatabase::fetch(&self.archive, name, RecoveryTarget::Newest, self.dir.path())?;
+        let past =
+            ArchivedDatabase::fetch(&self.archive, name, RecoveryTarget::Newest, self.dir.path())?;
         let file = rusqlite::Connection::open(past.file.path())?;
         Ok(file.query_row("SELECT x FROM t", [], |row| row.get(0))?)
     }
@@ -153,7 +159,7 @@ fn omitted_database_is_replayed_from_the_previous_snapshot() {
     cluster.finish_snapshot();
     cluster.write("UPDATE t SET x = 'new'");
     let stored = lock(&cluster.files).database(DEFAULT).stored();
-    drop(stored.watch::<()>(Err(PagesError::damaged("injected corruption"))));
+    drop(stored.watch::<()>(Err(PagesError::corrupt("injected corruption"))));
     cluster.finish_snapshot();
     assert_eq!(cluster.row(DEFAULT).as_deref(), Ok("new"));
 }
@@ -168,11 +174,16 @@ fn corrupt_database_is_rejected_until_the_next_snapshot() {
     let view = database.open().and_then(View::open).unwrap();
     view.write_to(&mut copy).unwrap();
     let stored = database.stored();
-    drop(stored.watch::<()>(Err(PagesError::damaged("checksum mismatch"))));
+    drop(stored.watch::<()>(Err(PagesError::corrupt("checksum mismatch"))));
     cluster.finish_snapshot();
     let refusals = [
-        cluster.row(DEFAULT).expect_err("database should be corrupt").message,
-        cluster.restore_all(&[]).expect_err("database should be corrupt"),
+        cluster
+            .row(DEFAULT)
+            .expect_err("database should be corrupt")
+            .message,
+        cluster
+            .restore_all(&[])
+            .expect_err("database should be corrupt"),
     ];
     for text in refusals {
         assert!(text.contains("`default` is corrupt"), "{text}");

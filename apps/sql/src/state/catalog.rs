@@ -73,12 +73,17 @@ impl Catalog {
     /// Returns a database's record, unless it was deleted. The ID guards against a new database
     /// with the same name.
     pub fn get(&self, name: &str, id: u64) -> Option<Record> {
-        self.databases.get(name).copied().filter(|record| record.id == id)
+        self.databases
+            .get(name)
+            .copied()
+            .filter(|record| record.id == id)
     }
 
     /// Returns a hash of the databases and their tokens, which determine access.
     pub fn access_digest(&self) -> u64 {
-        let hash = |record: &Record| xxh3_64_with_seed(&record.settings.token.unwrap_or_default(), record.id);
+        let hash = |record: &Record| {
+            xxh3_64_with_seed(&record.settings.token.unwrap_or_default(), record.id)
+        };
         self.databases.values().map(hash).fold(0, u64::wrapping_add)
     }
 }

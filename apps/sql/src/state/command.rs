@@ -102,7 +102,10 @@ impl Command {
             Action::Stage(_, pages) | Action::Change(NewPages { pages, .. }) => &pages[..],
             _ => &[],
         };
-        let answers = self.receipts.iter().filter_map(|receipt| receipt.answer.as_ref());
+        let answers = self
+            .receipts
+            .iter()
+            .filter_map(|receipt| receipt.answer.as_ref());
         let payloads = pages.iter().map(|page| &page.content).chain(answers);
         payloads.map(|bytes| bytes.len()).sum()
     }

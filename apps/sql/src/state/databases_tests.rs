@@ -12,7 +12,7 @@ use crate::files::pages::PAGE_BYTES;
 use crate::files::view::View;
 use crate::state::catalog::{DEFAULT, NewSettings};
 use crate::state::command::{Action, Command};
-use crate::state::receipts::{Found, Receipt};
+use crate::state::receipts::{Receipt, ReceiptStatus};
 use crate::state::snapshot::{Inventory, inventory};
 use crate::state::tests::{Replica, small, staged};
 
@@ -66,10 +66,13 @@ impl Leader {
     /// Returns an unread snapshot at the current index.
     fn snapshot(&self, recipient: Inventory) -> (u64, impl Snapshot + use<>) {
         let ask = Box::new(move |_| recipient.clone());
-        assert!(self.0.machine.local.ask_inventory.set(ask).is_ok());
+        assert!(self.0.machine.local.request_inventory.set(ask).is_ok());
         (
             self.0.index,
-            self.0.machine.snapshot_for(ReplicaId(2)).expect("snapshot should succeed"),
+            self.0
+                .machine
+                .snapshot_for(ReplicaId(2))
+                .expect("snapshot should succeed"),
         )
     }
 }
@@ -83,7 +86,9 @@ fn send((index, mut snapshot): (u64, impl Snapshot), to: &mut Replica) -> io::Re
 
 fn install(index: u64, mut bytes: &[u8], to: &mut Replica) -> io::Result<()> {
     let (position, stager) = (Position::new(index, 1), to.machine.stager());
-    let head = stager.expect("state machine should have a stager").stage(position, &mut bytes)?;
+    let head = stager
+        .expect("state machine should have a stager")
+        .stage(position, &mut bytes)?;
     to.machine.restore(&mut head.as_slice())?;
     to.index = index;
     to.machine.commit(position, &LibraryState::default())
@@ -101,7 +106,8 @@ fn copy_of(replica: &Replica, name: &str, for_replica: &Replica) -> NewFile {
     view.expect("view should open")
         .write_to(&mut bytes)
         .expect("database should be intact");
-    NewFile::receive(for_replica.dir.path(), &mut bytes.as_slice()).expect("database should be intact")
+    NewFile::receive(for_replica.dir.path(), &mut bytes.as_slice())
+        .expect("database should be intact")
 }
 
 fn files(replica: &Replica) -> usize {
@@ -178,14 +184,19 @@ fn corrupt_database_is_isolated_and_repaired_under_writes() {
     let (database, old) = (follower.database("a"), copy_of(&leader.0, "a", &follower));
     leader.write("a", &insert(3));
     let follower = leader.feed(follower);
-    assert!(database.install(old).is_err(), "an outdated copy should be rejected");
+    assert!(
+        database.install(old).is_err(),
+        "an outdated copy should be rejected"
+    );
 
     database.begin_repair();
     leader.write("a", &insert(3));
     let copy = copy_of(&leader.0, "a", &follower);
     leader.write("a", "DELETE FROM t WHERE rowid > 1");
     let follower = leader.feed(follower);
-    database.install(copy).expect("buffered changes should complete the copy");
+    database
+        .install(copy)
+        .expect("buffered changes should complete the copy");
     assert_eq!(follower.dump_of("a"), leader.0.dump_of("a"));
     assert!(!path.exists());
 }
@@ -194,14 +205,14 @@ fn corrupt_database_is_isolated_and_repaired_under_writes() {
 fn corruption_is_detected_before_a_client_read() {
     let remove = |path: &Path| fs::remove_file(path).expect("file should exist");
     let empty = |path: &Path| fs::write(path, "").expect("file should be writable");
-    for damage in [corrupt_row, remove, empty] {
+    for corruption in [corrupt_row, remove, empty] {
         let mut leader = Leader::with(&["a", "b"]);
         // A deletion forces a sync.
         leader.apply(Action::Delete("b".to_owned()));
         let path = leader.0.path("a");
-        let replica = leader.0.restart(|_| damage(&path));
+        let replica = leader.0.restart(|_| corruption(&path));
         let opened = replica.database("a").open_verified();
-        assert!(opened.is_err_and(|error| error.is_damage()));
+        assert!(opened.is_err_and(|error| error.is_corruption()));
     }
 }
 
@@ -216,7 +227,7 @@ fn leader_does_not_propose_a_corrupt_page() {
         .expect("checkpoint should succeed");
     corrupt_row(&leader.path("a"));
     let change = leader.take("a", "INSERT INTO t VALUES (2)", &file.frames);
-    assert!(change.is_err_and(|error| error.is_damage()));
+    assert!(change.is_err_and(|error| error.is_corruption()));
     assert_eq!(database.index(), None);
 }
 
@@ -270,7 +281,9 @@ fn log_applies_after_a_snapshot_with_newer_or_deleted_files() {
 fn corrupt_snapshot_changes_nothing() {
     let (leader, mut follower, mut bytes) = (Leader::with(&["a"]), Replica::new(), Vec::new());
     let (index, mut snapshot) = leader.snapshot(Inventory::new());
-    snapshot.write_to(&mut bytes).expect("snapshot should be written");
+    snapshot
+        .write_to(&mut bytes)
+        .expect("snapshot should be written");
     let at = bytes.len() - 2;
     bytes[at] ^= 1;
     assert!(install(index, &bytes, &mut follower).is_err());
@@ -288,13 +301,13 @@ fn receipt_is_recorded_only_if_its_change_applies() {
         let (action, receipts) = (action.clone(), vec![Receipt { call, answer }]);
         replica.apply_command(Command { action, receipts });
     }
-    assert_eq!(calls[0].found(), Found::Answer("done".into()));
-    assert_eq!(calls[1].found(), Found::Nothing);
+    assert_eq!(calls[0].found(), ReceiptStatus::Answer("done".into()));
+    assert_eq!(calls[1].found(), ReceiptStatus::Nothing);
     // A snapshot does not list the receipts that it covers.
     send(
         Leader::with(&["a"]).snapshot(Inventory::new()),
         &mut replica,
     )
     .expect("transfer should succeed");
-    assert_eq!(calls[2].found(), Found::NoAnswer);
+    assert_eq!(calls[2].found(), ReceiptStatus::NoAnswer);
 }

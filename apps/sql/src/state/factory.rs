@@ -7,13 +7,13 @@ use std::sync::Arc;
 use little_raft::error::StorageError;
 use tokio::sync::watch;
 
-use crate::state::machine::{Local, Machine, Shared};
+use crate::state::machine::{LocalState, Machine, Shared};
 
 /// Opens state machines, and connects each one to the service.
 #[derive(Default)]
 pub struct Factory {
     /// The state that all state machines share.
-    pub local: Arc<Local>,
+    pub local: Arc<LocalState>,
     /// The state of the most recently opened state machine.
     pub current: watch::Sender<Option<Arc<Shared>>>,
 }
@@ -22,18 +22,20 @@ impl Factory {
     /// Closes the files of the previous state machine, and opens the state in `directory`.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] if the catalog is corrupt or lost, and other variants for I/O
+    /// [`StorageError::Corrupt`] if the catalog is corrupt or lost, and other variants for I/O
     /// errors.
     pub fn open(&self, directory: &Path) -> Result<Machine, StorageError> {
         let previous = self.current.borrow().clone();
         if let Some(previous) = previous {
             previous.databases.close();
         }
-        let mut machine = Machine::open(directory).map_err(|error| if error.is_damage() {
-StorageError::Damaged(error.to_string().into())
-} else {
-io::Error::from(error).into()
-})?;
+        let mut machine = Machine::open(directory).map_err(|error| {
+            if error.is_corruption() {
+                StorageError::Corrupt(error.to_string().into())
+            } else {
+                io::Error::from(error).into()
+            }
+        })?;
         machine.local = Arc::clone(&self.local);
         machine.shared.databases.start_maintenance()?;
         self.current.send_replace(Some(Arc::clone(&machine.shared)));

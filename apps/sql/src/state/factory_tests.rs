@@ -11,12 +11,12 @@ use crate::state::catalog::DEFAULT;
 use crate::state::factory::Factory;
 
 #[test]
-fn only_corruption_is_reported_as_damage() {
+fn io_errors_are_not_reported_as_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let open = || Factory::default().open(dir.path());
     let catalog = dir.path().join("catalog");
     fs::write(&catalog, "not what was written").unwrap();
-    assert!(matches!(open(), Err(StorageError::Damaged(_))));
+    assert!(matches!(open(), Err(StorageError::Corrupt(_))));
     fs::remove_file(&catalog).unwrap();
     fs::create_dir(&catalog).unwrap();
     assert!(matches!(open(), Err(StorageError::Fatal(_))));

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::files::databases::Databases;
 use crate::files::directory::{CATALOG, flush_file_system, write_atomically};
 use crate::files::pages::PagesError;
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 use crate::state::catalog::Catalog;
 use crate::state::staged::Progress;
 
@@ -28,7 +28,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The contents of the catalog file: the log position at which a restart resumes, and the state at
 /// that position.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Flushed {
+pub struct Checkpoint {
     /// The index and the term.
     pub position: (u64, u64),
     /// The library's own state.
@@ -39,7 +39,7 @@ pub struct Flushed {
     pub staged: Progress,
 }
 
-impl Flushed {
+impl Checkpoint {
     /// Reads the catalog file, or returns `None` if it does not exist.
     ///
     /// # Errors
@@ -49,10 +49,10 @@ impl Flushed {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => read?,
         };
-        let is_whole = |(rest, sum): &(&[u8], &[u8; 8])| xxh3_64(rest).to_le_bytes() == **sum;
-        let whole = bytes.split_last_chunk().filter(is_whole);
+        let is_intact = |(rest, sum): &(&[u8], &[u8; 8])| xxh3_64(rest).to_le_bytes() == **sum;
+        let intact = bytes.split_last_chunk().filter(is_intact);
         let (rest, _) =
-            whole.ok_or_else(|| PagesError::damaged("the file `catalog` is corrupt"))?;
+            intact.ok_or_else(|| PagesError::corrupt("the file `catalog` is corrupt"))?;
         Ok(Some(postcard::from_bytes(rest).map_err(io::Error::other)?))
     }
 
@@ -74,7 +74,7 @@ impl Flushed {
 }
 
 /// A state to sync, and the files that are obsolete afterwards.
-type Job = (Flushed, Vec<PathBuf>);
+type Job = (Checkpoint, Vec<PathBuf>);
 
 /// A handle to the sync thread. Dropping it waits for pending work.
 pub struct Flusher {
@@ -95,7 +95,7 @@ impl Flusher {
     ///
     /// # Errors
     /// If the directory cannot be opened, or the thread cannot be started.
-    pub fn start(databases: Arc<Databases>, flushed: &Flushed) -> io::Result<Self> {
+    pub fn start(databases: Arc<Databases>, flushed: &Checkpoint) -> io::Result<Self> {
         let shared = Shared {
             next: None,
             is_closed: false,
@@ -110,7 +110,7 @@ impl Flusher {
     }
 
     /// Schedules a sync of `state`, replacing any earlier one that has not started.
-    pub fn flush(&self, state: Flushed, obsolete: Vec<PathBuf>) {
+    pub fn flush(&self, state: Checkpoint, obsolete: Vec<PathBuf>) {
         lock(&self.shared.0).next = Some((state, obsolete));
         self.shared.1.notify_all();
     }
@@ -141,7 +141,9 @@ impl Drop for Flusher {
 
 fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &Databases) {
     while lock(shared).failure.is_none() {
-        let waited = changed.wait_while(lock(shared), |state| state.next.is_none() && !state.is_closed);
+        let waited = changed.wait_while(lock(shared), |state| {
+            state.next.is_none() && !state.is_closed
+        });
         let Some(job) = waited.unwrap_or_else(PoisonError::into_inner).next.take() else {
             return;
         };
@@ -171,7 +173,12 @@ fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::R
     }
     // From now on, no restart can need a deleted database. Higher IDs belong to later entries, so
     // they are kept.
-    let kept: HashSet<u64> = state.catalog.databases.values().map(|record| record.id).collect();
+    let kept: HashSet<u64> = state
+        .catalog
+        .databases
+        .values()
+        .map(|record| record.id)
+        .collect();
     databases.remove(|id| id <= state.position.0 && !kept.contains(&id));
     for path in obsolete {
         match fs::remove_file(path) {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use little_raft::Context;
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::{
-    Durable, DurableStateMachine, Encoding, LibraryState, Position, Question, RawStateMachine,
+    Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, Position, RawStateMachine,
     Stager,
 };
 
@@ -19,13 +19,13 @@ use crate::files::databases::Databases;
 use crate::files::directory;
 use crate::files::gate::Gate;
 use crate::files::pages::{self, Page, PagesError, Stamp, numbers};
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 use crate::state::catalog::{Catalog, NewSettings, Record, is_name};
 use crate::state::command::{Action, Command, NewPages, Outcome};
-use crate::state::flusher::{Flushed, Flusher};
+use crate::state::flusher::{Checkpoint, Flusher};
 use crate::state::receipts::Receipts;
-use crate::state::snapshot::{Head, Inventory, Receiver, Snapshot};
-use crate::state::staged::{Progress, Staged};
+use crate::state::snapshot::{Inventory, Receiver, Snapshot, SnapshotHeader};
+use crate::state::staged::{Progress, StagedPages};
 
 /// The number of entries, or of payload bytes, after which the state is synced.
 const FLUSH_EVERY: (u64, usize) = (5_000, 64 << 20);
@@ -44,13 +44,13 @@ pub struct Shared {
 /// The unreplicated state that a state machine shares with its service. It outlives the state
 /// machine, which is reopened after a repair.
 #[derive(Default)]
-pub struct Local {
+pub struct LocalState {
     /// Answers the other replicas' queries about disk space.
     pub disk: DiskSpace,
     /// The requests that this replica has forwarded to a leader.
     pub receipts: Receipts,
     /// Queries another replica's inventory. Until this is set, snapshots contain all databases.
-    pub ask_inventory: OnceLock<Box<dyn Fn(ReplicaId) -> Inventory + Send + Sync>>,
+    pub request_inventory: OnceLock<Box<dyn Fn(ReplicaId) -> Inventory + Send + Sync>>,
 }
 
 /// The state machine.
@@ -58,8 +58,8 @@ pub struct Machine {
     /// The parts that request handlers read.
     pub shared: Arc<Shared>,
     /// The parts that outlive this state machine.
-    pub local: Arc<Local>,
-    staged: Staged,
+    pub local: Arc<LocalState>,
+    staged: StagedPages,
     flusher: Flusher,
     /// Declared after `flusher`, whose last flush may still remove files.
     _gate: CloseOnDrop,
@@ -86,13 +86,13 @@ impl Machine {
         pages::check_build()?;
         directory::prepare(directory)?;
         let databases = Arc::new(Databases::find(directory)?);
-        let flushed = match Flushed::read(directory)? {
+        let flushed = match Checkpoint::read(directory)? {
             Some(flushed) => flushed,
             None if databases.all().is_empty() => {
-                Flushed::default().write(directory)?;
-                Flushed::default()
+                Checkpoint::default().write(directory)?;
+                Checkpoint::default()
             }
-            None => return Err(PagesError::damaged("the file `catalog` is missing")),
+            None => return Err(PagesError::corrupt("the file `catalog` is missing")),
         };
         for record in flushed.catalog.databases.values() {
             // Assume that the file is up to date until it is opened.
@@ -104,7 +104,7 @@ impl Machine {
         expect_all(&databases, &flushed.catalog);
         Ok(Self {
             local: Arc::default(),
-            staged: Staged::open(directory, flushed.staged)?,
+            staged: StagedPages::open(directory, flushed.staged)?,
             flusher: Flusher::start(Arc::clone(&databases), &flushed)?,
             _gate: CloseOnDrop(databases.gate()),
             unflushed: (flushed.position.0, 0),
@@ -166,7 +166,7 @@ impl Machine {
         &self,
         index: u64,
         change: &NewPages,
-        staged: Option<&Staged>,
+        staged: Option<&StagedPages>,
     ) -> Result<Outcome, PagesError> {
         let Some(mut record) = lock(&self.shared.catalog).get(&change.name, change.id) else {
             return Ok(Outcome::Missing(change.name.clone()));
@@ -175,7 +175,7 @@ impl Machine {
             return Ok(Outcome::Conflict);
         }
         let own = || change.pages.iter().cloned().map(Ok);
-        let pages = || staged.into_iter().flat_map(Staged::pages).chain(own());
+        let pages = || staged.into_iter().flat_map(StagedPages::pages).chain(own());
         record.count = match count_after(record.count, pages())? {
             Ok(count) => count,
             Err(reason) => return Ok(Outcome::Invalid(reason)),
@@ -247,7 +247,8 @@ impl Machine {
 
     fn snapshot_with(&self, inventory: Box<dyn Fn() -> Inventory + Send>) -> Snapshot {
         let catalog = lock(&self.shared.catalog).clone();
-        let find = |(name, record): (&String, &Record)| self.shared.databases.get_or_add(record.id, name);
+        let find =
+            |(name, record): (&String, &Record)| self.shared.databases.get_or_add(record.id, name);
         let staged = self.staged.progress;
         Snapshot {
             databases: catalog
@@ -255,7 +256,7 @@ impl Machine {
                 .iter()
                 .map(|entry| find(entry).reserve())
                 .collect(),
-            head: Head { catalog, staged },
+            head: SnapshotHeader { catalog, staged },
             staged: self.staged.clone(),
             inventory,
         }
@@ -282,8 +283,8 @@ fn count_after(
     if new.last().is_some_and(|number| *number > count) {
         return Ok(Err("page number exceeds the page count"));
     }
-    let is_whole = numbers(before.saturating_add(1)..=count).all(|number| new.contains(&number));
-    Ok(is_whole.then_some(count).ok_or("a new page is missing"))
+    let is_complete = numbers(before.saturating_add(1)..=count).all(|number| new.contains(&number));
+    Ok(is_complete.then_some(count).ok_or("a new page is missing"))
 }
 
 fn expect_all(databases: &Databases, catalog: &Catalog) {
@@ -325,18 +326,18 @@ impl RawStateMachine for Machine {
         Some(parts.fold(0, u64::wrapping_add))
     }
 
-    fn answer(&self, question: &Question) -> Bytes {
-        self.local.disk.answer(question)
+    fn answer(&self, query: &LeaderQuery) -> Bytes {
+        self.local.disk.answer(query)
     }
 
     /// The files were already installed by the stager. If one has been lost since, its database is
     /// detected as corrupt and fetched again.
     fn restore(&mut self, head: &mut dyn Read) -> io::Result<()> {
-        let head = Head::read(head)?;
-        self.staged = Staged::open(self.shared.databases.directory(), head.staged)?;
+        let head = SnapshotHeader::read(head)?;
+        self.staged = StagedPages::open(self.shared.databases.directory(), head.staged)?;
         expect_all(&self.shared.databases, &head.catalog);
         *lock(&self.shared.catalog) = head.catalog;
-        self.local.receipts.note_gap();
+        self.local.receipts.record_gap();
         self.is_flush_due = true;
         Ok(())
     }
@@ -347,7 +348,7 @@ impl DurableStateMachine for Machine {
         let (since, bytes) = self.unflushed;
         let is_much = upto.index >= since + FLUSH_EVERY.0 || bytes >= FLUSH_EVERY.1;
         if is_much || self.is_flush_due {
-            let state = Flushed {
+            let state = Checkpoint {
                 position: (upto.index, upto.term),
                 library: library.0.to_vec(),
                 catalog: lock(&self.shared.catalog).clone(),
@@ -369,7 +370,7 @@ impl DurableStateMachine for Machine {
 
     fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Snapshot> {
         let local = Arc::clone(&self.local);
-        let ask = move || local.ask_inventory.get().map(|ask| ask(recipient));
+        let ask = move || local.request_inventory.get().map(|ask| ask(recipient));
         Ok(self.snapshot_with(Box::new(move || ask().unwrap_or_default())))
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 
 /// Proof that a request has committed changes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct Receipt {
 
 /// The outcome of a request according to the entries applied so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum ReceiptStatus {
     /// The request has committed nothing so far.
     Nothing,
     /// The request was committed with this response.
@@ -35,10 +35,10 @@ pub enum Found {
 
 /// The forwarded requests for which this replica is waiting.
 #[derive(Default)]
-pub struct Receipts(Mutex<HashMap<u128, Found>>);
+pub struct Receipts(Mutex<HashMap<u128, ReceiptStatus>>);
 
 /// A registered request, which is unregistered on drop.
-pub struct Awaited<'a> {
+pub struct ReceiptGuard<'a> {
     receipts: &'a Receipts,
     /// The request ID.
     pub call: u128,
@@ -46,10 +46,10 @@ pub struct Awaited<'a> {
 
 impl Receipts {
     /// Registers a new request.
-    pub fn expect(&self) -> Awaited<'_> {
+    pub fn expect(&self) -> ReceiptGuard<'_> {
         let (receipts, call) = (self, rand::random());
-        lock(&self.0).insert(call, Found::Nothing);
-        Awaited { receipts, call }
+        lock(&self.0).insert(call, ReceiptStatus::Nothing);
+        ReceiptGuard { receipts, call }
     }
 
     /// Records the receipts of a command that took effect.
@@ -57,27 +57,31 @@ impl Receipts {
         let mut awaited = lock(&self.0);
         for receipt in receipts {
             if let Some(found) = awaited.get_mut(&receipt.call) {
-                *found = receipt.answer.map_or(Found::NoAnswer, Found::Answer);
+                *found = receipt
+                    .answer
+                    .map_or(ReceiptStatus::NoAnswer, ReceiptStatus::Answer);
             }
         }
     }
 
     /// Records that a snapshot has replaced entries, which may have contained any receipt.
-    pub fn note_gap(&self) {
+    pub fn record_gap(&self) {
         let mut awaited = lock(&self.0);
-        let open = awaited.values_mut().filter(|found| **found == Found::Nothing);
-        open.for_each(|found| *found = Found::NoAnswer);
+        let open = awaited
+            .values_mut()
+            .filter(|found| **found == ReceiptStatus::Nothing);
+        open.for_each(|found| *found = ReceiptStatus::NoAnswer);
     }
 }
 
-impl Awaited<'_> {
+impl ReceiptGuard<'_> {
     /// Returns the request's outcome according to the entries applied so far.
-    pub fn found(&self) -> Found {
+    pub fn found(&self) -> ReceiptStatus {
         lock(&self.receipts.0)[&self.call].clone()
     }
 }
 
-impl Drop for Awaited<'_> {
+impl Drop for ReceiptGuard<'_> {
     fn drop(&mut self) {
         lock(&self.receipts.0).remove(&self.call);
     }

@@ -20,7 +20,7 @@ use crate::files::directory::flush_file_system;
 use crate::files::new_file::NewFile;
 use crate::files::pages::PagesError;
 use crate::state::catalog::{Catalog, Record, is_name};
-use crate::state::staged::{Progress, Staged};
+use crate::state::staged::{Progress, StagedPages};
 
 /// Maps the ID of each intact database of a replica to the index up to which it has all changes.
 pub type Inventory = HashMap<u64, u64>;
@@ -30,18 +30,18 @@ const LEFT_OUT: u8 = 0;
 const FOLLOWS: u8 = 1;
 /// The recipient fetches this database from another replica, so that one corrupt database does not
 /// block all snapshots.
-const DAMAGED: u8 = 2;
+const CORRUPT: u8 = 2;
 
 /// The header of a snapshot. Once the files have been installed, it represents the whole snapshot.
 #[derive(Serialize, Deserialize)]
-pub struct Head {
+pub struct SnapshotHeader {
     /// The databases.
     pub catalog: Catalog,
     /// The staged pages, which follow the header.
     pub staged: Progress,
 }
 
-impl Head {
+impl SnapshotHeader {
     /// Reads a length-prefixed header.
     ///
     /// # Errors
@@ -53,10 +53,10 @@ impl Head {
         from.take(length).read_to_end(&mut bytes)?;
         let head: Self = postcard::from_bytes(&bytes).map_err(io::Error::other)?;
         if head.catalog.databases.keys().all(|name| is_name(name)) {
-Ok(head)
-} else {
-Err(io::Error::other("invalid database name in snapshot"))
-}
+            Ok(head)
+        } else {
+            Err(io::Error::other("invalid database name in snapshot"))
+        }
     }
 
     fn to_bytes(&self) -> Vec<u8> {
@@ -68,9 +68,9 @@ Err(io::Error::other("invalid database name in snapshot"))
 /// A snapshot that is about to be sent.
 pub struct Snapshot {
     /// The header.
-    pub head: Head,
+    pub head: SnapshotHeader,
     /// The staged pages.
-    pub staged: Staged,
+    pub staged: StagedPages,
     /// The databases in catalog order. They keep their files even if they are deleted in the
     /// meantime.
     pub databases: Vec<Reservation>,
@@ -88,12 +88,12 @@ impl little_raft::raw::Snapshot for Snapshot {
             return Err(io::Error::other("the snapshot has already been written"));
         }
         for (record, database) in records.zip(self.databases.drain(..)) {
-            if is_enough(inventory.get(&record.id).copied(), record) {
+            if is_sufficient(inventory.get(&record.id).copied(), record) {
                 out.write_all(&[LEFT_OUT])?;
                 continue;
             }
             match database.into_view() {
-                Err(PagesError::Damaged(_)) => out.write_all(&[DAMAGED])?,
+                Err(PagesError::Corrupt(_)) => out.write_all(&[CORRUPT])?,
                 view => {
                     out.write_all(&[FOLLOWS])?;
                     view.map_err(io::Error::other)?.write_to(out)?;
@@ -105,7 +105,7 @@ impl little_raft::raw::Snapshot for Snapshot {
 }
 
 /// An empty database needs no file.
-fn is_enough(index: Option<u64>, record: &Record) -> bool {
+fn is_sufficient(index: Option<u64>, record: &Record) -> bool {
     index.unwrap_or(0) >= record.stamp.index
 }
 
@@ -122,8 +122,8 @@ impl Stager for Receiver {
     fn stage(&self, _: Position, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
         let directory = self.0.directory();
         let folder = File::open(directory)?;
-        let head = Head::read(snapshot)?;
-        Staged::receive(directory, head.staged, snapshot)?;
+        let head = SnapshotHeader::read(snapshot)?;
+        StagedPages::receive(directory, head.staged, snapshot)?;
         for (name, record) in &head.catalog.databases {
             self.receive(&self.0.get_or_add(record.id, name), record, snapshot)?;
         }
@@ -143,14 +143,17 @@ impl Receiver {
                 let new = NewFile::receive(self.0.directory(), from)?;
                 database.install(new).map_err(io::Error::other)?;
             }
-            DAMAGED => return Ok(()),
+            CORRUPT => return Ok(()),
             _ => return Err(io::Error::other("snapshot is corrupt")),
         }
         // This replica may have lost files since it reported its inventory.
-        if is_enough(database.index(), record) {
-Ok(())
-} else {
-Err(io::Error::other(format!("database {} is missing from the snapshot", database.name)))
-}
+        if is_sufficient(database.index(), record) {
+            Ok(())
+        } else {
+            Err(io::Error::other(format!(
+                "database {} is missing from the snapshot",
+                database.name
+            )))
+        }
     }
 }

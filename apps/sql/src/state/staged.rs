@@ -26,14 +26,14 @@ pub struct Progress {
 
 /// The staged pages of one change.
 #[derive(Clone)]
-pub struct Staged {
+pub struct StagedPages {
     /// The change to which the pages belong, and their number.
     pub progress: Progress,
     directory: PathBuf,
     file: Option<Arc<File>>,
 }
 
-impl Staged {
+impl StagedPages {
     /// Resumes at `progress` after a restart. Pages that were staged later are replayed from the
     /// log.
     ///
@@ -148,8 +148,8 @@ fn page(record: &[u8]) -> Result<Page, PagesError> {
     let number = u32::from_le_bytes(number.try_into().expect("slice should have four bytes"));
     let page = Page::new(number, content.to_vec());
     if page.hash().to_le_bytes() == hash {
-Ok(page)
-} else {
-Err(PagesError::damaged("staged pages are corrupt"))
-}
+        Ok(page)
+    } else {
+        Err(PagesError::corrupt("staged pages are corrupt"))
+    }
 }

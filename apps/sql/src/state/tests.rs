@@ -18,7 +18,7 @@ use crate::files::database::Database;
 use crate::files::frames::Frames;
 use crate::files::open::{Change, OpenFile};
 use crate::files::pages::{PAGE_BYTES, Page, PagesError, checksum_with};
-use crate::files::turns::{Turn, lock};
+use crate::files::write_queue::{WritePermit, lock};
 use crate::state::catalog::DEFAULT;
 use crate::state::command::{Action, Command, NewPages, Outcome};
 use crate::state::machine::Machine;
@@ -64,7 +64,8 @@ impl Replica {
 
     /// Applies an action as the next entry and returns its error.
     fn apply_error(&mut self, action: &Action) -> io::Error {
-        self.try_apply(action.clone().into()).expect_err("apply should fail")
+        self.try_apply(action.clone().into())
+            .expect_err("apply should fail")
     }
 
     fn try_apply(&mut self, command: Command) -> io::Result<Outcome> {
@@ -76,11 +77,17 @@ impl Replica {
 
     pub fn database(&self, name: &str) -> Arc<Database> {
         let id = lock(&self.machine.shared.catalog).databases[name].id;
-        self.machine.shared.databases.get(id).expect("database should exist")
+        self.machine
+            .shared
+            .databases
+            .get(id)
+            .expect("database should exist")
     }
 
     pub fn file(&self, name: &str) -> Arc<OpenFile> {
-        self.database(name).open_verified().expect("database should be intact")
+        self.database(name)
+            .open_verified()
+            .expect("database should be intact")
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -89,11 +96,14 @@ impl Replica {
 
     pub fn client_of(&self, name: &str) -> Connection {
         let client = Client::open(&self.file(name).stored.path, 0).expect("connection should open");
-        let connection = Arc::into_inner(client.connection).expect("connection should have no other owner");
-        connection.into_inner().expect("lock should not be poisoned")
+        let connection =
+            Arc::into_inner(client.connection).expect("connection should have no other owner");
+        connection
+            .into_inner()
+            .expect("lock should not be poisoned")
     }
 
-    fn turn(&self) -> Turn {
+    fn turn(&self) -> WritePermit {
         let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
         let turn = runtime.block_on(Arc::clone(&self.file(DEFAULT).turns).wait());
         turn.expect("turn should be available")
@@ -106,7 +116,9 @@ impl Replica {
     /// Runs statements in a local transaction and returns the action that replicates its changes.
     pub fn write_to(&self, name: &str, statements: &str) -> Action {
         let change = self.take(name, statements, &self.file(name).frames);
-        let change = change.expect(statements).expect("statements should change a page");
+        let change = change
+            .expect(statements)
+            .expect("statements should change a page");
         let (name, id) = (name.to_owned(), self.database(name).id);
         Action::Change(NewPages {
             name,
@@ -117,7 +129,9 @@ impl Replica {
 
     pub fn write(&self, statements: &str) -> Change {
         let change = self.take(DEFAULT, statements, &self.file(DEFAULT).frames);
-        change.expect(statements).expect("statements should change a page")
+        change
+            .expect(statements)
+            .expect("statements should change a page")
     }
 
     pub fn take(
@@ -246,12 +260,12 @@ fn no_change_is_missed_after_a_wal_restart() {
     let checkpoint = "PRAGMA wal_checkpoint";
     let busy = replica.client().query_row(checkpoint, [], |row| row.get(0));
     assert_eq!(busy, Ok(0));
-    let refused = replica.take(
+    let rejected = replica.take(
         DEFAULT,
         "INSERT INTO b VALUES (1)",
         &replica.file(DEFAULT).frames,
     );
-    assert!(refused.is_err(), "{refused:?}");
+    assert!(rejected.is_err(), "{rejected:?}");
     assert!(replica.apply(&small(replica.write("INSERT INTO a VALUES (1)"))));
     assert!(replica.dump()[0].contains("Integer(1)"));
 }
@@ -326,9 +340,14 @@ fn apply_rolls_back_a_client_transaction() {
             .expect("write transaction should begin");
         interrupt = client.get_interrupt_handle();
     }
-    turn.begins(&client, interrupt);
+    turn.begin_writing(&client, interrupt);
     assert!(replica.apply(&change));
-    assert!(client.lock().expect("lock should not be poisoned").is_autocommit());
+    assert!(
+        client
+            .lock()
+            .expect("lock should not be poisoned")
+            .is_autocommit()
+    );
 }
 
 #[test]
@@ -339,12 +358,17 @@ fn preempted_writer_proposes_nothing() {
     let turn = replica.turn();
     std::thread::scope(|scope| {
         let writes = client.lock().expect("lock should not be poisoned");
-        writes.execute_batch("BEGIN IMMEDIATE").expect("write transaction should begin");
-        turn.begins(&client, writes.get_interrupt_handle());
+        writes
+            .execute_batch("BEGIN IMMEDIATE")
+            .expect("write transaction should begin");
+        turn.begin_writing(&client, writes.get_interrupt_handle());
         let applied = scope.spawn(|| replica.apply(&change));
         let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
         let ended = writes.query_row(endless, [], |row| row.get::<_, i64>(0));
-        assert!(ended.is_err(), "the state machine should interrupt the statement");
+        assert!(
+            ended.is_err(),
+            "the state machine should interrupt the statement"
+        );
         // Waiting for the change here would deadlock, because the state machine is waiting for this
         // connection.
         assert!(!turn.end_writing());
@@ -361,9 +385,9 @@ fn corrupt_or_missing_catalog_is_reported_as_corruption() {
     let mut bytes = fs::read(&catalog).expect("file should exist");
     bytes[0] ^= 1;
     fs::write(&catalog, bytes).expect("file should be writable");
-    assert!(Machine::open(directory).is_err_and(|error| error.is_damage()));
+    assert!(Machine::open(directory).is_err_and(|error| error.is_corruption()));
     fs::remove_file(catalog).expect("file should exist");
-    assert!(Machine::open(directory).is_err_and(|error| error.is_damage()));
+    assert!(Machine::open(directory).is_err_and(|error| error.is_corruption()));
 }
 
 /// Returns commands that each differ from a valid change in one way.
@@ -393,7 +417,8 @@ fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
         // Fix the checksum where possible, so that it is not the reason for the rejection.
         if page.content.len() == PAGE_BYTES {
             let pages = change.pages.iter().cloned().map(Ok);
-            change.checksum = checksum_with(&replica.client(), pages).expect("pages should be readable");
+            change.checksum =
+                checksum_with(&replica.client(), pages).expect("pages should be readable");
         }
         commands.push(small(change));
     }
@@ -416,7 +441,7 @@ fn invalid_command_is_rejected_before_and_after_restart() {
     assert!(replica.apply(&create));
     let right = replica.write("CREATE TABLE b (x); INSERT INTO a VALUES (1)");
     let invalid = invalid_commands(&replica, &right);
-    let hear_the_rest = |replica: &mut Replica| {
+    let apply_remaining = |replica: &mut Replica| {
         let catalog = lock(&replica.machine.shared.catalog).clone();
         for (number, command) in invalid.iter().enumerate() {
             assert!(!replica.apply(command), "command {number}");
@@ -425,10 +450,10 @@ fn invalid_command_is_rejected_before_and_after_restart() {
         assert!(replica.apply(&small(right.clone())));
         assert_eq!(replica.dump(), ["a: [[Integer(1)]]", "b: []"]);
     };
-    hear_the_rest(&mut replica);
+    apply_remaining(&mut replica);
     let mut replica = replica.restart(|_| {});
     assert!(replica.apply(&create));
-    hear_the_rest(&mut replica);
+    apply_remaining(&mut replica);
 }
 
 #[test]
@@ -500,7 +525,7 @@ fn staged_change_can_be_retried_after_an_io_error() {
 #[test]
 fn failed_read_is_not_corruption() {
     let error = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_IOERR_READ);
-    assert!(!PagesError::from(rusqlite::Error::SqliteFailure(error, None)).is_damage());
+    assert!(!PagesError::from(rusqlite::Error::SqliteFailure(error, None)).is_corruption());
 }
 
 #[test]
@@ -524,7 +549,8 @@ fn fork_can_be_retried_after_an_io_error() {
 fn files_are_private() {
     let files = |directory: &Path| {
         let folders = [directory.to_owned(), directory.join("databases")];
-        let files = folders.map(|folder| fs::read_dir(folder).expect("directory should be readable"));
+        let files =
+            folders.map(|folder| fs::read_dir(folder).expect("directory should be readable"));
         Vec::from_iter(
             files
                 .into_iter()
@@ -540,7 +566,11 @@ fn files_are_private() {
     let files = files(replica.dir.path());
     assert_eq!(files.len(), 6, "{files:?}");
     for file in files {
-        let mode = file.metadata().expect("file should exist").permissions().mode();
+        let mode = file
+            .metadata()
+            .expect("file should exist")
+            .permissions()
+            .mode();
         assert_eq!(mode & 0o077, 0, "{}", file.display());
     }
 }

@@ -11,8 +11,8 @@ use serde::Serialize;
 use crate::state::receipts::Receipt;
 use crate::statements::client::Caller;
 use crate::statements::hrana::{Statements, answer, batch};
-use crate::statements::value;
 use crate::statements::keywords::Verb;
+use crate::statements::value;
 
 /// One HTTP request to a Hrana endpoint.
 pub struct Call {
@@ -78,7 +78,7 @@ impl Requests {
     }
 
     /// Returns the preferred execution path.
-    pub fn way(&self) -> ExecutionPath {
+    pub fn execution_path(&self) -> ExecutionPath {
         let verbs = match self {
             Self::Pipeline(body) => body.requests.iter().flat_map(verbs).collect(),
             Self::Cursor(body) => verbs_of_batch(&body.batch),
@@ -107,7 +107,9 @@ impl Requests {
 
 fn verbs(request: &StreamRequest) -> Vec<Verb> {
     match request {
-        StreamRequest::Execute(execute) => Vec::from_iter(execute.stmt.sql.as_deref().map(Verb::of)),
+        StreamRequest::Execute(execute) => {
+            Vec::from_iter(execute.stmt.sql.as_deref().map(Verb::of))
+        }
         StreamRequest::Batch(batch) => verbs_of_batch(&batch.batch),
         StreamRequest::StoreSql(store) => vec![Verb::of(&store.sql)],
         StreamRequest::Sequence(_) => vec![Verb::Other],
@@ -116,7 +118,10 @@ fn verbs(request: &StreamRequest) -> Vec<Verb> {
 }
 
 fn verbs_of_batch(batch: &Batch) -> Vec<Verb> {
-    let texts = batch.steps.iter().filter_map(|step| step.stmt.sql.as_deref());
+    let texts = batch
+        .steps
+        .iter()
+        .filter_map(|step| step.stmt.sql.as_deref());
     texts.map(Verb::of).collect()
 }
 

@@ -85,7 +85,7 @@ fn written(
     let pages = pages.collect::<rusqlite::Result<_>>()?;
     let base = Stamp::read(connection)?.index;
     if listed.is_empty() {
-        prove_that_changes_are_listed(connection, frames)?;
+        verify_change_tracking(connection, frames)?;
     }
     Ok((base, pages))
 }
@@ -102,17 +102,14 @@ fn listed(connection: &Connection, frames: &Frames) -> Result<Vec<u32>, PagesErr
 
 /// Makes a test change and checks that the WAL index lists it. Otherwise, an empty list could hide
 /// real changes that the client would believe were committed.
-fn prove_that_changes_are_listed(
-    connection: &Connection,
-    frames: &Frames,
-) -> Result<(), PagesError> {
+fn verify_change_tracking(connection: &Connection, frames: &Frames) -> Result<(), PagesError> {
     limit(connection, u32::MAX - 1)?;
     connection.execute_batch("CREATE TABLE little_raft_never_committed (x)")?;
     if listed(connection, frames)?.is_empty() {
-let text = "cannot determine which pages have changed; nothing was committed, and this \
+        let text = "cannot determine which pages have changed; nothing was committed, and this \
                  replica must be restarted";
-            Err(io::Error::other(text).into())
-} else {
-Ok(())
-}
+        Err(io::Error::other(text).into())
+    } else {
+        Ok(())
+    }
 }

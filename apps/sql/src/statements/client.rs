@@ -13,11 +13,11 @@ use rusqlite::limits::Limit;
 use rusqlite::{Batch, CachedStatement, Connection, MAIN_DB, Statement, TransactionState};
 
 use crate::failure::Failure;
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 use crate::statements::change::roll_back;
 use crate::statements::counters::Counters;
-use crate::statements::sandbox::{self, is_refused_call, refusal};
 use crate::statements::keywords::{Verb, is_read_only_begin};
+use crate::statements::sandbox::{self, is_rejected_call, rejection};
 
 /// The maximum size of a string, blob or row. No request or response could carry a larger one.
 const VALUE_BYTES_MAX: i32 = 64 << 20;
@@ -73,7 +73,7 @@ pub struct StatementInfo {
     /// Whether it drops a table or view, which SQLite also reports as a deletion of rows.
     drops: bool,
     /// The reason why it is denied.
-    refusal: Option<String>,
+    rejection: Option<String>,
 }
 
 /// A client's statement.
@@ -145,19 +145,19 @@ pub struct Client {
     /// The connection. The state machine locks it to roll back a transaction that blocks it.
     pub connection: Arc<Mutex<Connection>>,
     /// The limits and properties of its statements.
-    pub watched: Arc<Watched>,
+    pub watched: Arc<HookState>,
     /// The values of `changes()` and `last_insert_rowid()`.
     pub counters: Counters,
     opened_at: Instant,
 }
 
 /// The state that the connection's hooks share with its owner.
-pub struct Watched(Mutex<Watch>);
+pub struct HookState(Mutex<Watch>);
 
 struct Watch {
     seen: StatementInfo,
     is_client: bool,
-    refuses_all: bool,
+    rejects_all: bool,
     statement_max: Duration,
     until: Instant,
     caller: Option<Caller>,
@@ -170,7 +170,7 @@ struct Watch {
     schema_version: u64,
     /// Whether the schema or a setting may have changed. If so, the connection caches no statements
     /// and is not reused.
-    is_unusual: bool,
+    is_modified: bool,
 }
 
 impl Client {
@@ -191,10 +191,10 @@ impl Client {
         connection.set_prepared_statement_cache_capacity(KEPT.0);
         // Block local commits, because changes take effect only through the Raft log.
         connection.commit_hook(Some(|| true))?;
-        let watched = Arc::new(Watched(Mutex::new(Watch {
+        let watched = Arc::new(HookState(Mutex::new(Watch {
             seen: StatementInfo::default(),
             is_client: false,
-            refuses_all: false,
+            rejects_all: false,
             statement_max: Duration::ZERO,
             until: Instant::now(),
             caller: None,
@@ -202,13 +202,13 @@ impl Client {
             is_aborted: false,
             known: HashMap::new(),
             schema_version,
-            is_unusual: false,
+            is_modified: false,
         })));
         let (authorizer, clock) = (Arc::clone(&watched), Arc::clone(&watched));
         connection.authorizer(Some(move |context: AuthContext<'_>| {
             lock(&authorizer.0).authorize(context)
         }))?;
-        connection.progress_handler(STEPS, Some(move || lock(&clock.0).must_end()))?;
+        connection.progress_handler(STEPS, Some(move || lock(&clock.0).should_interrupt()))?;
         Ok(Self {
             counters: Counters::install(&connection)?,
             connection: Arc::new(Mutex::new(connection)),
@@ -223,17 +223,17 @@ impl Client {
     }
 
     /// Returns whether statements behave on this connection as on a new one.
-    pub fn has_usual_settings(&self) -> bool {
+    pub fn has_default_settings(&self) -> bool {
         let connection = lock(&self.connection);
         let read = |sql| connection.query_row(sql, [], |row| row.get(0));
-        let is_unusual = lock(&self.watched.0).is_unusual;
-        !is_unusual || SETTINGS.iter().all(|&(sql, usual)| read(sql) == Ok(usual))
+        let is_modified = lock(&self.watched.0).is_modified;
+        !is_modified || SETTINGS.iter().all(|&(sql, usual)| read(sql) == Ok(usual))
     }
 }
 
-impl Watched {
+impl HookState {
     /// Interrupts each subsequent statement after `statement_max`, or when `caller` disconnects.
-    pub fn work_for(&self, caller: Option<Caller>, statement_max: Duration) {
+    pub fn set_interrupt(&self, caller: Option<Caller>, statement_max: Duration) {
         let mut watch = lock(&self.0);
         (watch.caller, watch.statement_max) = (caller, statement_max);
     }
@@ -267,9 +267,9 @@ impl Watched {
 
     /// Returns whether the connection is at this schema version, and no statement has changed the
     /// schema or a setting.
-    pub fn is_usual_at(&self, schema_version: u64) -> bool {
+    pub fn is_unmodified_at(&self, schema_version: u64) -> bool {
         let watch = lock(&self.0);
-        !watch.is_unusual && watch.schema_version == schema_version
+        !watch.is_modified && watch.schema_version == schema_version
     }
 
     /// Discards the connection's cached schema if it may be outdated. No statement may be running.
@@ -277,10 +277,10 @@ impl Watched {
     /// # Errors
     /// If a SQLite operation fails.
     pub fn move_to(&self, connection: &Connection, schema_version: u64) -> rusqlite::Result<()> {
-        if self.is_usual_at(schema_version) {
+        if self.is_unmodified_at(schema_version) {
             return Ok(());
         }
-        lock(&self.0).is_unusual = true;
+        lock(&self.0).is_modified = true;
         // SQLite prepares statements against the schema that it last read. This discards that
         // schema without starting a read.
         connection.execute_batch("PRAGMA writable_schema = RESET")
@@ -300,7 +300,7 @@ impl Watched {
     /// machine preempted it.
     pub fn explain(&self, failure: Failure) -> Failure {
         match failure.code {
-            "SQLITE_INTERRUPT" if !lock(&self.0).is_over() => Failure::turn_lost(),
+            "SQLITE_INTERRUPT" if !lock(&self.0).is_over() => Failure::write_permit_lost(),
             _ => failure,
         }
     }
@@ -317,15 +317,17 @@ impl Watched {
         let is_read_only = is_read_only_begin(sql);
         let sql = if is_read_only { "BEGIN" } else { sql };
         let mut watch = lock(&self.0);
-        watch.is_unusual |= !Verb::of(sql).is_plain();
+        watch.is_modified |= !Verb::of(sql).is_plain();
         // `rusqlite` trims cached SQL, including characters that are not whitespace to SQLite.
-        let may_keep = !watch.is_unusual && sql.len() <= KEPT.1 && sql.trim() == sql.trim_ascii();
+        let may_keep = !watch.is_modified && sql.len() <= KEPT.1 && sql.trim() == sql.trim_ascii();
         let known = watch.known.get(sql).filter(|_| may_keep).cloned();
         drop(watch);
         let mut prepared = match known {
             Some(seen) => Prepared {
                 connection,
-                statement: StatementHandle::Kept(self.for_client(|| connection.prepare_cached(sql))?),
+                statement: StatementHandle::Kept(
+                    self.for_client(|| connection.prepare_cached(sql))?,
+                ),
                 seen,
             },
             None => {
@@ -350,9 +352,9 @@ impl Watched {
     ) -> rusqlite::Result<Option<Statement<'a>>> {
         let mut statements = Batch::new(connection, sql);
         let first = statements.next()?.ok_or(rusqlite::Error::Empty)?;
-        lock(&self.0).refuses_all = true;
+        lock(&self.0).rejects_all = true;
         let second = statements.next();
-        lock(&self.0).refuses_all = false;
+        lock(&self.0).rejects_all = false;
         match second {
             Ok(None) => Ok(Some(first)),
             _ => Err(rusqlite::Error::MultipleStatement),
@@ -368,7 +370,7 @@ impl Watched {
         connection: &'a Connection,
         next: impl FnOnce() -> rusqlite::Result<Option<Statement<'a>>>,
     ) -> Result<Option<Prepared<'a>>, Failure> {
-        lock(&self.0).is_unusual = true;
+        lock(&self.0).is_modified = true;
         self.observe(connection, next)
     }
 
@@ -380,8 +382,8 @@ impl Watched {
         lock(&self.0).seen = StatementInfo::default();
         let statement = self.for_client(prepare);
         let mut seen = lock(&self.0).seen.clone();
-        if let Some(refusal) = seen.refusal {
-            return Err(Failure::new("SQLITE_AUTH", refusal));
+        if let Some(rejection) = seen.rejection {
+            return Err(Failure::new("SQLITE_AUTH", rejection));
         }
         let Some(statement) = statement? else {
             return Ok(None);
@@ -414,7 +416,7 @@ impl Watch {
         self.until < Instant::now() || self.is_canceled()
     }
 
-    fn must_end(&self) -> bool {
+    fn should_interrupt(&self) -> bool {
         self.is_client && (self.is_aborted || self.is_over())
     }
 
@@ -426,12 +428,12 @@ impl Watch {
     }
 
     fn authorize(&mut self, context: AuthContext<'_>) -> Authorization {
-        if !self.is_client || self.refuses_all {
-            return if self.refuses_all || is_refused_call(&context) {
-Authorization::Deny
-} else {
-Authorization::Allow
-};
+        if !self.is_client || self.rejects_all {
+            return if self.rejects_all || is_rejected_call(&context) {
+                Authorization::Deny
+            } else {
+                Authorization::Allow
+            };
         }
         let seen = &mut self.seen;
         let is_direct = context.accessor.is_none();
@@ -473,8 +475,8 @@ Authorization::Allow
             } => seen.needs_own_connection = true,
             _ => {}
         }
-        seen.refusal = seen.refusal.take().or_else(|| refusal(&context));
-        match seen.refusal {
+        seen.rejection = seen.rejection.take().or_else(|| rejection(&context));
+        match seen.rejection {
             Some(_) => Authorization::Deny,
             None => Authorization::Allow,
         }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use rusqlite::Connection;
 
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 use crate::statements::ffi::{ChangeCounts, replace_changes_function, set_last_insert_rowid};
 
 /// The counters of one connection, as its client sees them.

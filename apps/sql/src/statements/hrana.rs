@@ -47,7 +47,7 @@ pub trait Statements {
     ///
     /// # Errors
     /// If the statement cannot be prepared.
-    fn describe<T>(&mut self, sql: &str, look: fn(&Statement<'_>) -> T) -> Result<T, Failure>;
+    fn describe<T>(&mut self, sql: &str, inspect: fn(&Statement<'_>) -> T) -> Result<T, Failure>;
 
     /// Returns whether the client has no open transaction.
     fn is_autocommit(&self) -> bool;
@@ -161,10 +161,7 @@ fn respond(
             StreamResponse::GetAutocommit(GetAutocommitStreamResp { is_autocommit })
         }
         StreamRequest::Close(_) | StreamRequest::None => {
-            return Err(Failure::new(
-                "UNKNOWN_REQUEST",
-                "unknown request type",
-            ));
+            return Err(Failure::new("UNKNOWN_REQUEST", "unknown request type"));
         }
     })
 }

@@ -11,6 +11,7 @@ mod counters;
 mod counters_tests;
 mod ffi;
 pub mod hrana;
+mod keywords;
 pub mod pool;
 pub mod sandbox;
 #[cfg(test)]
@@ -24,7 +25,6 @@ pub mod streams;
 pub mod value;
 #[cfg(test)]
 mod value_tests;
-mod keywords;
 pub mod writer;
 #[cfg(test)]
 mod writer_tests;
@@ -88,12 +88,14 @@ impl ClientQueues {
     /// If too many backups of this database are running.
     pub fn start_backup(&self, is_operator: bool) -> Result<OwnedSemaphorePermit, Failure> {
         let backups = if is_operator {
-&self.operator_backups
-} else {
-&self.backups
-};
+            &self.operator_backups
+        } else {
+            &self.backups
+        };
         Arc::clone(backups).try_acquire_owned().map_err(|_| {
-            let text = format!("too many concurrent backups of this database (limit: {BACKUPS}); retry later");
+            let text = format!(
+                "too many concurrent backups of this database (limit: {BACKUPS}); retry later"
+            );
             Failure::new("SQLITE_BUSY", text)
         })
     }

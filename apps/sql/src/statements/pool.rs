@@ -6,9 +6,9 @@ use std::time::Duration;
 use rusqlite::Connection;
 
 use crate::files::open::OpenFile;
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 use crate::statements::READERS;
-use crate::statements::client::{Client, Watched, end_snapshot, has_snapshot, set_read_only};
+use crate::statements::client::{Client, HookState, end_snapshot, has_snapshot, set_read_only};
 
 /// The maximum age for reuse, so that new connections pick up the results of `ANALYZE`.
 const AGE_MAX: Duration = Duration::from_secs(60);
@@ -24,7 +24,7 @@ pub struct Pool {
     all_readers: Mutex<Vec<WeakClient>>,
 }
 
-type WeakClient = (Weak<Mutex<Connection>>, Weak<Watched>);
+type WeakClient = (Weak<Mutex<Connection>>, Weak<HookState>);
 
 /// The role of a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,8 @@ impl Pool {
     /// If a SQLite operation fails.
     pub fn take(&self, file: &OpenFile, role: Role) -> rusqlite::Result<Client> {
         let version = file.schema_version();
-        let is_fit = |client: &Client| client.watched.is_usual_at(version) && client.age() < AGE_MAX;
+        let is_fit =
+            |client: &Client| client.watched.is_unmodified_at(version) && client.age() < AGE_MAX;
         let idle = lock(self.of(role)).pop();
         if let Some(client) = idle.filter(is_fit) {
             return Ok(client);
@@ -63,7 +64,9 @@ impl Pool {
     pub fn abort_readers(&self, age: Duration) {
         let all = lock(&self.all_readers).clone();
         for (connection, watched) in all {
-            if watched.upgrade().is_some_and(|watch| watch.abort_if_older(age))
+            if watched
+                .upgrade()
+                .is_some_and(|watch| watch.abort_if_older(age))
                 && let Some(connection) = connection.upgrade()
                 && let Ok(connection) = connection.try_lock()
             {
@@ -77,9 +80,12 @@ impl Pool {
     pub fn if_no_snapshots(&self, work: impl FnOnce()) {
         let all = lock(&self.all_readers);
         let connections = Vec::from_iter(all.iter().filter_map(|(weak, _)| weak.upgrade()));
-        let idle = connections
-            .iter()
-            .map(|connection| connection.try_lock().ok().filter(|guard| !has_snapshot(guard)));
+        let idle = connections.iter().map(|connection| {
+            connection
+                .try_lock()
+                .ok()
+                .filter(|guard| !has_snapshot(guard))
+        });
         if let Some(_guards) = idle.collect::<Option<Vec<_>>>() {
             work();
         }

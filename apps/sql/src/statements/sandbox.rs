@@ -14,7 +14,7 @@ use crate::files::pages;
 /// and its default limit can overflow the stack.
 const PATTERN_BYTES_MAX: i32 = 5_000;
 /// The denied functions. SQLite itself rejects `load_extension`, with the same error as sqld.
-const FUNCTIONS_REFUSED: &[&str] = &[
+const FORBIDDEN_FUNCTIONS: &[&str] = &[
     // Reads and sets function pointers. No setting disables that for bound parameters.
     "fts3_tokenizer",
     "sqlite_log",
@@ -90,19 +90,19 @@ pub fn open(path: &Path) -> rusqlite::Result<Connection> {
 
 /// Returns whether the action calls a denied function. The replica's own statements can cause such
 /// a call through a trigger or a virtual table.
-pub fn is_refused_call(context: &AuthContext<'_>) -> bool {
-    matches!(context.action, AuthAction::Function { function_name } if has(FUNCTIONS_REFUSED, function_name))
+pub fn is_rejected_call(context: &AuthContext<'_>) -> bool {
+    matches!(context.action, AuthAction::Function { function_name } if has(FORBIDDEN_FUNCTIONS, function_name))
 }
 
 /// Returns the reason why a client's action is denied, or `None` if it is allowed. Unlisted actions
 /// are denied.
-pub fn refusal(context: &AuthContext<'_>) -> Option<String> {
+pub fn rejection(context: &AuthContext<'_>) -> Option<String> {
     let what = match context.action {
         // Creating any temporary object inserts it into the `temp` schema.
         AuthAction::Insert { .. } if context.database_name == Some("temp") => {
             "a temporary table, view or trigger".to_owned()
         }
-        AuthAction::Function { function_name } if is_refused_call(context) => {
+        AuthAction::Function { function_name } if is_rejected_call(context) => {
             format!("{function_name}()")
         }
         AuthAction::CreateVtable { module_name, .. } if !has(MODULES, module_name) => {
@@ -111,11 +111,13 @@ pub fn refusal(context: &AuthContext<'_>) -> Option<String> {
         AuthAction::Pragma {
             pragma_name,
             pragma_value,
-        } => if is_allowed_pragma(pragma_name, pragma_value) {
-return None
-} else {
-format!("PRAGMA {}", pragma_name.to_ascii_lowercase())
-},
+        } => {
+            if is_allowed_pragma(pragma_name, pragma_value) {
+                return None;
+            } else {
+                format!("PRAGMA {}", pragma_name.to_ascii_lowercase())
+            }
+        }
         AuthAction::AlterTable { .. }
         | AuthAction::Analyze { .. }
         | AuthAction::CreateIndex { .. }

@@ -48,22 +48,31 @@ fn direct_only_functions_are_denied() {
     let database = Database::new();
     for (name, count) in functions {
         let sql = format!("SELECT {name}({})", vec!["1"; count.into()].join(", "));
-        let refused = code(&mut database.session(), &sql);
+        let rejected = code(&mut database.session(), &sql);
         // `compat/beside.py` compares this function's error with that of sqld.
         let by_sqlite = (name == "load_extension").then_some("SQLITE_UNKNOWN");
-        assert_eq!(refused, by_sqlite.or(Some("SQLITE_AUTH")), "{sql}");
+        assert_eq!(rejected, by_sqlite.or(Some("SQLITE_AUTH")), "{sql}");
     }
 }
 
 #[test]
 fn statements_cannot_open_other_files() {
-    let (database, dir) = (Database::new(), tempfile::tempdir().expect("temp dir should be created"));
+    let (database, dir) = (
+        Database::new(),
+        tempfile::tempdir().expect("temp dir should be created"),
+    );
     let file = format!("file:{}/other?mode=rwc", dir.path().display());
     for sql in ["ATTACH ? AS other", "ATTACH ? || '' AS other", "DETACH ?"] {
         assert_eq!(database.code_with(sql, &file), "SQLITE_AUTH", "{sql}");
     }
     assert!(database.code_with("VACUUM INTO ?", &file).is_string());
-    assert_eq!(dir.path().read_dir().expect("directory should exist").count(), 0);
+    assert_eq!(
+        dir.path()
+            .read_dir()
+            .expect("directory should exist")
+            .count(),
+        0
+    );
 }
 
 #[test]
@@ -149,7 +158,9 @@ fn write_lock_requires_a_turn() {
          CREATE INDEX i ON t (x); INSERT INTO t VALUES (1)";
     assert_eq!(client.execute_all(fill), Ok(()));
     let other = Connection::open(&database.file().stored.path).expect("connection should open");
-    other.busy_timeout(Duration::ZERO).expect("timeout should be set");
+    other
+        .busy_timeout(Duration::ZERO)
+        .expect("timeout should be set");
     for sql in [
         "SELECT optimize(f) FROM f",
         "SELECT * FROM pragma_optimize(65538)",

@@ -7,14 +7,14 @@ use rusqlite::{Batch, Connection, Statement};
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::files::open::OpenFile;
-use crate::files::turns::{Turn, lock};
+use crate::files::write_queue::{WritePermit, lock};
 use crate::service::Service;
 use crate::statements::call::Origin;
 use crate::statements::change::{self, roll_back, take};
 use crate::statements::client::{Caller, Client, Kind, Prepared, has_snapshot, set_read_only};
 use crate::statements::hrana::{Run, Statements, Stream};
-use crate::statements::pool::Role;
 use crate::statements::keywords::is_deletion;
+use crate::statements::pool::Role;
 
 /// A client's connection and transaction state.
 pub struct Session {
@@ -50,7 +50,7 @@ struct Transaction {
 
 /// The state of a write transaction.
 struct Writes {
-    turn: Turn,
+    turn: WritePermit,
     /// The page count before the first write.
     pages: u32,
 }
@@ -68,7 +68,7 @@ impl Session {
         let settings = service.record(&database)?.settings;
         let file = database.open_verified()?;
         let client = file.pool.take(&file, Role::Reader)?;
-        client.watched.work_for(None, settings.statement_max());
+        client.watched.set_interrupt(None, settings.statement_max());
         Ok(Self {
             service,
             client,
@@ -92,7 +92,7 @@ impl Session {
             .record(&self.database)?
             .settings
             .statement_max();
-        self.client.watched.work_for(Some(caller), time);
+        self.client.watched.set_interrupt(Some(caller), time);
         (self.stream.answer_bytes, self.origin) = (0, origin);
         Ok(())
     }
@@ -111,8 +111,8 @@ impl Session {
 
     /// Returns whether the session has no state worth keeping: no transaction, stored SQL or
     /// changed setting.
-    pub fn is_like_new(&self) -> bool {
-        self.is_autocommit() && self.stream.texts.is_empty() && self.client.has_usual_settings()
+    pub fn is_pristine(&self) -> bool {
+        self.is_autocommit() && self.stream.texts.is_empty() && self.client.has_default_settings()
     }
 
     /// Returns whether a write transaction is open.
@@ -146,7 +146,7 @@ impl Session {
         self.client.watched.complete_abort(connection);
         if self.is_lost(connection) {
             // The statement may refer to a table that was rolled back with the transaction.
-            return prepare().map_err(|_| Failure::turn_lost());
+            return prepare().map_err(|_| Failure::write_permit_lost());
         }
         let caught_up = self.catch_up(connection);
         match prepare() {
@@ -236,16 +236,16 @@ impl Session {
             }
             Kind::Commit if is_lost => {
                 self.transaction = None;
-                Err(Failure::turn_lost())
+                Err(Failure::write_permit_lost())
             }
-            _ if is_lost => Err(Failure::turn_lost()),
+            _ if is_lost => Err(Failure::write_permit_lost()),
             Kind::Begin if self.transaction.is_none() => {
                 let mut transaction = Transaction {
                     is_read_only,
                     writes: None,
                 };
                 if writes {
-                    transaction.writes = Some(self.begin_to_write(connection)?);
+                    transaction.writes = Some(self.begin_write(connection)?);
                 } else {
                     run()?;
                 }
@@ -286,17 +286,17 @@ impl Session {
     ) -> Result<T, Failure> {
         let Some(transaction) = &mut self.transaction else {
             return if writes {
-self.write_alone(connection, run)
-} else {
-run()
-};
+                self.write_autocommit(connection, run)
+            } else {
+                run()
+            };
         };
         if writes && transaction.is_read_only {
             let text = "cannot write in a READONLY transaction";
             return Err(Failure::new("SQLITE_READONLY", text));
         }
         if writes && transaction.writes.is_none() {
-            let writes = self.begin_to_write(connection)?;
+            let writes = self.begin_write(connection)?;
             if let Some(transaction) = &mut self.transaction {
                 transaction.writes = Some(writes);
             }
@@ -307,7 +307,7 @@ run()
         }
         // Some errors roll back the whole transaction, and so does the state machine when it
         // preempts a writer.
-        let failure = result.err().unwrap_or_else(Failure::turn_lost);
+        let failure = result.err().unwrap_or_else(Failure::write_permit_lost);
         if failure.is_constraint {
             // The client requested this with `OR ROLLBACK`, and continues in autocommit mode as in
             // SQLite.
@@ -317,15 +317,15 @@ run()
     }
 
     /// Runs a write in autocommit mode, as its own transaction.
-    fn write_alone<T>(
+    fn write_autocommit<T>(
         &mut self,
         connection: &Connection,
         run: &mut dyn FnMut() -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let writes = self.begin_to_write(connection)?;
+        let writes = self.begin_write(connection)?;
         let result = run();
         if connection.is_autocommit() {
-            return Err(result.err().unwrap_or_else(Failure::turn_lost));
+            return Err(result.err().unwrap_or_else(Failure::write_permit_lost));
         }
         match result {
             Ok(result) => self.commit(connection, writes).map(|()| result),
@@ -340,12 +340,12 @@ run()
         }
     }
 
-    fn begin_to_write(&mut self, connection: &Connection) -> Result<Writes, Failure> {
+    fn begin_write(&mut self, connection: &Connection) -> Result<Writes, Failure> {
         if self.freshness == Freshness::Stale {
             let text = "cannot write in a request for stale reads";
             return Err(Failure::new("SQLITE_READONLY", text));
         }
-        let turn = self.service.wait_for_turn(&self.file)?;
+        let turn = self.service.acquire_write_permit(&self.file)?;
         let settings = self.service.record(&self.database)?.settings;
         if !has_snapshot(connection) {
             self.client.watched.start_snapshot();
@@ -353,7 +353,7 @@ run()
         self.has_written = true;
         set_read_only(connection, false)?;
         let pages = change::begin(connection, settings.count_max())?;
-        turn.begins(&self.client.connection, connection.get_interrupt_handle());
+        turn.begin_writing(&self.client.connection, connection.get_interrupt_handle());
         Ok(Writes { turn, pages })
     }
 
@@ -362,7 +362,7 @@ run()
         let take = || take(connection, &self.file.frames, writes.pages);
         let written = self.client.counters.preserve(connection, take);
         if !writes.turn.end_writing() {
-            return Err(Failure::turn_lost());
+            return Err(Failure::write_permit_lost());
         }
         let (base, pages) = written?;
         let Some(change) = self.file.compare(base, pages)? else {
@@ -398,9 +398,9 @@ impl Statements for Session {
         Ok(())
     }
 
-    fn describe<T>(&mut self, sql: &str, look: fn(&Statement<'_>) -> T) -> Result<T, Failure> {
+    fn describe<T>(&mut self, sql: &str, inspect: fn(&Statement<'_>) -> T) -> Result<T, Failure> {
         let connection = lock(&self.client.connection);
-        Ok(look(&self.prepare_one(&connection, sql)?.statement))
+        Ok(inspect(&self.prepare_one(&connection, sql)?.statement))
     }
 
     fn is_autocommit(&self) -> bool {
@@ -415,7 +415,12 @@ impl Statements for Session {
 impl Drop for Session {
     fn drop(&mut self) {
         self.abort_transaction();
-        if !self.has_written && self.client.watched.is_usual_at(self.file.schema_version()) {
+        if !self.has_written
+            && self
+                .client
+                .watched
+                .is_unmodified_at(self.file.schema_version())
+        {
             self.file.pool.put(self.client.clone(), Role::Reader);
         }
     }

@@ -80,15 +80,21 @@ impl Database {
     }
 
     fn session_with(&self, freshness: Freshness) -> Session {
-        Session::new(Arc::clone(&self.service), self.default(), freshness).expect("session should open")
+        Session::new(Arc::clone(&self.service), self.default(), freshness)
+            .expect("session should open")
     }
 
     pub fn default(&self) -> Arc<database::Database> {
-        self.service.find(DEFAULT).expect("default database should exist").0
+        self.service
+            .find(DEFAULT)
+            .expect("default database should exist")
+            .0
     }
 
     pub fn file(&self) -> Arc<OpenFile> {
-        self.default().open_verified().expect("database should be intact")
+        self.default()
+            .open_verified()
+            .expect("database should be intact")
     }
 
     pub fn client(&self) -> Client {
@@ -98,11 +104,16 @@ impl Database {
     /// Returns the command that would replicate a statement's changes.
     pub fn command(&self, sql: &str) -> Command {
         let (client, file) = (self.client(), self.file());
-        let client = client.connection.lock().expect("lock should not be poisoned");
+        let client = client
+            .connection
+            .lock()
+            .expect("lock should not be poisoned");
         let before = begin(&client, 100).expect("write transaction should begin");
         client.execute_batch(sql).expect(sql);
         let (base, pages) = take(&client, &file.frames, before).expect("pages should be captured");
-        let change = file.compare(base, pages).expect("database should be intact");
+        let change = file
+            .compare(base, pages)
+            .expect("database should be intact");
         small(change.expect("statement should change a page")).into()
     }
 
@@ -139,8 +150,15 @@ impl Database {
         let path = format!("{path}/v2/pipeline");
         let (_, answer) = self.send("POST", &path, pipeline(statements));
         let answer: Value = serde_json::from_slice(&answer).expect("response should be JSON");
-        let results = answer["results"].as_array().expect("response should have results");
-        let inner = |result: &Value| result.get("error").unwrap_or(&result["response"]["result"]).clone();
+        let results = answer["results"]
+            .as_array()
+            .expect("response should have results");
+        let inner = |result: &Value| {
+            result
+                .get("error")
+                .unwrap_or(&result["response"]["result"])
+                .clone()
+        };
         results.iter().map(inner).collect()
     }
 }
@@ -300,7 +318,8 @@ fn read_waits_for_a_committed_but_unapplied_table() {
     let command = database.command("CREATE TABLE n (x)");
     // This lock keeps the replica from applying.
     let lock = Connection::open(&database.file().stored.path).expect("connection should open");
-    lock.execute_batch("BEGIN IMMEDIATE").expect("write lock should be acquired");
+    lock.execute_batch("BEGIN IMMEDIATE")
+        .expect("write lock should be acquired");
     let _proposed = service.replica.propose(command);
     while service.replica.status().committed <= service.replica.status().applied {
         thread::yield_now();
@@ -313,7 +332,11 @@ fn read_waits_for_a_committed_but_unapplied_table() {
         scope.spawn(|| answers.send(describer.describe(sql, |_| ())));
         scope.spawn(|| {
             let code = database.call(&[sql])[0]["code"].clone();
-            answers.send(code.is_null().then_some(()).ok_or_else(Failure::turn_lost))
+            answers.send(
+                code.is_null()
+                    .then_some(())
+                    .ok_or_else(Failure::write_permit_lost),
+            )
         });
         // Any response before the lock is released would be stale.
         let early = answered.recv_timeout(Duration::from_millis(300));
@@ -395,8 +418,8 @@ fn temporary_objects_are_denied() {
         "CREATE TRIGGER temp.g AFTER INSERT ON t BEGIN SELECT 1; END",
         "CREATE VIRTUAL TABLE temp.f USING fts5(x)",
     ] {
-        let refused = code(&mut database.session(), sql);
-        assert_eq!(refused, Some("SQLITE_AUTH"), "{sql}");
+        let rejected = code(&mut database.session(), sql);
+        assert_eq!(rejected, Some("SQLITE_AUTH"), "{sql}");
     }
 }
 
@@ -417,7 +440,10 @@ fn explained_statement_is_not_executed() {
         "BEGIN TRANSACTION READONLY",
         "EXPLAIN DELETE FROM t",
     ]);
-    assert!(results.iter().all(|result| result["code"].is_null()), "{results:?}");
+    assert!(
+        results.iter().all(|result| result["code"].is_null()),
+        "{results:?}"
+    );
     assert_eq!(results[2]["affected_row_count"], 0);
     assert_eq!(database.rows(), [1]);
 }
@@ -446,5 +472,8 @@ fn idle_transaction_does_not_survive_its_state_machine() {
     let baton = streams.put(session).unwrap();
     database.service.replica.stop().wait().unwrap();
     let resumed = streams.take(&baton, database.default().id);
-    assert_eq!(resumed.err().map(|failure| failure.code), Some("STREAM_EXPIRED"));
+    assert_eq!(
+        resumed.err().map(|failure| failure.code),
+        Some("STREAM_EXPIRED")
+    );
 }

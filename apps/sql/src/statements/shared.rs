@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::statements::call::Call;
 use crate::statements::change;
-use crate::statements::client::{Kind, Prepared, Watched};
+use crate::statements::client::{HookState, Kind, Prepared};
 use crate::statements::ffi::{has_broken_foreign_keys, set_last_insert_rowid};
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::keywords::Verb;
@@ -39,7 +39,7 @@ pub struct SharedTransaction<'a> {
     /// The connection.
     pub connection: &'a Connection,
     /// The limits and properties of its statements.
-    pub watched: &'a Watched,
+    pub watched: &'a HookState,
     /// The database's statement timeout.
     pub statement_max: Duration,
     /// Whether the transaction contains only one call.
@@ -76,11 +76,11 @@ impl SharedTransaction<'_> {
         // An interrupt rolls back every call in the group, so a disconnect interrupts only a call
         // that runs alone.
         let (caller, time) = if self.is_alone {
-(Some(call.caller.clone()), self.statement_max)
-} else {
-(None, self.statement_max.min(BUDGET))
-};
-        self.watched.work_for(caller, time);
+            (Some(call.caller.clone()), self.statement_max)
+        } else {
+            (None, self.statement_max.min(BUDGET))
+        };
+        self.watched.set_interrupt(caller, time);
         let mut guest = GroupMember {
             shared: self,
             stream: Stream::new(self.database),
@@ -116,7 +116,7 @@ impl GroupMember<'_> {
     /// Marks the call as exiting. The returned failure never reaches a client.
     fn leave(&mut self, exit: Exit) -> Failure {
         self.exit.get_or_insert(exit);
-        Failure::turn_lost()
+        Failure::write_permit_lost()
     }
 
     fn finish(&mut self) -> Result<(), Exit> {
@@ -169,10 +169,10 @@ impl GroupMember<'_> {
         } else if !self.in_transaction {
             // `OR FAIL` keeps the rows before the failing one.
             if failure.is_none_or(|failure| failure.is_constraint) {
-self.commit()
-} else {
-self.roll_back()
-}
+                self.commit()
+            } else {
+                self.roll_back()
+            }
         }
     }
 
@@ -205,7 +205,8 @@ impl Statements for GroupMember<'_> {
         }
         if connection.is_autocommit() || watched.is_canceled() {
             self.roll_back();
-            let text = "an earlier statement of this request was interrupted, or the client disconnected";
+            let text =
+                "an earlier statement of this request was interrupted, or the client disconnected";
             return Err(Failure::new("SQLITE_INTERRUPT", text));
         }
         // A `PRAGMA` may change the connection when it is prepared.

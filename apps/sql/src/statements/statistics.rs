@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use serde::Serialize;
 
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 
 /// The number of slow statements to keep, and the maximum length of each one's SQL.
 const SLOWEST: (usize, usize) = (5, 300);
@@ -15,12 +15,12 @@ const SLOWEST: (usize, usize) = (5, 300);
 #[derive(Default)]
 pub struct Statistics {
     count: AtomicU64,
-    slowest: Mutex<Vec<Slow>>,
+    slowest: Mutex<Vec<SlowStatement>>,
 }
 
 /// The slowest execution of a statement.
 #[derive(Clone, Serialize)]
-pub struct Slow {
+pub struct SlowStatement {
     /// The beginning of the SQL. Bound values are never stored.
     pub sql: String,
     /// The execution time in SQLite, excluding the commit.
@@ -44,7 +44,7 @@ impl Statistics {
         if place < SLOWEST.0 && slowest[..place].iter().all(|slow| slow.sql != sql) {
             slowest.retain(|slow| slow.sql != sql);
             let sql = sql.to_owned();
-            slowest.insert(place, Slow { sql, seconds });
+            slowest.insert(place, SlowStatement { sql, seconds });
             slowest.truncate(SLOWEST.0);
         }
     }
@@ -55,7 +55,7 @@ impl Statistics {
     }
 
     /// Returns the slowest statements, in descending order of duration.
-    pub fn slowest(&self) -> Vec<Slow> {
+    pub fn slowest(&self) -> Vec<SlowStatement> {
         lock(&self.slowest).clone()
     }
 }

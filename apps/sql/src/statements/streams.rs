@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::time::interval;
 
 use crate::failure::Failure;
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 use crate::statements::session::Session;
 
 /// The idle timeout for a write transaction. It is short because the transaction blocks other
@@ -21,15 +21,15 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The idle sessions, by baton.
 pub struct Streams {
     count_max: usize,
-    waiting: Mutex<HashMap<String, Waiting>>,
+    waiting: Mutex<HashMap<String, IdleStream>>,
 }
 
-struct Waiting {
+struct IdleStream {
     session: Session,
     since: Instant,
 }
 
-impl Waiting {
+impl IdleStream {
     /// A session does not survive a repair, which waits for it to close its file.
     fn is_current(&self) -> bool {
         self.session.database.check_current().is_ok()
@@ -71,7 +71,8 @@ impl Streams {
     pub fn take(&self, baton: &str, database: u64) -> Result<Session, Failure> {
         let waiting = lock(&self.waiting).remove(baton);
         // The caller's token was checked for this database only.
-        let waiting = waiting.filter(|stream| stream.session.database.id == database && stream.is_current());
+        let waiting =
+            waiting.filter(|stream| stream.session.database.id == database && stream.is_current());
         let waiting = waiting.ok_or_else(|| {
             let text = "the stream has expired because it was idle for too long, too many streams \
                  were open, or the leader changed; uncommitted changes were rolled back";
@@ -84,7 +85,7 @@ impl Streams {
     /// its client has disconnected.
     pub fn put(&self, mut session: Session) -> Option<String> {
         session.end_call();
-        if session.is_canceled() || session.is_like_new() {
+        if session.is_canceled() || session.is_pristine() {
             return None;
         }
         let baton = format!("{:032x}", rand::random::<u128>());
@@ -97,7 +98,7 @@ impl Streams {
             .values()
             .filter(|stream| stream.session.database.id == session.database.id);
         if own.count() < self.count_max - waiting.len() {
-            waiting.insert(baton.clone(), Waiting { session, since });
+            waiting.insert(baton.clone(), IdleStream { session, since });
         }
         Some(baton)
     }

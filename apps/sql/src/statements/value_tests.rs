@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use rusqlite::types::Value;
 use serde_json::json;
 
-use crate::files::turns::lock;
+use crate::files::write_queue::lock;
 use crate::statements::session_tests::{Database, pipeline};
 
 const ENDPOINTS: [&str; 3] = ["/v2/pipeline", "/v3/pipeline", "/v3/cursor"];
@@ -54,10 +54,10 @@ fn encode(value: &Value) -> String {
 /// Returns the response as text, so that the test does not depend on a JSON parser.
 fn execute(database: &Database, endpoint: &str, statement: &str) -> String {
     let body = if endpoint.ends_with("cursor") {
-format!(r#"{{"batch":{{"steps":[{{"stmt":{statement}}}]}}}}"#)
-} else {
-format!(r#"{{"requests":[{{"type":"execute","stmt":{statement}}}]}}"#)
-};
+        format!(r#"{{"batch":{{"steps":[{{"stmt":{statement}}}]}}}}"#)
+    } else {
+        format!(r#"{{"requests":[{{"type":"execute","stmt":{statement}}}]}}"#)
+    };
     let (status, response) = database.send("POST", endpoint, body);
     let response = String::from_utf8(response.into()).unwrap();
     assert!(status == 200 && !response.contains("error"), "{response}");
@@ -69,10 +69,10 @@ fn insert_statement(values: &[Value], is_named: bool) -> String {
     for (index, value) in values.iter().map(encode).enumerate() {
         rows.push(format!("(:p{index})"));
         args.push(if is_named {
-format!(r#"{{"name":"p{index}","value":{value}}}"#)
-} else {
-value
-});
+            format!(r#"{{"name":"p{index}","value":{value}}}"#)
+        } else {
+            value
+        });
     }
     let field = if is_named { "named_args" } else { "args" };
     let (rows, args) = (rows.join(","), args.join(","));
@@ -90,7 +90,10 @@ fn stored_values(database: &Database) -> Vec<Value> {
 #[test]
 fn values_round_trip_through_every_endpoint() {
     let (database, mut rng) = (Database::new(), StdRng::seed_from_u64(1));
-    for (endpoint, is_named) in ENDPOINTS.iter().flat_map(|endpoint| [(endpoint, false), (endpoint, true)]) {
+    for (endpoint, is_named) in ENDPOINTS
+        .iter()
+        .flat_map(|endpoint| [(endpoint, false), (endpoint, true)])
+    {
         let mut sent = edge_cases();
         sent.extend((0..500).map(|_| random_value(&mut rng)));
         execute(&database, endpoint, r#"{"sql":"DELETE FROM t"}"#);

@@ -18,7 +18,7 @@ use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::files::open::OpenFile;
 use crate::files::pages::{Page, PagesError, Stamp};
-use crate::files::turns::{Turn, lock};
+use crate::files::write_queue::{WritePermit, lock};
 use crate::service::Service;
 use crate::state::receipts::Receipt;
 use crate::statements::call::Call;
@@ -40,11 +40,11 @@ pub struct Queue(Mutex<Calls>);
 
 #[derive(Default)]
 struct Calls {
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<QueuedCall>,
     has_writer: bool,
 }
 
-struct Waiting {
+struct QueuedCall {
     call: Arc<Call>,
     outcome: oneshot::Sender<Outcome>,
     is_alone: bool,
@@ -61,7 +61,7 @@ type Outcome = Result<Option<Bytes>, Failure>;
 /// If the transaction was not committed, or its outcome is unknown.
 pub async fn write(service: &Arc<Service>, database: &Arc<Database>, call: Arc<Call>) -> Outcome {
     let (outcome, answered) = oneshot::channel();
-    let waiting = Waiting {
+    let waiting = QueuedCall {
         call,
         outcome,
         is_alone: false,
@@ -79,7 +79,7 @@ pub async fn write(service: &Arc<Service>, database: &Arc<Database>, call: Arc<C
 
 impl Queue {
     /// Enqueues a call. Returns whether a writer must be started.
-    fn add(&self, call: Waiting) -> bool {
+    fn add(&self, call: QueuedCall) -> bool {
         let mut calls = lock(&self.0);
         calls.waiting.push_back(call);
         !std::mem::replace(&mut calls.has_writer, true)
@@ -94,14 +94,17 @@ impl Queue {
 
     /// Dequeues the next call if it satisfies `fits`. Calls whose clients have disconnected are
     /// dropped.
-    fn next_if(&self, fits: impl FnOnce(&mut Waiting) -> bool) -> Option<Waiting> {
+    fn next_if(&self, fits: impl FnOnce(&mut QueuedCall) -> bool) -> Option<QueuedCall> {
         let waiting = &mut lock(&self.0).waiting;
-        while waiting.pop_front_if(|queued| queued.outcome.is_closed()).is_some() {}
+        while waiting
+            .pop_front_if(|queued| queued.outcome.is_closed())
+            .is_some()
+        {}
         waiting.pop_front_if(fits)
     }
 
     /// Requeues calls at the front.
-    fn put_back(&self, calls: impl DoubleEndedIterator<Item = Waiting>) {
+    fn put_back(&self, calls: impl DoubleEndedIterator<Item = QueuedCall>) {
         let waiting = &mut lock(&self.0).waiting;
         calls.rev().for_each(|call| waiting.push_front(call));
     }
@@ -112,7 +115,7 @@ impl Queue {
     }
 }
 
-impl Waiting {
+impl QueuedCall {
     fn end(self, outcome: Outcome) {
         // The client may have disconnected.
         drop(self.outcome.send(outcome));
@@ -127,12 +130,12 @@ struct Writer {
 /// The calls of one transaction.
 #[derive(Default)]
 struct Group {
-    stayed: Vec<(Waiting, Answer)>,
-    left: Vec<(Waiting, Exit)>,
+    stayed: Vec<(QueuedCall, Answer)>,
+    left: Vec<(QueuedCall, Exit)>,
 }
 
 /// The result of the writer's local transaction, before it is proposed.
-enum Ending {
+enum LocalOutcome {
     /// The index of the base state and the written pages, which are empty if no call wrote.
     Written(u64, Vec<Page>),
     /// A call that exited has rolled back the whole transaction.
@@ -160,33 +163,35 @@ impl Writer {
     /// Fails if no transaction can be started.
     fn serve_group(&self) -> Result<(), Failure> {
         let file = self.database.open_verified()?;
-        let turn = self.service.wait_for_turn(&file)?;
+        let turn = self.service.acquire_write_permit(&file)?;
         let client = file.pool.take(&file, Role::Writer)?;
         let mut group = Group::default();
         let ending = self.run_group(&file, &client, &turn, &mut group);
         roll_back(&lock(&client.connection));
         // If the state machine has taken the turn, any statement may have been interrupted.
         let ending = if turn.end_writing() {
-ending?
-} else {
-Ending::Failed(Failure::outdated())
-};
+            ending?
+        } else {
+            LocalOutcome::Failed(Failure::outdated())
+        };
         file.pool.put(client, Role::Writer);
         self.reroute(group.left);
         self.end(&file, ending, group.stayed);
         Ok(())
     }
 
-    fn end(&self, file: &OpenFile, ending: Ending, calls: Vec<(Waiting, Answer)>) {
+    fn end(&self, file: &OpenFile, ending: LocalOutcome, calls: Vec<(QueuedCall, Answer)>) {
         match ending {
-            Ending::Written(base, pages) => {
+            LocalOutcome::Written(base, pages) => {
                 let outcome = self.commit(file, base, pages, &calls);
                 self.answer(calls, &outcome);
             }
-            Ending::RolledBack => self.run_again(calls, |_| {}),
+            LocalOutcome::RolledBack => self.run_again(calls, |_| {}),
             // One of the calls may be the cause, so retry each one alone.
-            Ending::Failed(_) if calls.len() > 1 => self.run_again(calls, |queued| queued.is_alone = true),
-            Ending::Failed(failure) => self.answer(calls, &Err(failure)),
+            LocalOutcome::Failed(_) if calls.len() > 1 => {
+                self.run_again(calls, |queued| queued.is_alone = true)
+            }
+            LocalOutcome::Failed(failure) => self.answer(calls, &Err(failure)),
         }
     }
 
@@ -194,12 +199,12 @@ Ending::Failed(Failure::outdated())
         &self,
         file: &OpenFile,
         client: &Client,
-        turn: &Turn,
+        turn: &WritePermit,
         group: &mut Group,
-    ) -> Result<Ending, Failure> {
+    ) -> Result<LocalOutcome, Failure> {
         let settings = self.service.record(&self.database)?.settings;
         let connection = lock(&client.connection);
-        turn.begins(&client.connection, connection.get_interrupt_handle());
+        turn.begin_writing(&client.connection, connection.get_interrupt_handle());
         let count = change::begin(&connection, settings.count_max())?;
         client.watched.move_to(&connection, file.schema_version())?;
         let base = Stamp::read(&connection)?.index;
@@ -212,14 +217,14 @@ Ending::Failed(Failure::outdated())
         };
         self.run_calls(shared, group);
         if connection.is_autocommit() && !group.left.is_empty() {
-            return Ok(Ending::RolledBack);
+            return Ok(LocalOutcome::RolledBack);
         }
         if group.stayed.iter().all(|(_, answer)| !answer.has_written) {
-            return Ok(Ending::Written(base, Vec::new()));
+            return Ok(LocalOutcome::Written(base, Vec::new()));
         }
         Ok(match take(&connection, &file.frames, count) {
-            Ok((_, pages)) => Ending::Written(base, pages),
-            Err(error) => Ending::Failed(error.into()),
+            Ok((_, pages)) => LocalOutcome::Written(base, pages),
+            Err(error) => LocalOutcome::Failed(error.into()),
         })
     }
 
@@ -245,7 +250,7 @@ Ending::Failed(Failure::outdated())
         file: &OpenFile,
         base: u64,
         pages: Vec<Page>,
-        calls: &[(Waiting, Answer)],
+        calls: &[(QueuedCall, Answer)],
     ) -> Result<(), Failure> {
         let Some((first, _)) = calls.first() else {
             return Ok(());
@@ -260,15 +265,16 @@ Ending::Failed(Failure::outdated())
         // is needed.
         self.service.catch_up()?;
         if self.service.record(&self.database)?.stamp.index <= base {
-Ok(())
-} else {
-Err(PagesError::Outdated.into())
-}
+            Ok(())
+        } else {
+            Err(PagesError::Outdated.into())
+        }
     }
 
-    fn answer(&self, calls: Vec<(Waiting, Answer)>, outcome: &Result<(), Failure>) {
+    fn answer(&self, calls: Vec<(QueuedCall, Answer)>, outcome: &Result<(), Failure>) {
         let is_overtaken = *outcome == Err(Failure::outdated());
-        let may_repeat = |entry: &(Waiting, Answer)| is_overtaken && entry.0.conflicts < CONFLICTS_MAX;
+        let may_repeat =
+            |entry: &(QueuedCall, Answer)| is_overtaken && entry.0.conflicts < CONFLICTS_MAX;
         let (again, ended): (Vec<_>, _) = calls.into_iter().partition(may_repeat);
         self.run_again(again, |call| call.conflicts += 1);
         for (call, answer) in ended {
@@ -276,13 +282,13 @@ Err(PagesError::Outdated.into())
         }
     }
 
-    fn run_again(&self, calls: Vec<(Waiting, Answer)>, change: fn(&mut Waiting)) {
+    fn run_again(&self, calls: Vec<(QueuedCall, Answer)>, change: fn(&mut QueuedCall)) {
         let mut calls = Vec::from_iter(calls.into_iter().map(|(call, _)| call));
         calls.iter_mut().for_each(change);
         self.database.traffic.writes.put_back(calls.into_iter());
     }
 
-    fn reroute(&self, calls: Vec<(Waiting, Exit)>) {
+    fn reroute(&self, calls: Vec<(QueuedCall, Exit)>) {
         for (mut call, exit) in calls.into_iter().rev() {
             call.is_alone = true;
             match exit {
@@ -294,9 +300,9 @@ Err(PagesError::Outdated.into())
 }
 
 /// A call that wrote nothing needs no receipt, because it is safe to retry.
-fn receipts(calls: &[(Waiting, Answer)]) -> Vec<Receipt> {
+fn receipts(calls: &[(QueuedCall, Answer)]) -> Vec<Receipt> {
     let mut room = ANSWERS_BYTES_MAX;
-    let receipt = |(waiting, answer): &(Waiting, Answer)| {
+    let receipt = |(waiting, answer): &(QueuedCall, Answer)| {
         let rest = room.checked_sub(answer.body.len());
         room = rest.unwrap_or(room);
         waiting

@@ -17,7 +17,7 @@ impl Database {
         let (before, database) = (commits(), self.default());
         let turn = self
             .service
-            .wait_for_turn(&self.file())
+            .acquire_write_permit(&self.file())
             .expect("turn should be available");
         let results = thread::scope(|scope| {
             let mut clients = Vec::new();

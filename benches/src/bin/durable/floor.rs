@@ -101,7 +101,9 @@ impl Probe {
 
     fn hear(&mut self) -> String {
         let mut line = String::new();
-        self.output.read_line(&mut line).expect("probe should reply");
+        self.output
+            .read_line(&mut line)
+            .expect("probe should reply");
         line.trim().to_owned()
     }
 
@@ -131,7 +133,9 @@ fn probe(path: &Path) -> io::Result<()> {
     println!("{}", listener.local_addr()?);
     thread::spawn(move || echo(listener));
     let mut lines = io::stdin().lock().lines();
-    let next = lines.next().expect("parent should send the next probe's address")?;
+    let next = lines
+        .next()
+        .expect("parent should send the next probe's address")?;
     let mut stream = TcpStream::connect(next)?;
     stream.set_nodelay(true)?;
     for line in lines {

@@ -10,7 +10,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use floor::Floor;
-use little_raft_benches::{Bound, Group, Options, WriteStats, Report, Spread, run_replica_if_child};
+use little_raft_benches::{
+    Bound, Group, Options, Report, Spread, WriteStats, run_replica_if_child,
+};
 
 const BAR: f64 = 2.5;
 /// The numbers of concurrent clients. Each has one write in flight.

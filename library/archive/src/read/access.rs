@@ -7,8 +7,8 @@ use ring::digest::{SHA256, digest};
 use crate::Archive;
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
-use crate::timeline::{Branch, Origin};
 use crate::names::{TIMELINES_DIR, TimelineId};
+use crate::timeline::{Branch, Origin};
 
 impl Archive {
     /// Allows restores without write access, by not recording the new cluster's timeline.
@@ -35,7 +35,7 @@ impl Archive {
     pub fn check_writable(&self) -> Result<()> {
         let bucket = &self.bucket;
         // A mistyped URL must not create a directory.
-        if bucket.is_read_only || bucket.folders("")?.is_empty() {
+        if bucket.is_read_only || bucket.dirs("")?.is_empty() {
             return Ok(());
         }
         let name = format!("{TIMELINES_DIR}/write-check");
@@ -53,7 +53,10 @@ impl Bucket {
     /// Returns the same branch for all members that are restored to the same state.
     pub fn derive_branch(&self, origin: &Origin, revision: u64, headroom: u64) -> Result<Branch> {
         // Ignore the ends of the timelines, because they may advance between two restores.
-        let starts = self.timelines()?.into_iter().map(|timeline| timeline.revision);
+        let starts = self
+            .timelines()?
+            .into_iter()
+            .map(|timeline| timeline.revision);
         let revision = starts.fold(revision, u64::max).saturating_add(headroom);
         let state = vec![origin.timeline.0, origin.index, origin.members, revision];
         let mut id = [0; 8];

@@ -5,10 +5,10 @@ use std::time::{Duration, SystemTime};
 use super::RecoveryTarget;
 use crate::clock::{Translation, WallClock};
 use crate::error::{ArchiveError, Result};
-use crate::timeline::Timeline;
-use crate::names::{TimelineId, SnapshotName};
+use crate::names::{SnapshotName, TimelineId};
 use crate::segment::ChainEnd;
-use crate::time::{system_time, nanos};
+use crate::time::{nanos, system_time};
+use crate::timeline::Timeline;
 
 /// The longest wait for the next segment of an idle cluster.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -41,7 +41,9 @@ impl Candidate {
         };
         match *wanted {
             RecoveryTarget::Newest => !all.iter().any(|other| other.supersedes(self, now)),
-            RecoveryTarget::Revision(wanted, _) => (first.revision..=self.end.revision).contains(&wanted),
+            RecoveryTarget::Revision(wanted, _) => {
+                (first.revision..=self.end.revision).contains(&wanted)
+            }
             _ => self.translate(wanted) != Translation::Outside,
         }
     }
@@ -61,7 +63,11 @@ impl Candidate {
     }
 
     /// Returns the start of the replay for a target that this timeline [covers](Self::has).
-    pub fn start<M>(&self, wanted: &RecoveryTarget<M>, since: Option<SystemTime>) -> Result<Choice> {
+    pub fn start<M>(
+        &self,
+        wanted: &RecoveryTarget<M>,
+        since: Option<SystemTime>,
+    ) -> Result<Choice> {
         let time = match self.translate(wanted) {
             Translation::Outside => None,
             Translation::Unique(time) => Some(time),
@@ -75,7 +81,9 @@ impl Candidate {
         let mut snapshots = self.snapshots.iter().copied();
         let snapshot = match (*wanted, time) {
             (_, Some(time)) => snapshots.rfind(|snapshot| snapshot.time <= time),
-            (RecoveryTarget::Revision(wanted, _), _) => snapshots.rfind(|snapshot| snapshot.revision <= wanted),
+            (RecoveryTarget::Revision(wanted, _), _) => {
+                snapshots.rfind(|snapshot| snapshot.revision <= wanted)
+            }
             _ => Some(self.newest_snapshot(since)),
         };
         let missing = || ArchiveError::TargetNotFound("no snapshot precedes it".into());
@@ -109,8 +117,9 @@ impl Candidate {
     /// last entry of `other` and that `other` has not run since.
     fn supersedes(&self, other: &Self, now: SystemTime) -> bool {
         let origin = self.end.timeline.origin.as_ref();
-        origin.is_some_and(|source| source.timeline == other.id && source.index >= other.end.last.0.index)
-            && self.was_restored_after(other, now)
+        origin.is_some_and(|source| {
+            source.timeline == other.id && source.index >= other.end.last.0.index
+        }) && self.was_restored_after(other, now)
             && !self.snapshots.is_empty()
     }
 

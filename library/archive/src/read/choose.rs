@@ -11,9 +11,9 @@ pub(super) use super::candidate::{Candidate, Choice};
 use crate::Archive;
 use crate::clock::WallClock;
 use crate::error::{ArchiveError, Result};
-use crate::timeline::Timeline;
 use crate::names::TimelineId;
-use crate::time::{Utc, system_time, nanos};
+use crate::time::{Utc, nanos, system_time};
+use crate::timeline::Timeline;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -37,7 +37,9 @@ impl Archive {
             let all = self.candidates(&timelines, wanted)?;
             match self.matching(&all, wanted, now)[..] {
                 [one] => return one.start(wanted, self.since),
-                [] if all.iter().any(|candidate| candidate.will_reach(wanted, now)) => {}
+                [] if all
+                    .iter()
+                    .any(|candidate| candidate.will_reach(wanted, now)) => {}
                 [] => return Err(self.target_not_found(&all, wanted)),
                 // Only one will match if the others stay inactive a little longer.
                 _ if self.matching(&all, wanted, now + WAIT_MAX).len() == 1 => {}
@@ -54,11 +56,16 @@ impl Archive {
         wanted: &RecoveryTarget<M>,
         now: SystemTime,
     ) -> Vec<&'a Candidate> {
-        let having = Vec::from_iter(all.iter().filter(|candidate| candidate.has(wanted, all, now)));
+        let having = Vec::from_iter(
+            all.iter()
+                .filter(|candidate| candidate.has(wanted, all, now)),
+        );
         let [one] = having[..] else {
             return having;
         };
-        let is_match = |candidate: &&Candidate| candidate.id == one.id || self.rivals(candidate, one, wanted, now);
+        let is_match = |candidate: &&Candidate| {
+            candidate.id == one.id || self.rivals(candidate, one, wanted, now)
+        };
         all.iter().filter(is_match).collect()
     }
 
@@ -75,7 +82,9 @@ impl Archive {
         match *wanted {
             RecoveryTarget::Newest => !is_restorable && other.ended() > chosen.ended(),
             _ if !is_restorable || self.cluster.is_some() => false,
-            RecoveryTarget::At(time) => other.ended() < time && !chosen.was_restored_after(other, now),
+            RecoveryTarget::At(time) => {
+                other.ended() < time && !chosen.was_restored_after(other, now)
+            }
             RecoveryTarget::ClusterTime(time) => {
                 other.end.until < nanos(time) && !chosen.was_restored_after(other, now)
             }
@@ -90,7 +99,11 @@ impl Archive {
             .ok_or(ArchiveError::NotRestored(begun.id))?;
         let from = self.candidate(origin.timeline)?;
         let from = from.filter(|candidate| candidate.snapshots.contains(&origin.snapshot));
-        let gone = || ArchiveError::TargetNotFound("the timeline's origin has been deleted by retention".into());
+        let gone = || {
+            ArchiveError::TargetNotFound(
+                "the timeline's origin has been deleted by retention".into(),
+            )
+        };
         Ok(Choice {
             from: from.ok_or_else(gone)?,
             snapshot: origin.snapshot,
@@ -99,7 +112,11 @@ impl Archive {
         })
     }
 
-    fn candidates<M>(&self, timelines: &[Timeline], wanted: &RecoveryTarget<M>) -> Result<Vec<Candidate>> {
+    fn candidates<M>(
+        &self,
+        timelines: &[Timeline],
+        wanted: &RecoveryTarget<M>,
+    ) -> Result<Vec<Candidate>> {
         let only = self.only.map(|id| find(timelines, id)).transpose()?;
         let cluster = self.cluster.map(|id| ancestor(timelines, id, wanted));
         let mut candidates = Vec::new();
@@ -138,14 +155,19 @@ impl Archive {
     /// Returns an error that explains why no timeline contains the target.
     fn target_not_found<M>(&self, all: &[Candidate], wanted: &RecoveryTarget<M>) -> ArchiveError {
         let in_cluster_time = matches!(wanted, RecoveryTarget::ClusterTime(_));
-        let shown = |of: &Candidate, time| if in_cluster_time {
-system_time(time)
-} else {
-of.clock.at(time)
-};
+        let shown = |of: &Candidate, time| {
+            if in_cluster_time {
+                system_time(time)
+            } else {
+                of.clock.at(time)
+            }
+        };
         let spans = all.iter().filter_map(|candidate| {
             let first = candidate.snapshots.first()?.time;
-            Some((shown(candidate, first), shown(candidate, candidate.end.until)))
+            Some((
+                shown(candidate, first),
+                shown(candidate, candidate.end.until),
+            ))
         });
         let Some((first, last)) = spans.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) else {
             return ArchiveError::Empty(self.bucket.url.to_string());
@@ -184,12 +206,15 @@ fn find(timelines: &[Timeline], id: TimelineId) -> Result<&Timeline> {
 /// later restored.
 fn ancestor<M>(timelines: &[Timeline], mut cluster: u64, wanted: &RecoveryTarget<M>) -> u64 {
     let is_later = |timeline: &&Timeline| match *wanted {
-        RecoveryTarget::At(time) | RecoveryTarget::ClusterTime(time) => nanos(time) < timeline.opened,
+        RecoveryTarget::At(time) | RecoveryTarget::ClusterTime(time) => {
+            nanos(time) < timeline.opened
+        }
         _ => false,
     };
     for timeline in timelines.iter().rev().filter(is_later) {
         let origin = (timeline.origin.as_ref()).filter(|_| timeline.cluster == cluster);
-        let origin = origin.and_then(|source| timelines.iter().find(|other| other.id == source.timeline));
+        let origin =
+            origin.and_then(|source| timelines.iter().find(|other| other.id == source.timeline));
         cluster = origin.map_or(cluster, |source| source.cluster);
     }
     cluster

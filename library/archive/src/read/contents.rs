@@ -7,9 +7,9 @@ use std::time::SystemTime;
 use crate::Archive;
 use crate::clock::{ClockSample, WallClock};
 use crate::error::{ArchiveError, Result};
-use crate::timeline::Timeline;
-use crate::names::{TimelineId, SegmentName, SnapshotName};
+use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::time::{Utc, system_time};
+use crate::timeline::Timeline;
 
 /// The number of hourly directories that are listed concurrently. A busy hour has 7,200 objects.
 const LISTED_MAX: usize = 16;
@@ -130,11 +130,14 @@ impl Archive {
         clock: &WallClock,
     ) -> Result<Option<(Span, bool)>> {
         let numbers = run.start().number..=run.end().number;
-        let Some(first) = snapshots.iter().find(|snapshot| numbers.contains(&snapshot.segment)) else {
+        let Some(first) = snapshots
+            .iter()
+            .find(|snapshot| numbers.contains(&snapshot.segment))
+        else {
             return Ok(None);
         };
         let whole = |segment| match self.bucket.end_of(timeline, segment) {
-            Err(ArchiveError::Damaged { .. }) => Ok(None),
+            Err(ArchiveError::Corrupt { .. }) => Ok(None),
             end => end.map(|end| Some(end).filter(|last| !last.is_gap())),
         };
         let (end, is_cut) = match whole(*run.end())? {
@@ -160,7 +163,7 @@ impl Archive {
         for hour in hours
             .iter()
             .rev()
-            .filter(|folder| **folder <= segment.folder(timeline))
+            .filter(|dir| **dir <= segment.dir(timeline))
         {
             if let Some(before) = self
                 .bucket
@@ -206,7 +209,14 @@ impl fmt::Display for TimelineSummary {
                 "  nothing to restore: no snapshot has been archived yet, or all have expired"
             )?;
         }
-        for (at, Span { time_range, revisions }) in self.spans.iter().enumerate() {
+        for (
+            at,
+            Span {
+                time_range,
+                revisions,
+            },
+        ) in self.spans.iter().enumerate()
+        {
             write!(
                 f,
                 "  from {} to {}",

@@ -8,7 +8,7 @@ use little_raft_tools::replay::Replay;
 use super::choose::Candidate;
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
-use crate::names::{TimelineId, SegmentName, SnapshotName};
+use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::snapshot::{Manifest, Parts};
 
 impl Bucket {
@@ -57,6 +57,6 @@ impl Bucket {
 fn is_corruption(error: &ArchiveError) -> bool {
     match error {
         ArchiveError::Snapshot { source, .. } => source.kind() == io::ErrorKind::InvalidData,
-        error => matches!(error, ArchiveError::Damaged { .. }),
+        error => matches!(error, ArchiveError::Corrupt { .. }),
     }
 }

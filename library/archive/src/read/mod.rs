@@ -11,7 +11,7 @@ mod replay;
 
 use std::time::SystemTime;
 
-pub use self::contents::{Contents, TimelineSummary, Span};
+pub use self::contents::{Contents, Span, TimelineSummary};
 pub use self::past::PastState;
 use crate::TimelineId;
 

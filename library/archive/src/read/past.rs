@@ -11,9 +11,9 @@ use little_raft_tools::restore::Restoration;
 use crate::bucket::Bucket;
 use crate::clock::WallClock;
 use crate::error::{ArchiveError, Result};
-use crate::timeline::{Branch, Timeline, Origin};
-use crate::names::{TimelineId, SnapshotName};
+use crate::names::{SnapshotName, TimelineId};
 use crate::time::nanos;
+use crate::timeline::{Branch, Origin, Timeline};
 
 /// A state machine that has been replayed to a point in time.
 pub struct PastState<M> {
@@ -67,7 +67,7 @@ impl<M: RawStateMachine> PastState<M> {
         }
         let Branch { id, .. } = self.branch(&member, 0, 0)?;
         self.replay
-            .restore_group(dir, &member.cluster_id(id.0), new)?;
+            .restore_cluster(dir, &member.cluster_id(id.0), new)?;
         Ok(id)
     }
 
@@ -107,10 +107,11 @@ impl<M: RawStateMachine> PastState<M> {
                     first: member.replica(),
                 };
                 if self.bucket.is_read_only {
-self.bucket.derive_branch(&origin, revision, headroom)
-} else {
-self.bucket.create_timeline(Some(origin), revision, headroom)
-}
+                    self.bucket.derive_branch(&origin, revision, headroom)
+                } else {
+                    self.bucket
+                        .create_timeline(Some(origin), revision, headroom)
+                }
             }
         }
     }

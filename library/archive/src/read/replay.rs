@@ -9,11 +9,11 @@ use little_raft::storage::Entry;
 use little_raft_tools::replay::Replay;
 
 use super::choose::{Candidate, Choice};
-use super::{RecoveryTarget, PastState};
+use super::{PastState, RecoveryTarget};
 use crate::Archive;
 use crate::bucket::{Bucket, decode};
 use crate::error::{ArchiveError, Result};
-use crate::names::{TimelineId, SegmentName};
+use crate::names::{SegmentName, TimelineId};
 use crate::segment::{ChainEnd, Segment};
 use crate::time::system_time;
 
@@ -115,7 +115,7 @@ fn follow<M: RawStateMachine>(
         let until = segments.expected.from;
         let Segment { end, entries } = match segments.next() {
             Ok(Some(segment)) => segment,
-            Ok(None) | Err(ArchiveError::Damaged { .. }) if matches!(*goal, Goal::Time(time) if time <= until) =>
+            Ok(None) | Err(ArchiveError::Corrupt { .. }) if matches!(*goal, Goal::Time(time) if time <= until) =>
             {
                 return Ok(until);
             }
@@ -126,14 +126,17 @@ fn follow<M: RawStateMachine>(
                 let cause = gap(timeline, segments.expected);
                 return Err(goal.interrupted_by(cause, replay, timeline.id, until));
             }
-            Err(cause @ ArchiveError::Damaged { .. }) => {
+            Err(cause @ ArchiveError::Corrupt { .. }) => {
                 return Err(goal.interrupted_by(cause, replay, timeline.id, until));
             }
             Err(error) => return Err(error),
         };
         let applied = replay.position().index;
         let mut is_reached = false;
-        for entry in entries.iter().filter(|entry| entry.position.index > applied) {
+        for entry in entries
+            .iter()
+            .filter(|entry| entry.position.index > applied)
+        {
             is_reached = goal.is_before(entry, replay);
             if is_reached {
                 break;
@@ -239,7 +242,8 @@ impl<'a> Segments<'a> {
             self.fetch()?;
         }
         let segment = self.fetched.pop_front().transpose()?;
-        let segment = segment.filter(|found| found.end.name == self.expected && !found.end.is_gap());
+        let segment =
+            segment.filter(|found| found.end.name == self.expected && !found.end.is_gap());
         Ok(segment.inspect(|found| self.expected = found.end.next()))
     }
 

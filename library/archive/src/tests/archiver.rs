@@ -41,7 +41,13 @@ fn rejected_uploads_are_retried_with_backoff() {
     let member = Member::alone(&archive);
     store.fail(Fault::Full);
     member.write("rejected");
-    let rejected = || store.rejected.lock().expect("lock should not be poisoned").clone();
+    let rejected = || {
+        store
+            .rejected
+            .lock()
+            .expect("lock should not be poisoned")
+            .clone()
+    };
     until("seven attempts", || rejected().len() >= 7);
     let times = rejected();
     assert!(times[6] - times[5] >= QUICK.max_lag * 16);
@@ -59,7 +65,10 @@ fn stop_archives_the_last_write_without_a_quorum() {
     let all = leader.list();
     follower.stop().wait().expect("stop");
     leader.stop();
-    assert_eq!(replay(&archive, RecoveryTarget::Newest).expect("replay"), all);
+    assert_eq!(
+        replay(&archive, RecoveryTarget::Newest).expect("replay"),
+        all
+    );
 }
 
 #[test]
@@ -80,7 +89,9 @@ fn follower_reports_a_leader_that_archives_elsewhere() {
         while_leading(&leader, &follower.replica, "the follower's report", || {
             follower.write("write");
             let status = follower.archiver.status();
-            let names_url = status.error.is_some_and(|error| error.contains("--archive-url"));
+            let names_url = status
+                .error
+                .is_some_and(|error| error.contains("--archive-url"));
             status.behind_since.is_some() == is_behind && names_url == is_behind
         });
     }
@@ -98,11 +109,20 @@ fn stop_retries_until_the_store_recovers() {
         let stopping = scope.spawn(|| member.stop());
         // The flush and the first attempt to drain account for fewer rejections.
         until("several attempts", || {
-            stopping.is_finished() || store.rejected.lock().expect("lock should not be poisoned").len() > 5
+            stopping.is_finished()
+                || store
+                    .rejected
+                    .lock()
+                    .expect("lock should not be poisoned")
+                    .len()
+                    > 5
         });
         store.fail(Fault::None);
     });
-    assert_eq!(replay(&archive, RecoveryTarget::Newest).expect("replay"), all);
+    assert_eq!(
+        replay(&archive, RecoveryTarget::Newest).expect("replay"),
+        all
+    );
 }
 
 #[test]
@@ -120,7 +140,10 @@ fn former_leader_archives_its_last_write_when_it_stops() {
     });
     successor.stop().wait().expect("stop");
     old.stop();
-    assert_eq!(replay(&archive, RecoveryTarget::Newest).expect("replay"), all);
+    assert_eq!(
+        replay(&archive, RecoveryTarget::Newest).expect("replay"),
+        all
+    );
 }
 
 #[test]
@@ -142,5 +165,8 @@ fn new_leader_without_a_quorum_continues_the_history_when_it_stops() {
     follower.stop().wait().expect("stop");
     store.fail(Fault::None);
     new.stop();
-    assert_eq!(replay(&archive, RecoveryTarget::Newest).expect("replay"), all);
+    assert_eq!(
+        replay(&archive, RecoveryTarget::Newest).expect("replay"),
+        all
+    );
 }

@@ -8,13 +8,22 @@ use super::*;
 use crate::TimelineId;
 
 fn ids(archive: &Archive) -> Vec<TimelineId> {
-    Vec::from_iter(archive.contents().unwrap().0.iter().map(|overview| overview.id))
+    Vec::from_iter(
+        archive
+            .contents()
+            .unwrap()
+            .0
+            .iter()
+            .map(|overview| overview.id),
+    )
 }
 
 /// Returns the timelines that a replay reports as ambiguous.
 fn choices(archive: &Archive, moment: RecoveryTarget<List>) -> Vec<TimelineId> {
     match replay(archive, moment) {
-        Err(ArchiveError::Ambiguous(listed)) => listed.0.iter().map(|overview| overview.id).collect(),
+        Err(ArchiveError::Ambiguous(listed)) => {
+            listed.0.iter().map(|overview| overview.id).collect()
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -59,7 +68,10 @@ fn restored_timeline_supersedes_origin_without_later_writes() {
     end(old, &archive);
     let (new, _dir) = restore(&archive, RecoveryTarget::Newest);
     new.archive("new");
-    assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), new.list());
+    assert_eq!(
+        replay(&archive, RecoveryTarget::Newest).unwrap(),
+        new.list()
+    );
 }
 
 #[test]
@@ -72,7 +84,10 @@ fn origin_with_later_writes_is_not_superseded() {
     let (new, _dir) = restore(&archive, RecoveryTarget::At(early));
     let time = new.archive("new");
     assert_eq!(choices(&archive, RecoveryTarget::Newest), ids(&archive));
-    assert_eq!(replay(&archive, RecoveryTarget::At(time)).unwrap(), new.list());
+    assert_eq!(
+        replay(&archive, RecoveryTarget::At(time)).unwrap(),
+        new.list()
+    );
 }
 
 #[test]
@@ -133,5 +148,8 @@ fn copy_does_not_supersede_origin_that_may_be_idle() {
     assert_eq!(choices(&archive, RecoveryTarget::Newest), ids(&archive));
     assert_eq!(choices(&archive, RecoveryTarget::At(time)), ids(&archive));
     archive.wall = || SystemTime::now() + 2 * LAZY.max_lag;
-    assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), copy.list());
+    assert_eq!(
+        replay(&archive, RecoveryTarget::Newest).unwrap(),
+        copy.list()
+    );
 }

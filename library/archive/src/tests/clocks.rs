@@ -31,7 +31,10 @@ fn time_is_translated_after_wall_clock_jumps_forward() {
     });
     member.archive("mistake");
     let time = written + margin + HOUR;
-    assert_eq!(replay(&archive, RecoveryTarget::At(time)).unwrap(), expected);
+    assert_eq!(
+        replay(&archive, RecoveryTarget::At(time)).unwrap(),
+        expected
+    );
     assert!(spans(&archive)[0][0].time_range.contains(&time));
 }
 

@@ -16,7 +16,12 @@ fn assert_recovers_from(fault: Fault, error: Option<&str>) {
     until("the status to report the fault", || {
         member.write("more");
         let status = member.archiver.status();
-        let says = |error| status.error.as_ref().is_some_and(|message| message.contains(error));
+        let says = |error| {
+            status
+                .error
+                .as_ref()
+                .is_some_and(|message| message.contains(error))
+        };
         status.behind_since.is_some_and(|since| since >= before) && error.is_none_or(says)
     });
     store.fail(Fault::None);
@@ -112,7 +117,9 @@ fn long_outage_allows_compaction_and_reports_gap() {
     let member = Member::alone(&archive);
     let before = member.archive("before");
     store.fail(Fault::Offline);
-    until("the upload to fail", || member.archiver.status().error.is_some());
+    until("the upload to fail", || {
+        member.archiver.status().error.is_some()
+    });
     let lost = member.write("lost");
     compact_log(&member.replica);
     store.fail(Fault::None);
@@ -140,7 +147,12 @@ fn long_outage_allows_compaction_and_reports_gap() {
         }
         other => panic!("{other:?}"),
     }
-    for time in [before, *one.time_range.end(), *other.time_range.start(), after] {
+    for time in [
+        before,
+        *one.time_range.end(),
+        *other.time_range.start(),
+        after,
+    ] {
         assert_eq!(
             replay(&archive, RecoveryTarget::At(time)).expect("replay should succeed"),
             all.at(time)
@@ -198,10 +210,10 @@ fn lost_segment_is_a_gap() {
         RecoveryTarget::Revision(3, List::revision),
         RecoveryTarget::Newest,
     ] {
-        let refused = replay(&archive, moment);
+        let rejected = replay(&archive, moment);
         assert!(
-            matches!(refused, Err(ArchiveError::Gap { until: None, .. })),
-            "{refused:?}"
+            matches!(rejected, Err(ArchiveError::Gap { until: None, .. })),
+            "{rejected:?}"
         );
     }
 }
@@ -227,10 +239,10 @@ fn corrupt_last_segment_blocks_neither_restores_nor_next_writer() {
         .expect("put should succeed");
 
     assert!(archive.contents().expect("listing should succeed").0[0].ends_with_gap);
-    let refused = replay(&archive, RecoveryTarget::Newest);
+    let rejected = replay(&archive, RecoveryTarget::Newest);
     assert!(
-        matches!(refused, Err(ArchiveError::Damaged { .. })),
-        "{refused:?}"
+        matches!(rejected, Err(ArchiveError::Corrupt { .. })),
+        "{rejected:?}"
     );
     let end = *spans(&archive)[0][0].time_range.end();
     assert_eq!(

@@ -4,12 +4,12 @@ mod archiver;
 mod choice;
 mod clocks;
 mod failures;
-mod timelines;
 mod http;
 mod point_in_time;
 mod restores;
 mod retention;
 mod store;
+mod timelines;
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -137,18 +137,27 @@ impl Member {
     }
 
     fn list(&self) -> List {
-        self.replica.read(List::clone).wait().expect("read should succeed")
+        self.replica
+            .read(List::clone)
+            .wait()
+            .expect("read should succeed")
     }
 
     fn stop(self) {
         self.archiver.stop();
-        self.replica.stop().wait().expect("replica should stop cleanly");
+        self.replica
+            .stop()
+            .wait()
+            .expect("replica should stop cleanly");
     }
 }
 
 fn archive() -> (Arc<FaultyStore>, Archive) {
     let store = Arc::new(FaultyStore::default());
-    (store.clone(), Archive::in_store(store).expect("archive should open"))
+    (
+        store.clone(),
+        Archive::in_store(store).expect("archive should open"),
+    )
 }
 
 fn replay(archive: &Archive, moment: RecoveryTarget<List>) -> Result<List, ArchiveError> {
@@ -161,13 +170,18 @@ fn replay(archive: &Archive, moment: RecoveryTarget<List>) -> Result<List, Archi
 /// Returns the restorable ranges of each timeline.
 fn spans(archive: &Archive) -> Vec<Vec<Span>> {
     let timelines = archive.contents().expect("listing should succeed").0;
-    timelines.into_iter().map(|overview| overview.spans).collect()
+    timelines
+        .into_iter()
+        .map(|overview| overview.spans)
+        .collect()
 }
 
 /// Returns the names of the segments, oldest first.
 fn segments(archive: &Archive) -> Vec<String> {
     let objects = archive.bucket.list("").expect("listing should succeed");
-    let names = objects.into_iter().map(|object| String::from(object.location));
+    let names = objects
+        .into_iter()
+        .map(|object| String::from(object.location));
     names.filter(|name| name.contains("/log/2")).collect()
 }
 
@@ -179,7 +193,10 @@ fn compact_log(replica: &Replica<List>) {
             .propose("filler".into())
             .wait()
             .expect("proposal should succeed");
-        replica.take_snapshot().wait().expect("snapshot should succeed");
+        replica
+            .take_snapshot()
+            .wait()
+            .expect("snapshot should succeed");
         replica.export_entries(last, 0).wait().is_err()
     });
 }

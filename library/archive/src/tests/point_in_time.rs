@@ -54,7 +54,10 @@ fn every_time_and_revision_is_restored_across_leaders_and_snapshots() {
         1,
         "expected one timeline without a gap"
     );
-    assert_eq!(replay(&archive, RecoveryTarget::Newest).expect("replay should succeed"), all);
+    assert_eq!(
+        replay(&archive, RecoveryTarget::Newest).expect("replay should succeed"),
+        all
+    );
     for (count, time) in times.into_iter().enumerate() {
         for time in [time - Duration::from_nanos(1), time] {
             assert_eq!(
@@ -73,20 +76,27 @@ fn every_time_and_revision_is_restored_across_leaders_and_snapshots() {
 #[test]
 fn target_outside_archive_is_rejected() {
     let (_, archive) = archive();
-    let refusal = |moment| {
+    let rejection = |moment| {
         replay(&archive, moment)
             .expect_err("replay should fail")
             .to_string()
     };
-    assert!(refusal(RecoveryTarget::Newest).starts_with("nothing is archived"));
+    assert!(rejection(RecoveryTarget::Newest).starts_with("nothing is archived"));
     let member = Member::alone(&archive);
     let (now, hour) = (member.archive("one"), Duration::from_secs(3_600));
-    assert!(refusal(RecoveryTarget::At(now - hour)).contains("is before the oldest restorable time"));
-    assert!(refusal(RecoveryTarget::At(now + hour)).contains("is after the newest restorable time"));
+    assert!(
+        rejection(RecoveryTarget::At(now - hour)).contains("is before the oldest restorable time")
+    );
+    assert!(
+        rejection(RecoveryTarget::At(now + hour)).contains("is after the newest restorable time")
+    );
     member.write(DOUBLE);
     member.flush();
-    assert!(refusal(RecoveryTarget::Revision(2, List::revision)).contains("past it"));
-    assert!(refusal(RecoveryTarget::Revision(4, List::revision)).contains("no timeline contains this revision"));
+    assert!(rejection(RecoveryTarget::Revision(2, List::revision)).contains("past it"));
+    assert!(
+        rejection(RecoveryTarget::Revision(4, List::revision))
+            .contains("no timeline contains this revision")
+    );
 }
 
 #[test]
@@ -150,7 +160,9 @@ fn time_after_the_cluster_stopped_is_rejected() {
     Member::alone(&archive).stop();
     let time = SystemTime::now() + Duration::from_millis(200);
     until("that time", || time.elapsed().is_ok());
-    let error = replay(&archive, RecoveryTarget::At(time)).unwrap_err().to_string();
+    let error = replay(&archive, RecoveryTarget::At(time))
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("archived nothing since then"), "{error}");
 }
 
@@ -175,7 +187,8 @@ fn last_writes_are_archived_on_stop() {
 #[test]
 fn encrypted_archive_reveals_dates_but_no_data() {
     let dir = tempfile::tempdir().expect("temp dir should be writable");
-    let plain = Archive::open(&dir.path().join("archive").to_string_lossy()).expect("archive should open");
+    let plain =
+        Archive::open(&dir.path().join("archive").to_string_lossy()).expect("archive should open");
     let archive = plain
         .clone()
         .with_key(Key::new(&[7; 32]).expect("key should be long enough"));
@@ -197,7 +210,10 @@ fn encrypted_archive_reveals_dates_but_no_data() {
         Err(ArchiveError::OtherKey(_))
     ));
     assert_eq!(
-        replay(&archive, RecoveryTarget::Newest).expect("replay should succeed").0[0].1,
+        replay(&archive, RecoveryTarget::Newest)
+            .expect("replay should succeed")
+            .0[0]
+            .1,
         "a secret"
     );
 }
@@ -219,7 +235,9 @@ fn last_revision_before_a_gap_names_a_usable_time() {
     let error = replay(&archive, RecoveryTarget::Revision(1, List::revision))
         .unwrap_err()
         .to_string();
-    let mut words = error.split(' ').skip_while(|word| *word != "--at-cluster-time");
+    let mut words = error
+        .split(' ')
+        .skip_while(|word| *word != "--at-cluster-time");
     let time = crate::time::parse(words.nth(1).expect(&error)).unwrap();
     assert_eq!(
         replay(&archive, RecoveryTarget::ClusterTime(time)).unwrap(),

@@ -28,7 +28,10 @@ fn with_snapshots() -> (Arc<FaultyStore>, Archive, List) {
 
 fn objects(archive: &Archive) -> Vec<String> {
     let objects = archive.bucket.list("").expect("list");
-    objects.into_iter().map(|object| object.location.into()).collect()
+    objects
+        .into_iter()
+        .map(|object| object.location.into())
+        .collect()
 }
 
 #[test]
@@ -53,7 +56,10 @@ fn unread_object_is_not_suggested_for_removal() {
     let (store, archive) = archive();
     Member::alone(&archive).stop();
     store.fail(Fault::NotFound);
-    let error = archive.contents().expect_err("listing should fail").to_string();
+    let error = archive
+        .contents()
+        .expect_err("listing should fail")
+        .to_string();
     assert!(!error.contains("remove"), "{error}");
 }
 
@@ -77,7 +83,9 @@ fn read_only_restore_gives_equal_states_the_same_cluster() {
     let (early, late) = (old.archive("early"), old.archive("late"));
     let branch = |id: u64, time| {
         let archive = archive.clone().read_only();
-        archive.check_writable().expect("a read-only archive should skip the check");
+        archive
+            .check_writable()
+            .expect("a read-only archive should skip the check");
         let past = archive.replay(|| Ok(List::default()), RecoveryTarget::At(time));
         let member = Restoration::new(id, [(1, "1"), (2, "2")], "");
         past.expect("replay")
@@ -109,5 +117,8 @@ fn dry_run_detects_a_conflict_and_changes_nothing() {
     branch(&dry, 1).expect("dry run");
     assert_eq!(objects(&archive), before);
     branch(&archive, 1).expect("restore");
-    assert!(matches!(branch(&dry, 2), Err(ArchiveError::AlreadyRestored(..))));
+    assert!(matches!(
+        branch(&dry, 2),
+        Err(ArchiveError::AlreadyRestored(..))
+    ));
 }

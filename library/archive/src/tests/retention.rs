@@ -17,10 +17,10 @@ fn start(archive: &Archive, settings: Settings) -> Member {
 fn pruning_keeps_every_retained_time_restorable() {
     let (_, archive) = archive();
     let member = start(&archive, SHORT);
-    let names = |folder: &str| {
+    let names = |dir: &str| {
         archive
             .bucket
-            .list(folder)
+            .list(dir)
             .expect("listing should succeed")
             .into_iter()
             .map(|object| object.location)
@@ -74,17 +74,28 @@ fn old_timeline_is_pruned_only_once_successor_outlives_retention() {
 
     let begun = Instant::now();
     let _successor = start(&archive, SHORT);
-    until("the timeline to be pruned", || replay(&archive, RecoveryTarget::At(died)).is_err());
+    until("the timeline to be pruned", || {
+        replay(&archive, RecoveryTarget::At(died)).is_err()
+    });
     assert!(begun.elapsed() >= retention, "{:?}", begun.elapsed());
     let timeline = archive.contents().expect("listing should succeed").0[0]
         .id
         .to_string();
-    let objects = || archive.bucket.list(&timeline).expect("listing should succeed").len();
+    let objects = || {
+        archive
+            .bucket
+            .list(&timeline)
+            .expect("listing should succeed")
+            .len()
+    };
     until("only the first and last segments to remain", || {
         objects() == 2
     });
     assert_eq!(
-        archive.create_timeline(0, 100).expect("timeline should be created").revision,
+        archive
+            .create_timeline(0, 100)
+            .expect("timeline should be created")
+            .revision,
         101
     );
 }
@@ -124,7 +135,12 @@ fn pruning_keeps_the_last_clock_sample_before_the_oldest_segment() {
         crate::time::cluster_time(&replica),
     );
     let samples = [now - 2, now - 1, now * 2].map(crate::clock::ClockSample::in_sync);
-    let put = |at: usize| archive.bucket.put(&samples[at].path(timeline), &[]).unwrap();
+    let put = |at: usize| {
+        archive
+            .bucket
+            .put(&samples[at].path(timeline), &[])
+            .unwrap()
+    };
     put(0);
     put(1);
     let member = Member::of(replica, &archive, SHORT).flushed();

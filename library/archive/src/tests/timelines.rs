@@ -19,16 +19,23 @@ fn timelines(archive: &Archive) -> Vec<TimelineId> {
 }
 
 fn newest_of(archive: &Archive, timeline: TimelineId) -> List {
-    replay(&archive.clone().in_timeline(timeline), RecoveryTarget::Newest).expect("replay should succeed")
+    replay(
+        &archive.clone().in_timeline(timeline),
+        RecoveryTarget::Newest,
+    )
+    .expect("replay should succeed")
 }
 
 #[test]
 fn two_restores_of_same_time_get_separate_timelines() {
-    let ((_, archive), dir) = (archive(), tempfile::tempdir().expect("temp dir should be writable"));
+    let ((_, archive), dir) = (
+        archive(),
+        tempfile::tempdir().expect("temp dir should be writable"),
+    );
     let old = Member::alone(&archive);
     let good = old.archive("good");
     old.archive("a mistake");
-    let mut groups = vec![old];
+    let mut clusters = vec![old];
     for name in ["one", "other"] {
         let (dir, past) = (
             dir.path().join(name),
@@ -47,14 +54,14 @@ fn two_restores_of_same_time_get_separate_timelines() {
         member.archive(name);
         let commands: Vec<Bytes> = member.list().0.into_iter().map(|entry| entry.1).collect();
         assert_eq!(commands, ["good", name]);
-        groups.push(member);
+        clusters.push(member);
     }
-    let now = groups[2].write("now");
-    groups.iter().for_each(Member::flush);
+    let now = clusters[2].write("now");
+    clusters.iter().for_each(Member::flush);
 
     assert_eq!(timelines(&archive).len(), 3);
-    for (group, timeline) in groups.iter().zip(timelines(&archive)) {
-        assert_eq!(newest_of(&archive, timeline), group.list());
+    for (cluster, timeline) in clusters.iter().zip(timelines(&archive)) {
+        assert_eq!(newest_of(&archive, timeline), cluster.list());
     }
     for moment in [RecoveryTarget::At(now), RecoveryTarget::Newest] {
         assert!(matches!(
@@ -66,7 +73,10 @@ fn two_restores_of_same_time_get_separate_timelines() {
 
 #[test]
 fn other_members_restore_from_first_members_timeline() {
-    let ((_, archive), dir) = (archive(), tempfile::tempdir().expect("temp dir should be writable"));
+    let ((_, archive), dir) = (
+        archive(),
+        tempfile::tempdir().expect("temp dir should be writable"),
+    );
     let old = Member::alone(&archive);
     let good = old.archive("good");
     old.archive("a mistake");
@@ -118,7 +128,13 @@ fn concurrently_created_timelines_get_increasing_revisions() {
     }
     let mut revisions = std::thread::scope(|scope| {
         let opening = [(); 8].map(|()| scope.spawn(|| archive.create_timeline(1, 100)));
-        opening.map(|thread| thread.join().expect("thread should not panic").expect("timeline should be created").revision)
+        opening.map(|thread| {
+            thread
+                .join()
+                .expect("thread should not panic")
+                .expect("timeline should be created")
+                .revision
+        })
     });
     revisions.sort();
     assert_eq!(revisions, [103, 203, 303, 403, 503, 603, 703, 803]);
@@ -156,7 +172,10 @@ fn wiped_cluster_with_same_id_gets_new_timeline() {
 
 #[test]
 fn concurrent_copies_of_cluster_get_separate_timelines() {
-    let ((store, archive), dir) = (archive(), tempfile::tempdir().expect("temp dir should be writable"));
+    let ((store, archive), dir) = (
+        archive(),
+        tempfile::tempdir().expect("temp dir should be writable"),
+    );
     let dirs = ["one", "other"].map(|name| dir.path().join(name));
     let start = |dir: &Path| Member::start(alone().data_dir(dir), &archive, QUICK);
     let original = start(&dirs[0]).flushed();

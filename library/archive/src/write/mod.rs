@@ -156,7 +156,8 @@ impl Archive {
 impl<M: RawStateMachine> Archiver<M> {
     /// Returns the status of the archive, as observed by this replica.
     pub fn status(&self) -> Status {
-        let ClockSample { cluster, wall } = ClockSample::read(|| cluster_time(&self.replica), self.wall);
+        let ClockSample { cluster, wall } =
+            ClockSample::read(|| cluster_time(&self.replica), self.wall);
         Status {
             clock_offset: Duration::from_nanos(wall.abs_diff(cluster)),
             ..self.progress.status()

@@ -18,7 +18,7 @@ use super::task::Task;
 use crate::bucket::Bucket;
 use crate::catalog::parsed;
 use crate::error::Result;
-use crate::names::{TimelineId, SegmentName};
+use crate::names::{SegmentName, TimelineId};
 use crate::segment::ChainEnd;
 use crate::time::cluster_time;
 use crate::time::{Utc, system_time};
@@ -43,7 +43,9 @@ pub(super) struct Monitor<M: RawStateMachine> {
 impl<M: RawStateMachine> Monitor<M> {
     pub fn start(job: &Job<M>) -> io::Result<Task<()>> {
         let (replica, progress) = (job.replica.clone(), job.progress.clone());
-        let interval = job.lag_multiple(LAG_TOLERANCE).max(Duration::from_millis(50));
+        let interval = job
+            .lag_multiple(LAG_TOLERANCE)
+            .max(Duration::from_millis(50));
         Task::start("archive-monitor", &job.bucket, move |bucket| {
             let monitor = Self {
                 bucket,
@@ -138,8 +140,8 @@ impl<M: RawStateMachine> Monitor<M> {
             && end.last.0.index < index
             && self.bucket.find(&end.next().path(*timeline))?.is_some()
         {
-            let (folder, next) = (end.next().folder(*timeline), end.next().path(*timeline));
-            let later = parsed(&self.bucket.list_after(&folder, &next)?, SegmentName::parse);
+            let (dir, next) = (end.next().dir(*timeline), end.next().path(*timeline));
+            let later = parsed(&self.bucket.list_after(&dir, &next)?, SegmentName::parse);
             let newest = later.into_iter().fold(end.next(), SegmentName::max);
             *end = self.bucket.end_of(*timeline, newest)?;
         }

@@ -3,9 +3,9 @@
 
 use crate::bucket::Bucket;
 use crate::error::Result;
-use crate::timeline::Timeline;
-use crate::names::{TimelineId, SegmentName, SnapshotName};
+use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::snapshot::Manifest;
+use crate::timeline::Timeline;
 
 /// Prunes all timelines. `newest` is the newest snapshot of `own`, and `retention` is in
 /// nanoseconds.
@@ -21,9 +21,15 @@ pub(super) fn prune(
     // Also use the store's clock, so that a cluster whose clock is far ahead does not delete
     // anything too early.
     let stored_at = stored.last_modified.timestamp_nanos_opt();
-    let now = newest.time.min(stored_at.map_or(0, |nanos| nanos.max(0) as u64));
+    let now = newest
+        .time
+        .min(stored_at.map_or(0, |nanos| nanos.max(0) as u64));
     keep_from(bucket, own.id, now.saturating_sub(retention))?;
-    for other in bucket.timelines()?.iter().filter(|timeline| timeline.id != own.id) {
+    for other in bucket
+        .timelines()?
+        .iter()
+        .filter(|timeline| timeline.id != own.id)
+    {
         let Some(end) = bucket.end(other.id)? else {
             continue;
         };
@@ -63,9 +69,9 @@ fn remove_before(
     begun: u64,
     first: SegmentName,
 ) -> Result<()> {
-    let folders = bucket.folders(&timeline.parts())?;
-    for folder in folders.iter().filter(|name| **name < timeline.parts_of(begun)) {
-        bucket.delete_folder(folder)?;
+    let dirs = bucket.dirs(&timeline.parts())?;
+    for dir in dirs.iter().filter(|name| **name < timeline.parts_of(begun)) {
+        bucket.delete_dir(dir)?;
     }
     // Keep the last sample before the first segment, because it has the offset at the segment's
     // start.
@@ -74,8 +80,11 @@ fn remove_before(
     samples.pop();
     bucket.delete(samples.iter().map(|sample| sample.path(timeline)))?;
     let hours = bucket.hours(timeline, SegmentName::BEGIN)?;
-    for hour in hours.iter().filter(|name| **name <= first.folder(timeline)) {
-        let old = bucket.segments(hour)?.into_iter().filter(|segment| *segment < first);
+    for hour in hours.iter().filter(|name| **name <= first.dir(timeline)) {
+        let old = bucket
+            .segments(hour)?
+            .into_iter()
+            .filter(|segment| *segment < first);
         bucket.delete(old.map(|segment| segment.path(timeline)))?;
     }
     Ok(())

@@ -9,11 +9,11 @@ use little_raft::storage::Entry;
 use super::Job;
 use crate::clock::ClockSample;
 use crate::error::{ArchiveError, Result};
-use crate::timeline::Timeline;
 use crate::names::SegmentName;
 use crate::segment::{ChainEnd, Segment};
 use crate::time::cluster_time;
 use crate::time::duration_nanos;
+use crate::timeline::Timeline;
 
 /// The idle interval as a multiple of `max_lag`, and its upper limit, which applies unless
 /// `max_lag` is even longer.
@@ -24,7 +24,9 @@ impl<M: RawStateMachine> Job<M> {
     /// Returns the interval at which an idle cluster writes an empty segment, as proof that it is
     /// running and nothing has changed. Restores may have to wait for that segment.
     pub(super) fn idle_interval(&self) -> Duration {
-        self.lag_multiple(IDLE).min(IDLE_MAX).max(self.settings.max_lag)
+        self.lag_multiple(IDLE)
+            .min(IDLE_MAX)
+            .max(self.settings.max_lag)
     }
 
     pub(super) fn entries(&self, first: u64, bytes_max: usize) -> Result<Vec<Entry>> {
@@ -37,11 +39,11 @@ impl<M: RawStateMachine> Job<M> {
     /// writes.
     pub(super) fn begin(&self, timeline: &Timeline) -> Result<ChainEnd> {
         if self.bucket.create(&timeline.path(), timeline)? {
-Err(ArchiveError::Unconditional(self.bucket.url.to_string()))
-} else {
-let clock = ClockSample::in_sync(cluster_time(&self.replica));
-                self.mark_gap(timeline, SegmentName::BEGIN, clock)
-}
+            Err(ArchiveError::Unconditional(self.bucket.url.to_string()))
+        } else {
+            let clock = ClockSample::in_sync(cluster_time(&self.replica));
+            self.mark_gap(timeline, SegmentName::BEGIN, clock)
+        }
     }
 
     /// Writes an empty segment, which indicates that the chain resumes at the current applied
@@ -102,11 +104,14 @@ let clock = ClockSample::in_sync(cluster_time(&self.replica));
     pub(super) fn create(&self, timeline: &Timeline, segment: Segment) -> Result<ChainEnd> {
         if self
             .bucket
-            .create(&segment.end.name.path(timeline.id), &segment)? {
-Ok(segment.end)
-} else {
-Err(ArchiveError::Interrupted("another writer created the segment first"))
-}
+            .create(&segment.end.name.path(timeline.id), &segment)?
+        {
+            Ok(segment.end)
+        } else {
+            Err(ArchiveError::Interrupted(
+                "another writer created the segment first",
+            ))
+        }
     }
 
     pub(super) fn read_revision(&self) -> Result<u64> {

@@ -10,12 +10,12 @@ use super::Job;
 use super::prune::prune;
 use super::task::Task;
 use crate::error::{ArchiveError, Result};
-use crate::timeline::Timeline;
-use crate::names::{TimelineId, SegmentName, SnapshotName};
+use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::segment::ChainEnd;
 use crate::snapshot::{Manifest, Parts};
 use crate::time::cluster_time;
 use crate::time::duration_nanos;
+use crate::timeline::Timeline;
 
 /// The initial and maximum backoff after a failed snapshot, as multiples of `max_lag`. Each failure
 /// doubles the backoff.
@@ -36,7 +36,7 @@ pub(super) struct Snapshots {
 #[derive(Default)]
 enum Next {
     #[default]
-    NotBegun,
+    NotStarted,
     Uploading(Task<io::Result<Manifest>>),
     /// The parts are uploaded. The manifest waits until the chain reaches the snapshot's time and
     /// the index that was applied at that time.
@@ -49,10 +49,15 @@ impl Snapshots {
     }
 
     /// Starts the next snapshot if it is due, and checks whether its upload has finished.
-    pub fn advance<M: RawStateMachine>(&mut self, job: &Job<M>, timeline: TimelineId, end: &ChainEnd) {
+    pub fn advance<M: RawStateMachine>(
+        &mut self,
+        job: &Job<M>,
+        timeline: TimelineId,
+        end: &ChainEnd,
+    ) {
         let is_due = self.is_due(job);
         let next = match &mut self.next {
-            Next::NotBegun if is_due => job.upload(timeline, end.next()),
+            Next::NotStarted if is_due => job.upload(timeline, end.next()),
             Next::Uploading(task) => match task.result() {
                 Some(manifest) => {
                     manifest.and_then(|done| job.uploaded(done).map_err(io::Error::other))
@@ -62,13 +67,13 @@ impl Snapshots {
             _ => return,
         };
         self.next = next.unwrap_or_else(|error| {
-            let pause = self
-                .failed
-                .map_or(job.lag_multiple(RETRY), |(_, pause)| pause.saturating_mul(2));
+            let pause = self.failed.map_or(job.lag_multiple(RETRY), |(_, pause)| {
+                pause.saturating_mul(2)
+            });
             self.failed = Some((Instant::now(), pause.min(job.lag_multiple(RETRY_MAX))));
             tracing::warn!("cannot archive a snapshot, retrying: {error}");
             job.progress.failed(&error);
-            Next::NotBegun
+            Next::NotStarted
         });
     }
 
@@ -95,7 +100,7 @@ impl Snapshots {
             name.time = name.time.max(end.last.1);
             // If the object already exists, an earlier attempt has succeeded.
             job.bucket.create(&name.path(timeline), &manifest)?;
-            (self.newest, self.next, self.failed) = (Some(name), Next::NotBegun, None);
+            (self.newest, self.next, self.failed) = (Some(name), Next::NotStarted, None);
         }
         Ok(())
     }
@@ -114,8 +119,10 @@ impl Snapshots {
         let prune = move |bucket| match prune(&bucket, &timeline, newest, retention) {
             Ok(()) | Err(ArchiveError::Interrupted(_)) => {}
             Err(error) => {
-                tracing::warn!("cannot delete expired objects from the archive, retrying after the next \
-                     snapshot: {error}")
+                tracing::warn!(
+                    "cannot delete expired objects from the archive, retrying after the next \
+                     snapshot: {error}"
+                )
             }
         };
         self.pruned = Some((newest, Task::start("archive-prune", &job.bucket, prune)?));

@@ -146,7 +146,8 @@ impl Progress {
     pub async fn warn(self: Arc<Self>) {
         let mut warned: Option<Instant> = None;
         loop {
-            tokio::time::sleep((self.patience / LAG_TOLERANCE).max(Duration::from_millis(10))).await;
+            tokio::time::sleep((self.patience / LAG_TOLERANCE).max(Duration::from_millis(10)))
+                .await;
             let status = self.status();
             let Some(since) = status.behind_since.filter(|_| status.is_writer) else {
                 if warned.take().is_some() && status.is_writer {

@@ -9,8 +9,8 @@ use little_raft::raw::RawStateMachine;
 
 use super::Job;
 use crate::error::{ArchiveError, Result};
-use crate::timeline::Timeline;
 use crate::segment::ChainEnd;
+use crate::timeline::Timeline;
 
 /// The result of comparing the last entry of a timeline with this replica's log.
 enum LogMatch {
@@ -27,7 +27,11 @@ impl<M: RawStateMachine> Job<M> {
     pub(super) fn find_timeline(&self) -> Result<(Timeline, Option<ChainEnd>)> {
         let (timelines, cluster) = (self.bucket.timelines()?, self.replica.status().cluster_id);
         let mut perhaps = None;
-        for timeline in timelines.iter().rev().filter(|timeline| timeline.cluster == cluster) {
+        for timeline in timelines
+            .iter()
+            .rev()
+            .filter(|timeline| timeline.cluster == cluster)
+        {
             let end = self.bucket.end(timeline.id)?;
             // After the barrier, this replica has applied everything that an earlier leader
             // archived.
@@ -37,7 +41,9 @@ impl<M: RawStateMachine> Job<M> {
             let log_match = end.as_ref().map(|end| self.log_match(timeline, end));
             match log_match.transpose()? {
                 Some(LogMatch::Same) => return Ok((timeline.clone(), end)),
-                Some(LogMatch::Unknown) | None => perhaps = perhaps.or(Some((timeline.clone(), end))),
+                Some(LogMatch::Unknown) | None => {
+                    perhaps = perhaps.or(Some((timeline.clone(), end)))
+                }
                 Some(LogMatch::Other) => {}
             }
         }
@@ -89,7 +95,7 @@ impl<M: RawStateMachine> Job<M> {
             return Ok(false);
         }
         match self.bucket.end_of(timeline.id, end.next()) {
-            Err(ArchiveError::Damaged { .. }) => Ok(true),
+            Err(ArchiveError::Corrupt { .. }) => Ok(true),
             // Another writer has created the segment, which the next write will detect.
             read => read.map(|_| false),
         }
@@ -116,11 +122,16 @@ impl<M: RawStateMachine> Job<M> {
     /// Returns the ids of the members' data directories.
     pub(super) fn directories(&self) -> Result<Vec<u64>> {
         let members = self.replica.status().members;
-        let ids: Vec<u64> = members.iter().filter_map(|member| member.directory_id).collect();
+        let ids: Vec<u64> = members
+            .iter()
+            .filter_map(|member| member.directory_id)
+            .collect();
         if ids.is_empty() {
-Err(ArchiveError::Interrupted("no member is bound to a data directory yet"))
-} else {
-Ok(ids)
-}
+            Err(ArchiveError::Interrupted(
+                "no member is bound to a data directory yet",
+            ))
+        } else {
+            Ok(ids)
+        }
     }
 }

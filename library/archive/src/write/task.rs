@@ -41,7 +41,9 @@ impl<T> Task<T> {
     }
 
     pub fn wake(&self) {
-        self.thread.iter().for_each(|handle| handle.thread().unpark());
+        self.thread
+            .iter()
+            .for_each(|handle| handle.thread().unpark());
     }
 
     pub fn cancel(&self) {

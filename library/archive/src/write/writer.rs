@@ -15,12 +15,12 @@ use little_raft::raw::RawStateMachine;
 
 use super::snapshots::Snapshots;
 use super::{Job, POLL_INTERVAL};
-use crate::clock::{SampleFilter, ClockSample};
+use crate::clock::{ClockSample, SampleFilter};
 use crate::error::{ArchiveError, Result};
-use crate::timeline::Timeline;
 use crate::segment::{ChainEnd, Segment};
 use crate::time::cluster_time;
 use crate::time::{Utc, duration_nanos, system_time};
+use crate::timeline::Timeline;
 
 /// The size limit of the entries in a segment, which a single entry may exceed.
 const SEGMENT_BYTES_MAX: usize = 4 << 20;
@@ -65,7 +65,8 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         let clock = SampleFilter::resume(job.bucket.samples(timeline.id)?.pop(), end.clock);
         let newest = job.bucket.snapshots(timeline.id)?.pop();
         let continues = |writer: &Self| {
-            (writer.timeline.id, writer.end.run) == (timeline.id, end.run) && writer.end.name <= end.name
+            (writer.timeline.id, writer.end.run) == (timeline.id, end.run)
+                && writer.end.name <= end.name
         };
         let former = former.take().filter(continues);
         let mut snapshots = former.map(|writer| writer.snapshots).unwrap_or_default();
@@ -201,12 +202,15 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         if self.checked.elapsed() < self.job.lag_multiple(CHECK) {
             return Ok(());
         }
-        let snapshot = self.snapshots.newest.map(|name| name.path(self.timeline.id));
+        let snapshot = self
+            .snapshots
+            .newest
+            .map(|name| name.path(self.timeline.id));
         for name in snapshot.into_iter().chain([self.timeline.path()]) {
             if self.job.bucket.find(&name)?.is_none() {
                 let url = &self.job.bucket.url;
                 tracing::warn!("object {name} has disappeared from {url} and will be replaced");
-                return Err(ArchiveError::damaged(&name, "is missing"));
+                return Err(ArchiveError::corrupt(&name, "is missing"));
             }
         }
         self.checked = Instant::now();

@@ -31,7 +31,7 @@ codec_struct! {
     Member { id, directory_id, address, role, next_role, promote_when_caught_up, replaces, priority, witness }
     Membership { version, members, timing }
     Timing { heartbeat, election }
-    Identity { cluster, replica, directory_id, boot, initial_members }
+    Identity { cluster, replica, directory_id, incarnation, initial_members }
     HardState { term, vote, committed, replaced_in, diverged_at, lost_up_to }
     SnapshotMeta { position, membership, terms }
 }
@@ -114,13 +114,13 @@ impl EntryKind {
 codec_struct! {
     Leases { longest, drift }
     Config {
-        cluster, id, directory_id, boot, has_joined, timing, witness, leases, bootstrap_wait, asks_for_renewal, seed, message_bytes_max,
+        cluster, id, directory_id, incarnation, has_joined, timing, witness, leases, bootstrap_wait, asks_for_renewal, seed, message_bytes_max,
         in_flight_bytes_max, in_flight_messages_max, uncommitted_bytes_max, cache_bytes_max, apply_bytes_max
     }
     Now { monotonic, wall }
-    Question { from, number, term, index, time, question }
+    LeaderQuery { from, number, term, index, time, query }
     Outputs {
-        messages, write, acknowledgement, install, apply, refused, reads, questions, answers, fetch, pieces, snapshot_replies, events
+        messages, write, acknowledgement, install, apply, rejected, reads, queries, answers, fetch, chunks, snapshot_replies, events
     }
     Write { number, hard_state, base, entries }
     Fetch { to, first, last, bytes_max }
@@ -130,7 +130,7 @@ codec_enum! {
     State as "state" { Follower = 0, PreCandidate = 1, Candidate = 2, Leader = 3 }
     Input as "input" {
         Wake = 0, Message(message) = 1, Unreachable(peer) = 2, Propose { number, proposal } = 3, Read(ticket) = 4,
-        Ask(number, question) = 5, Answer(question, answer) = 6, Flushed(write) = 7, Applied(index) = 8,
+        Query(number, query) = 5, Answer(query, answer) = 6, Flushed(write) = 7, Applied(index) = 8,
         Fetched(to, entries) = 9, SetTiming(timing) = 10, Compact(index) = 11, SnapshotStored(base) = 12,
         HasDiskSpace(has_disk_space) = 13, TransferLeadership(to) = 14, ApplyStalled(is_stalled) = 15
     }

@@ -27,7 +27,10 @@ impl fmt::Display for DecodeError {
         match self {
             Self::Short(what) => write!(f, "unexpected end of input while decoding {what}"),
             Self::Unknown(what, value) => {
-                write!(f, "unknown {what} {value} (the data is corrupted or from a newer version)")
+                write!(
+                    f,
+                    "unknown {what} {value} (the data is corrupted or from a newer version)"
+                )
             }
             Self::Trailing(count) => write!(f, "{count} trailing bytes after the end of the value"),
         }

@@ -125,7 +125,8 @@ impl Codec for String {
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let bytes = Bytes::decode(input)?;
         let length = bytes.len() as u64;
-        Self::from_utf8(bytes.to_vec()).or(Err(DecodeError::Unknown("string encoding, length", length)))
+        Self::from_utf8(bytes.to_vec())
+            .or(Err(DecodeError::Unknown("string encoding, length", length)))
     }
 }
 

@@ -13,13 +13,13 @@ use crate::{IgnoreReason, Membership, Message, ReplicaId, codec_struct};
 pub(crate) struct Peer {
     directory_id: u64,
     /// The latest start that was heard of, or zero before the first message.
-    boot: u64,
+    incarnation: u64,
     /// The newest [`Message::bound_in`] of this directory.
     bound_in: u64,
 }
 
 codec_struct! {
-    Peer { directory_id, boot, bound_in }
+    Peer { directory_id, incarnation, bound_in }
 }
 
 impl Common {
@@ -43,7 +43,7 @@ impl Common {
         let bound_in = message.bound_in.max(known.map_or(0, |peer| peer.bound_in));
         let sender = Peer {
             directory_id: message.from_directory_id,
-            boot: message.boot,
+            incarnation: message.incarnation,
             // A leader has all committed memberships, so nobody knows better.
             bound_in: if self.leads() { 0 } else { bound_in },
         };
@@ -51,10 +51,10 @@ impl Common {
         if self.is_for_another_directory(message) {
             return Err(IgnoreReason::RecipientDirectoryId);
         }
-        let is_restart = before.boot > 0 && is_later(sender.boot, before.boot);
-        let is_former = before.boot > 0 && is_later(before.boot, sender.boot);
+        let is_restart = before.incarnation > 0 && is_later(sender.incarnation, before.incarnation);
+        let is_former = before.incarnation > 0 && is_later(before.incarnation, sender.incarnation);
         // Two replicas could otherwise wait for each other to take a new number.
-        if is_former && !matches!(message.body, Body::LaterStart(_)) {
+        if is_former && !matches!(message.body, Body::LaterIncarnation(_)) {
             return Err(IgnoreReason::StaleIncarnation);
         }
         let is_news = known != Some(sender) && !is_former;
@@ -96,10 +96,10 @@ impl Common {
         let membership = self.log.membership();
         let is_successor = self.config.has_joined || self.replaced_in.is_some();
         if is_successor && self.is_bound_by(membership) {
-membership.version
-} else {
-0
-}
+            membership.version
+        } else {
+            0
+        }
     }
 
     pub(crate) fn is_bound_by(&self, membership: &Membership) -> bool {
@@ -123,7 +123,7 @@ membership.version
             if member.id != self.config.id && !self.peers.get(&member.id).is_some_and(stays) {
                 let peer = Peer {
                     directory_id,
-                    boot: 0,
+                    incarnation: 0,
                     bound_in: 0,
                 };
                 self.peers.insert(member.id, peer);
@@ -141,6 +141,6 @@ membership.version
 
     /// Returns the present start of a peer, if it is known.
     pub(crate) fn boot_of(&self, id: ReplicaId) -> Option<u64> {
-        self.peers.get(&id).map(|peer| peer.boot)
+        self.peers.get(&id).map(|peer| peer.incarnation)
     }
 }

@@ -8,7 +8,7 @@
 //!
 //! ```text
 //!   3 -> 1   AppendEntries ok, from its start 7
-//!   1 -> 3   LaterStart 9
+//!   1 -> 3   LaterIncarnation 9
 //!   3 -> 1   AppendEntries ok, from its start 10
 //! ```
 //!
@@ -22,10 +22,10 @@ use crate::{Identity, RaftEvent, ReplicaId};
 /// different ones.
 const STEP_MAX: u64 = 1 << 32;
 
-/// Whether the start `boot` is later than `other`. The numbers form a circle, so that none is the highest: not even a forged one can
+/// Whether the start `incarnation` is later than `other`. The numbers form a circle, so that none is the highest: not even a forged one can
 /// silence a replica for ever.
-pub(crate) fn is_later(boot: u64, other: u64) -> bool {
-    boot != other && boot.wrapping_sub(other) < 1 << 63
+pub(crate) fn is_later(incarnation: u64, other: u64) -> bool {
+    incarnation != other && incarnation.wrapping_sub(other) < 1 << 63
 }
 
 impl Identity {
@@ -33,23 +33,23 @@ impl Identity {
     /// rises with each start of the data directory.
     pub fn number_start(&mut self, wall: u64) {
         // Each start has numbers of its own for its requests, also without a clock.
-        self.boot = (self.boot << 32).max(wall);
+        self.incarnation = (self.incarnation << 32).max(wall);
     }
 }
 
 impl Common {
     /// Tells a replica whose message was ignored which start of it is the latest.
     pub(crate) fn tell_later_start(&mut self, id: ReplicaId) {
-        if let Some(boot) = self.boot_of(id) {
-            self.send(id, Body::LaterStart(boot));
+        if let Some(incarnation) = self.boot_of(id) {
+            self.send(id, Body::LaterIncarnation(incarnation));
         }
     }
 
     /// A peer has heard of this start of this replica, and ignores earlier ones.
-    pub(crate) fn handle_later_start(&mut self, boot: u64) {
-        if is_later(boot, self.config.boot) {
+    pub(crate) fn handle_later_start(&mut self, incarnation: u64) {
+        if is_later(incarnation, self.config.incarnation) {
             let step = 1 + self.random.below(STEP_MAX);
-            self.config.boot = boot.wrapping_add(step);
+            self.config.incarnation = incarnation.wrapping_add(step);
             self.out.events.push(RaftEvent::StaleStart);
         }
     }

@@ -222,7 +222,10 @@ impl Pair {
         assert_eq!(cached.is_some(), first >= self.log.cached_from());
         if let Some(cached) = cached {
             let wanted = self.model.entries(first, end, bytes_max);
-            assert_eq!(*cached, wanted, "entries from {first}, limited to {bytes_max} bytes");
+            assert_eq!(
+                *cached, wanted,
+                "entries from {first}, limited to {bytes_max} bytes"
+            );
         }
         let from = first.max(self.log.cached_from());
         let entries = self.model.entries(from, last, usize::MAX);
@@ -284,7 +287,11 @@ fn conflict_search_skips_entire_terms() {
         ("an earlier term", Position::new(10, 5), Position::new(7, 5)),
         ("between terms", Position::new(9, 3), Position::new(3, 1)),
         ("within a term", Position::new(5, 4), Position::new(5, 4)),
-        ("before the first entry", Position::new(9, 0), Position::new(0, 0)),
+        (
+            "before the first entry",
+            Position::new(9, 0),
+            Position::new(0, 0),
+        ),
     ];
     for (row, limit, floor) in rows {
         assert_eq!(log.find_conflict_by_term(limit), floor, "{row}");
@@ -297,7 +304,11 @@ fn cache_respects_size_limit_but_returns_one_entry() {
     (1..=4).for_each(|index| log.append(entry(index, 1, 100)));
     let one = entry(1, 1, 100).bytes();
     let mut count = |first, bytes_max| log.cached(first, bytes_max).map(|some| some.len());
-    assert_eq!(count(1, 0), Some(1), "one entry is returned regardless of its size");
+    assert_eq!(
+        count(1, 0),
+        Some(1),
+        "one entry is returned regardless of its size"
+    );
     assert_eq!(count(1, 3 * one - 1), Some(2));
     assert_eq!(count(1, 3 * one), Some(3));
     assert_eq!(count(5, usize::MAX), Some(0), "no entry after the end");
@@ -350,8 +361,16 @@ fn snapshot_metadata_keeps_recent_terms_across_compactions() {
     assert_eq!(applied.terms.len(), SnapshotMeta::TERMS_MAX);
     assert_eq!(applied.position_at(60), Some(Position::new(60, 30)));
     assert_eq!(applied.position_at(29), Some(Position::new(29, 15)));
-    assert_eq!(applied.position_at(28), None, "the term is no longer recorded");
-    assert_eq!(applied.position_at(61), None, "the entry is after the snapshot");
+    assert_eq!(
+        applied.position_at(28),
+        None,
+        "the term is no longer recorded"
+    );
+    assert_eq!(
+        applied.position_at(61),
+        None,
+        "the entry is after the snapshot"
+    );
 }
 
 /// A sync implies that all earlier writes are durable, so a late report of an earlier sync has no

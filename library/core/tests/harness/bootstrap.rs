@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use little_raft_core::{
-    SnapshotMeta, Config, HardState, Identity, Input, Leases, Member, Membership, Position, ReplicaId,
+    Config, HardState, Identity, Input, Leases, Member, Membership, Position, ReplicaId,
+    SnapshotMeta,
 };
 
 use super::machine::{Disk, Machine};
@@ -15,7 +16,11 @@ impl World {
         let ids: Vec<u64> = words.words[1..].iter().map(|id| number(id)).collect();
         let unbound = words.option("unbound").is_some();
         let witnesses = words.option("witnesses").unwrap_or_default();
-        let is_witness = |id: u64| witnesses.split(',').any(|witness| witness == id.to_string());
+        let is_witness = |id: u64| {
+            witnesses
+                .split(',')
+                .any(|witness| witness == id.to_string())
+        };
         let initial_members = ids.iter().map(|&id| Member {
             directory_id: (!unbound).then_some(100 + id),
             witness: is_witness(id),
@@ -28,7 +33,7 @@ impl World {
                 cluster: 9,
                 replica: ReplicaId(id),
                 directory_id: 100 + id,
-                boot: 1,
+                incarnation: 1,
                 initial_members: initial_members.clone(),
             };
             let mut config = Config::new(&identity);
@@ -60,8 +65,15 @@ impl World {
             if leader.is_some() {
                 // The election will increment the term, and the new leader will append an entry.
                 disk.hard_state.term -= 1;
-                let own = disk.entries.pop().expect("log should end with the leader's entry");
-                assert_eq!(own.position.term, disk.hard_state.term + 1, "the last entry must be from the leader's term");
+                let own = disk
+                    .entries
+                    .pop()
+                    .expect("log should end with the leader's entry");
+                assert_eq!(
+                    own.position.term,
+                    disk.hard_state.term + 1,
+                    "the last entry must be from the leader's term"
+                );
                 let committed = disk.hard_state.committed;
                 disk.hard_state.committed = committed.min(disk.last().index);
             }
@@ -100,7 +112,11 @@ impl World {
 
     pub(super) fn join(&mut self, words: &Words<'_>) {
         let id = words.id(1);
-        let any = self.machines.values().next().expect("cluster should exist before `join`");
+        let any = self
+            .machines
+            .values()
+            .next()
+            .expect("cluster should exist before `join`");
         let directory_id = match words.words.get(3) {
             Some(directory_id) => number(directory_id),
             None => 100 + id,
@@ -108,7 +124,7 @@ impl World {
         let config = Config {
             id: ReplicaId(id),
             directory_id,
-            boot: 1,
+            incarnation: 1,
             seed: id,
             has_joined: words.option("initial_members").is_none(),
             asks_for_renewal: words.option("renews").is_some(),

@@ -20,7 +20,11 @@ impl World {
         let disk = machine.disk_after_writes();
         let in_log = disk.entries.iter().rev().find_map(Entry::membership);
         let in_log = in_log.as_ref().unwrap_or(&disk.base.membership);
-        assert_eq!(raft.membership(), in_log, "replica {id} does not use the latest membership in its log");
+        assert_eq!(
+            raft.membership(),
+            in_log,
+            "replica {id} does not use the latest membership in its log"
+        );
         if raft.state() == State::Leader {
             let leader = self.leaders.entry(raft.term()).or_insert(id);
             assert_eq!(*leader, id, "two leaders in term {}", raft.term());
@@ -29,9 +33,14 @@ impl World {
             return;
         }
         for index in raft.base().index.max(1)..=raft.committed() {
-            let term = raft.term_at(index).expect("committed entry should be in the log");
+            let term = raft
+                .term_at(index)
+                .expect("committed entry should be in the log");
             match self.committed.get(&index) {
-                Some(first) => assert_eq!(*first, term, "replica {id} committed a different entry at index {index}"),
+                Some(first) => assert_eq!(
+                    *first, term,
+                    "replica {id} committed a different entry at index {index}"
+                ),
                 None => self.check_durable(raft, Position::new(index, term)),
             }
             self.committed.insert(index, term);
@@ -48,9 +57,15 @@ impl World {
             let disk = self.machines.get(&id.0).map(|machine| &machine.disk);
             disk.is_some_and(|disk| disk.holds(position))
         };
-        for role in [|member: &Member| member.role, |member: &Member| member.next_role] {
+        for role in [
+            |member: &Member| member.role,
+            |member: &Member| member.next_role,
+        ] {
             let is_held = has_majority(raft.membership(), role, holds);
-            assert!(is_held, "entry {position} is committed but not durable on a majority");
+            assert!(
+                is_held,
+                "entry {position} is committed but not durable on a majority"
+            );
         }
     }
 
@@ -80,7 +95,10 @@ impl World {
             _ => true,
         };
         let from = message.from;
-        assert!(is_kept, "replica {from} sent a message before persisting its state");
+        assert!(
+            is_kept,
+            "replica {from} sent a message before persisting its state"
+        );
     }
 }
 

@@ -28,7 +28,7 @@
 //! timing 1 10ms 100ms        sets the heartbeat interval and the election timeout
 //!
 //! Network
-//! deliver 1->2 [first|last|urgent] [term=..] [boot=..] ...
+//! deliver 1->2 [first|last|urgent] [term=..] [incarnation=..] ...
 //!                            delivers pending messages, optionally with altered fields
 //! deliver 1->2 3 [kept]      delivers the third pending message; `kept` leaves a copy
 //! drop 1->2 [first|last]     drops pending messages
@@ -88,14 +88,14 @@ impl World {
             "ask" => {
                 let text = line.split('"').nth(1).expect("query should be in quotes");
                 let ticket = self.ticket(&format!("{text:?}"));
-                let question = Bytes::copy_from_slice(text.as_bytes());
-                self.step(id(1), Input::Ask(ticket, question));
+                let query = Bytes::copy_from_slice(text.as_bytes());
+                self.step(id(1), Input::Query(ticket, query));
             }
             "answer" => {
-                let question = self.machine(id(1)).asked.pop_front();
-                let question = question.expect("a query should be pending");
-                let answer = question.question.to_ascii_uppercase().into();
-                self.step(id(1), Input::Answer(question, answer));
+                let query = self.machine(id(1)).asked.pop_front();
+                let query = query.expect("a query should be pending");
+                let answer = query.query.to_ascii_uppercase().into();
+                self.step(id(1), Input::Answer(query, answer));
             }
             "transfer" => {
                 let to = words.words.get(3).map(|id| ReplicaId(number(id)));
@@ -188,14 +188,16 @@ impl World {
             "restart" => {
                 let machine = self.machine(id(1));
                 let start = words.option("start").map(start);
-                machine.config.boot = start.unwrap_or(machine.config.boot + 1);
+                machine.config.incarnation = start.unwrap_or(machine.config.incarnation + 1);
                 machine.start();
                 self.quietly(|world| world.drain(id(1)));
                 self.record_action(id(1), "restarts", "重新启动");
             }
             "status" => self.status(),
             "quietly" => {
-                let rest = line.strip_prefix("quietly ").expect("`quietly` should be followed by a command");
+                let rest = line
+                    .strip_prefix("quietly ")
+                    .expect("`quietly` should be followed by a command");
                 self.quietly(|world| world.run_command(rest));
             }
             other => panic!("unknown command {other:?}"),
@@ -231,7 +233,7 @@ impl World {
         };
         self.with_verbosity(Verbosity::Answers, |world| world.elect(id, &voters));
         let term = self.machine(id).raft().term();
-        self.say(format!("{id} becomes leader, term {term}"));
+        self.print(format!("{id} becomes leader, term {term}"));
     }
 
     fn propose(&mut self, words: &Words<'_>, line: &str) {
@@ -287,7 +289,11 @@ impl World {
                 if words.words.get(3) == Some(&"kept") {
                     return vec![waiting[place].clone()];
                 }
-                vec![waiting.remove(place).expect("the link should have that many pending messages")]
+                vec![
+                    waiting
+                        .remove(place)
+                        .expect("the link should have that many pending messages"),
+                ]
             }
             None => std::mem::take(waiting).into(),
         }
@@ -356,7 +362,7 @@ impl World {
         let ids: Vec<u64> = self.machines.keys().copied().collect();
         for id in ids {
             let Some(raft) = &self.machine(id).raft else {
-                self.say(format!("{id} crashed"));
+                self.print(format!("{id} crashed"));
                 continue;
             };
             let part = match (raft.state(), raft.leader()) {
@@ -374,7 +380,7 @@ impl World {
             let line = format!(
                 "{id} {part}, term {term}, log {log}, durable {durable}, committed {committed}"
             );
-            self.say(line);
+            self.print(line);
         }
     }
 }

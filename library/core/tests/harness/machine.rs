@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use little_raft_core::message::{Body, Content, InstallSnapshot};
 use little_raft_core::{
-    SnapshotMeta, Config, Entry, EntryKind, Follower, HardState, Input, Message, Now, Outputs, Position,
-    Question, Raft, ReplicaId, Restored, Write,
+    Config, Entry, EntryKind, Follower, HardState, Input, LeaderQuery, Message, Now, Outputs,
+    Position, Raft, ReplicaId, Restored, SnapshotMeta, Write,
 };
 
 /// The durable state.
@@ -73,7 +73,8 @@ impl Disk {
     /// Returns whether the disk has this entry or a snapshot that covers it.
     pub fn holds(&self, position: Position) -> bool {
         let mut entries = self.entries.iter();
-        position.index <= self.base.position.index || entries.any(|entry| entry.position == position)
+        position.index <= self.base.position.index
+            || entries.any(|entry| entry.position == position)
     }
 
     pub fn read(&self, first: u64, last: u64) -> Vec<Entry> {
@@ -102,7 +103,7 @@ pub struct Machine {
     pub is_slow: bool,
     pub unreported: VecDeque<u64>,
     /// The queries that the state machine has not responded to yet.
-    pub asked: VecDeque<Question>,
+    pub asked: VecDeque<LeaderQuery>,
     /// When a snapshot was last sent to each follower that needs one.
     snapshots_sent: BTreeMap<ReplicaId, u64>,
     /// The commit index last shown in the transcript.
@@ -218,7 +219,9 @@ impl Machine {
         let (now, timeout) = (self.clock, self.config.timing.election.as_nanos() as u64);
         let followers: Vec<Follower> = self.raft().followers().collect();
         let needs_one = |id: &ReplicaId| {
-            let mut needy = followers.iter().filter(|follower| follower.needs_snapshot.is_some());
+            let mut needy = followers
+                .iter()
+                .filter(|follower| follower.needs_snapshot.is_some());
             needy.any(|follower| follower.id == *id)
         };
         self.snapshots_sent.retain(|id, _| needs_one(id));

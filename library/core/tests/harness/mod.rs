@@ -3,12 +3,12 @@
 mod bootstrap;
 mod checks;
 mod command;
-mod recorder;
 mod machine;
-mod parse;
-mod script;
 mod narration;
+mod parse;
+mod recorder;
 pub mod recording;
+mod script;
 mod transcript;
 mod world;
 
@@ -17,7 +17,10 @@ use std::path::Path;
 
 /// Runs one scenario, and returns a description of the failure if it fails.
 pub fn play(path: &Path) -> Option<String> {
-    let name = path.file_stem().expect("scenario should have a file name").to_string_lossy();
+    let name = path
+        .file_stem()
+        .expect("scenario should have a file name")
+        .to_string_lossy();
     let text = std::fs::read_to_string(path).expect("scenario should be readable");
     let played = catch_unwind(AssertUnwindSafe(|| script::play(&text)));
     match played {

@@ -5,7 +5,7 @@ use little_raft_core::{
     ChangeError, Entry, EntryKind, Member, Position, RaftEvent, Rejection, Role, State, StepDown,
     VoteRejection,
 };
-use little_raft_page::frame::{self, Kind, Part, Text};
+use little_raft_page::frame::{self, Kind, MemberRole, Text};
 
 use super::recorder::name;
 
@@ -18,14 +18,14 @@ pub fn state(state: State) -> frame::State {
     }
 }
 
-pub fn part(member: Option<&Member>) -> Part {
+pub fn part(member: Option<&Member>) -> MemberRole {
     let Some(member) = member else {
-        return Part::None;
+        return MemberRole::None;
     };
     match [member.role, member.next_role].contains(&Some(Role::Voter)) {
-        true if member.witness => Part::Witness,
-        true => Part::Voter,
-        false => Part::Learner,
+        true if member.witness => MemberRole::Witness,
+        true => MemberRole::Voter,
+        false => MemberRole::Learner,
     }
 }
 
@@ -67,7 +67,7 @@ pub fn event(event: &RaftEvent) -> Option<(Kind, Text)> {
             State::PreCandidate | State::Follower => return None,
         },
         RaftEvent::VoteRejected(candidate, reason) => {
-            let (candidate, (en, zh)) = (name(candidate.0), refusal(*reason)?);
+            let (candidate, (en, zh)) = (name(candidate.0), rejection(*reason)?);
             (
                 format!("rejects {candidate}'s vote request: {en}"),
                 format!("拒绝投票给 {candidate}：{zh}"),
@@ -92,11 +92,14 @@ pub fn event(event: &RaftEvent) -> Option<(Kind, Text)> {
     Some((Kind::Election, Text { en, zh }))
 }
 
-fn refusal(reason: VoteRejection) -> Option<(String, String)> {
+fn rejection(reason: VoteRejection) -> Option<(String, String)> {
     Some(match reason {
         VoteRejection::HasLeader(Some(leader)) => {
             let leader = name(leader.0);
-            (format!("{leader} is still the leader"), format!("{leader} 是领导者"))
+            (
+                format!("{leader} is still the leader"),
+                format!("{leader} 是领导者"),
+            )
         }
         VoteRejection::StaleLog(_) => (
             "the candidate's log is not up-to-date".to_owned(),
@@ -145,8 +148,14 @@ pub fn proposed(what: &str, answer: &Result<Position, Rejection>) -> Option<(Kin
 /// Describes a quoted command or a membership change from a scenario.
 fn proposal(what: &str) -> (String, String) {
     match what.split_once(':') {
-        Some(("voter", id)) => (format!("promote S{id} to voter"), format!("S{id} 获得投票权")),
-        Some(("remove", id)) => (format!("remove S{id} from the cluster"), format!("S{id} 离开集群")),
+        Some(("voter", id)) => (
+            format!("promote S{id} to voter"),
+            format!("S{id} 获得投票权"),
+        ),
+        Some(("remove", id)) => (
+            format!("remove S{id} from the cluster"),
+            format!("S{id} 离开集群"),
+        ),
         _ => {
             let command = what.trim_matches('"');
             (command.to_owned(), command.to_owned())

@@ -37,7 +37,10 @@ impl<'a> Words<'a> {
     }
 
     pub fn link(&self) -> (u64, u64) {
-        let (from, to) = self.word(1).split_once("->").expect("link should have the form 1->2");
+        let (from, to) = self
+            .word(1)
+            .split_once("->")
+            .expect("link should have the form 1->2");
         (number(from), number(to))
     }
 
@@ -58,7 +61,9 @@ pub fn number(word: &str) -> u64 {
 
 /// Parses an incarnation number. `3/7` is the third startup, with the random part 7.
 pub fn start(word: &str) -> u64 {
-    let (count, random) = word.split_once('/').expect("incarnation should have the form 3/7");
+    let (count, random) = word
+        .split_once('/')
+        .expect("incarnation should have the form 3/7");
     number(count) << 32 | number(random)
 }
 
@@ -67,7 +72,8 @@ pub fn time(word: &str) -> Duration {
         Duration::from_millis(number(millis))
     } else {
         Duration::from_secs(number(
-            word.strip_suffix('s').expect("duration should have the form 5ms or 5s"),
+            word.strip_suffix('s')
+                .expect("duration should have the form 5ms or 5s"),
         ))
     }
 }
@@ -122,7 +128,9 @@ pub fn change(word: &str) -> Change {
 }
 
 pub fn position(word: &str) -> Position {
-    let (index, term) = word.split_once('@').expect("position should have the form 5@2");
+    let (index, term) = word
+        .split_once('@')
+        .expect("position should have the form 5@2");
     Position::new(number(index), number(term))
 }
 
@@ -142,7 +150,7 @@ pub fn altered(mut message: Message, words: &Words<'_>) -> Message {
     set(&mut message.cluster, "cluster");
     set(&mut message.from.0, "from");
     set(&mut message.to.0, "to");
-    set(&mut message.boot, "boot");
+    set(&mut message.incarnation, "incarnation");
     if let Body::AppendEntries(append) = &mut message.body {
         append.acknowledged = words.number("acknowledged").or(append.acknowledged);
     }
@@ -152,7 +160,7 @@ pub fn altered(mut message: Message, words: &Words<'_>) -> Message {
     if let Body::AppendEntriesReply(reply) = &mut message.body {
         reply.stamp.number = words.number("answers").unwrap_or(reply.stamp.number);
     }
-    message.boot = words.option("start").map_or(message.boot, start);
+    message.incarnation = words.option("start").map_or(message.incarnation, start);
     set(&mut message.term, "term");
     set(&mut message.from_directory_id, "directory_id");
     set(&mut message.bound_in, "bound_in");

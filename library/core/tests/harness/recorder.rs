@@ -130,7 +130,11 @@ impl World {
     /// original.
     pub fn record_arrival(&mut self, message: &Message) {
         let Some(film) = &mut self.film else { return };
-        let Some(original) = film.messages.iter_mut().find(|sent| sent.message == *message) else {
+        let Some(original) = film
+            .messages
+            .iter_mut()
+            .find(|sent| sent.message == *message)
+        else {
             return;
         };
         let arrives = film.now.max(original.shown.sent + ON_THE_WAY_MS);
@@ -145,9 +149,16 @@ impl World {
     }
 
     pub fn finish_recording(&mut self) -> Vec<Frame> {
-        let now = self.film.as_ref().expect("a recording should be in progress").now;
+        let now = self
+            .film
+            .as_ref()
+            .expect("a recording should be in progress")
+            .now;
         self.record_until(now + 1.0);
-        self.film.take().expect("a recording should be in progress").into_frames()
+        self.film
+            .take()
+            .expect("a recording should be in progress")
+            .into_frames()
     }
 
     /// Captures a frame of the current state and advances the recording to `time`.
@@ -158,7 +169,11 @@ impl World {
         if time > film.now {
             film.frames.push(Frame {
                 time: film.now,
-                replicas: self.machines.iter().map(|machine| self.replica_frame(machine)).collect(),
+                replicas: self
+                    .machines
+                    .iter()
+                    .map(|machine| self.replica_frame(machine))
+                    .collect(),
                 messages: Vec::new(),
                 events: std::mem::take(&mut film.events),
             });

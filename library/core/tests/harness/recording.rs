@@ -28,9 +28,9 @@ const PAUSE_MS: f64 = 1000.0;
 pub fn record(path: &Path) {
     let active = std::env::var("LITTLE_RAFT_MUTANT").ok();
     let active = active.as_deref().filter(|mutant| !mutant.is_empty());
-    let file = std::env::var_os("LITTLE_RAFT_RECORDINGS").map(|folder| {
+    let file = std::env::var_os("LITTLE_RAFT_RECORDINGS").map(|dir| {
         let name = path.with_extension("json");
-        Path::new(&folder).join(name.file_name().expect("scenario should have a file name"))
+        Path::new(&dir).join(name.file_name().expect("scenario should have a file name"))
     });
     let before = file.as_ref().filter(|_| active.is_none()).map(|file| {
         let text = std::fs::read(file).expect("the part with the bug should be recorded first");
@@ -48,7 +48,9 @@ fn json(recording: &Recording) -> String {
     let about = serde_json::to_string(&recording.about).expect("recording should be serializable");
     let frames = recording.frames.iter().map(serde_json::to_string);
     let frames: Result<Vec<String>, _> = frames.collect();
-    let frames = frames.expect("recording should be serializable").join(",\n");
+    let frames = frames
+        .expect("recording should be serializable")
+        .join(",\n");
     format!("{{\"title\":{title},\n\"about\":{about},\n\"frames\":[\n{frames}\n]}}\n")
 }
 
@@ -70,7 +72,10 @@ fn play(path: &Path, active: Option<&str>, before: Option<Recording>) -> Option<
         about: both(about),
         frames: Vec::new(),
     });
-    let begins = recording.frames.last().map_or(0.0, |frame| frame.time + PAUSE_MS);
+    let begins = recording
+        .frames
+        .last()
+        .map_or(0.0, |frame| frame.time + PAUSE_MS);
     let frames = film(lines, active.is_some(), begins);
     recording.frames.extend(frames);
     Some(recording)
@@ -80,16 +85,18 @@ fn film<'a>(lines: impl Iterator<Item = &'a str>, has_bug: bool, begins: f64) ->
     let mut world = World::default();
     world.skips_safety_checks = has_bug;
     let (ours, others) = if has_bug {
-("bug: ", "rule: ")
-} else {
-("rule: ", "bug: ")
-};
+        ("bug: ", "rule: ")
+    } else {
+        ("rule: ", "bug: ")
+    };
     for line in lines.filter(|line| !line.starts_with(others)) {
         let line = line.strip_prefix(ours).unwrap_or(line);
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
         match command {
             "note" => {
-                world.film.get_or_insert_with(|| Recorder::beginning_at(begins));
+                world
+                    .film
+                    .get_or_insert_with(|| Recorder::beginning_at(begins));
                 world.record_note(Kind::Remark, both(rest));
             }
             "broken" => world.record_note(Kind::Trouble, both(rest)),
@@ -102,7 +109,9 @@ fn film<'a>(lines: impl Iterator<Item = &'a str>, has_bug: bool, begins: f64) ->
 /// Parses a bilingual text, and checks that both languages mention the same replicas, numbers and
 /// values.
 fn both(text: &str) -> Text {
-    let (en, zh) = text.split_once(" | ").expect("text should have two languages");
+    let (en, zh) = text
+        .split_once(" | ")
+        .expect("text should have two languages");
     assert_eq!(figures(en), figures(zh), "{text}");
     Text {
         en: en.to_owned(),

@@ -19,11 +19,13 @@ pub fn positions(positions: impl Iterator<Item = Position>) -> String {
             _ => runs.push((position, position)),
         }
     }
-    let parts = runs.iter().map(|(first, last)| if first == last {
-first.to_string()
-} else {
-format!("{first}-{last}")
-});
+    let parts = runs.iter().map(|(first, last)| {
+        if first == last {
+            first.to_string()
+        } else {
+            format!("{first}-{last}")
+        }
+    });
     parts.collect::<Vec<_>>().join(",")
 }
 
@@ -78,10 +80,10 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         }
         Body::AppendEntries(append) => {
             let entries = if append.entries.is_empty() {
-"(empty)".into()
-} else {
-entries(&append.entries)
-};
+                "(empty)".into()
+            } else {
+                entries(&append.entries)
+            };
             let compact_to = match append.compact_to {
                 0 => String::new(),
                 index => format!(", compact to {index}"),
@@ -90,15 +92,15 @@ entries(&append.entries)
                 "AppendEntries {entries} after {}, committed {}{compact_to}{}",
                 append.prev,
                 append.committed,
-                rounds.say(append.stamp.round)
+                rounds.print(append.stamp.round)
             )
         }
         Body::Heartbeat(heartbeat) => {
-            let round = rounds.say(heartbeat.stamp.round);
+            let round = rounds.print(heartbeat.stamp.round);
             format!("Heartbeat, committed {}{round}", heartbeat.committed)
         }
         Body::AppendEntriesReply(reply) => {
-            let round = rounds.say(reply.stamp.round);
+            let round = rounds.print(reply.stamp.round);
             match reply.outcome {
                 AppendOutcome::Matched(index) => format!("AppendEntries ok up to {index}{round}"),
                 AppendOutcome::Rejected { prev, hint } => {
@@ -107,20 +109,20 @@ entries(&append.entries)
                 AppendOutcome::Heartbeat => format!("Heartbeat ok{round}"),
             }
         }
-        Body::InstallSnapshot(piece) => format!("InstallSnapshot {}", piece.base.position),
+        Body::InstallSnapshot(chunk) => format!("InstallSnapshot {}", chunk.base.position),
         Body::InstallSnapshotReply(_) => "InstallSnapshot ok".into(),
         Body::BeginLogAfter(base) => format!("BeginLogAfter {}", base.position),
         Body::Forward(forward) if forward.proposal.kind == EntryKind::Membership => {
             "Forward membership change".into()
         }
         Body::Forward(forward) => format!("Forward {}", payload(&forward.proposal.payload)),
-        Body::ForwardRefused(_, reason) => format!("Forward rejected: {}", refusal(reason)),
+        Body::ForwardRejected(_, reason) => format!("Forward rejected: {}", rejection(reason)),
         Body::Removed(version) => format!("Removed in membership v{version}"),
         Body::Renew { .. } => "Renew".into(),
-        Body::LaterStart(_) => "LaterStart".into(),
+        Body::LaterIncarnation(_) => "LaterIncarnation".into(),
         Body::ReadIndex(_) => "ReadIndex".into(),
         Body::ReadIndexReply { index, .. } => format!("ReadIndex is {index}"),
-        Body::Ask(_, question) => format!("Ask {}", payload(question)),
+        Body::Query(_, query) => format!("Query {}", payload(query)),
         Body::Answer(_, answer) => format!("Answer {}", payload(answer)),
         Body::TimeoutNow => "TimeoutNow".into(),
         Body::Replaced(version) => format!("Replaced in membership v{version}"),
@@ -191,7 +193,9 @@ pub fn event(event: &RaftEvent) -> String {
             other => format!("starts an election: {other:?}"),
         },
         RaftEvent::VoteRejected(candidate, reason) => match reason {
-            VoteRejection::HasLeader(Some(leader)) => format!("rejects {candidate}: leader {leader} is alive"),
+            VoteRejection::HasLeader(Some(leader)) => {
+                format!("rejects {candidate}: leader {leader} is alive")
+            }
             other => format!("rejects {candidate}: {other:?}"),
         },
         RaftEvent::SteppedDown(reason) => format!("steps down: {reason:?}"),
@@ -206,8 +210,8 @@ pub fn event(event: &RaftEvent) -> String {
 }
 
 /// Formats a rejection without proposal numbers, which mean nothing to the reader.
-pub fn refusal(refusal: &Rejection) -> String {
-    match refusal {
+pub fn rejection(rejection: &Rejection) -> String {
+    match rejection {
         Rejection::Gap(_) => "Gap".into(),
         other => format!("{other:?}"),
     }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use little_raft_core::message::{Body, Class};
 use little_raft_core::{Apply, Input, Message, RaftEvent, State};
 
-use super::recorder::Recorder;
 use super::machine::Machine;
+use super::recorder::Recorder;
 use super::{narration, transcript};
 
 /// The level of detail of the transcript.
@@ -25,7 +25,7 @@ pub enum Verbosity {
 pub struct Rounds(Vec<u64>);
 
 impl Rounds {
-    pub fn say(&mut self, round: u64) -> String {
+    pub fn print(&mut self, round: u64) -> String {
         if round == 0 {
             return String::new();
         }
@@ -107,19 +107,19 @@ impl World {
         machine.unwrap_or_else(|| panic!("there is no replica {id}"))
     }
 
-    pub fn say(&mut self, line: String) {
+    pub fn print(&mut self, line: String) {
         if matches!(self.verbosity, Verbosity::All | Verbosity::Decisions) {
             self.transcript.push(line);
         }
     }
 
-    fn say_answer(&mut self, line: String) {
+    fn print_answer(&mut self, line: String) {
         if self.verbosity != Verbosity::Nothing {
             self.transcript.push(line);
         }
     }
 
-    fn say_detail(&mut self, line: String) {
+    fn print_detail(&mut self, line: String) {
         if self.verbosity == Verbosity::All {
             self.transcript.push(line);
         }
@@ -156,8 +156,8 @@ impl World {
             self.record_event(id, narration::event(event));
             match event {
                 RaftEvent::Matches(_) => {}
-                RaftEvent::Campaigns(_) | RaftEvent::VoteRejected(..) => self.say_detail(line),
-                _ => self.say(line),
+                RaftEvent::Campaigns(_) | RaftEvent::VoteRejected(..) => self.print_detail(line),
+                _ => self.print(line),
             }
         }
         let mut proposed = Vec::new();
@@ -169,7 +169,7 @@ impl World {
                 .filter(|entry| entry.proposal >> 32 == prefix);
             proposed.extend(own.map(|entry| (entry.proposal, Ok(entry.position))));
             let known = (before.term, before.vote.map(|vote| vote.0));
-            self.say_detail(format!("{id} disk   {}", transcript::write(&write, known)));
+            self.print_detail(format!("{id} disk   {}", transcript::write(&write, known)));
             self.machine(id)
                 .writes
                 .push_back((write, outputs.acknowledgement));
@@ -177,38 +177,44 @@ impl World {
         for message in outputs.messages {
             self.send(*message);
         }
-        let refused = outputs.refused.into_iter();
-        proposed.extend(refused.map(|(number, refusal)| (number, Err(refusal))));
+        let rejected = outputs.rejected.into_iter();
+        proposed.extend(rejected.map(|(number, rejection)| (number, Err(rejection))));
         for (number, answer) in proposed {
             let what = self.tickets[number as u32 as usize - 1].clone();
             self.record_event(id, narration::proposed(&what, &answer));
-            self.say_answer(match answer {
+            self.print_answer(match answer {
                 Ok(position) => format!("{id} proposed {what} at {position}"),
-                Err(refusal) => format!("{id} proposed {what}: {}", transcript::refusal(&refusal)),
+                Err(rejection) => format!(
+                    "{id} proposed {what}: {}",
+                    transcript::rejection(&rejection)
+                ),
             });
         }
         for (ticket, answer) in outputs.reads {
             let what = self.tickets[ticket as usize].clone();
             self.record_event(id, narration::read(&answer));
-            self.say_answer(match answer {
+            self.print_answer(match answer {
                 Ok(index) => format!("{id} reads {what} once {index} is applied"),
-                Err(refusal) => format!("{id} reads {what}: {refusal:?}"),
+                Err(rejection) => format!("{id} reads {what}: {rejection:?}"),
             });
         }
-        for question in outputs.questions {
-            let (what, from) = (transcript::payload(&question.question), question.from);
-            let index = question.index;
-            self.say_answer(format!(
+        for query in outputs.queries {
+            let (what, from) = (transcript::payload(&query.query), query.from);
+            let index = query.index;
+            self.print_answer(format!(
                 "{id} handles query {what} from {from} once {index} is applied"
             ));
-            self.machine(id).asked.push_back(question);
+            self.machine(id).asked.push_back(query);
         }
         for (ticket, answer) in outputs.answers {
             let what = self.tickets[ticket as usize].clone();
-            self.say_answer(format!("{id} gets the response to {what}: {}", transcript::payload(&answer)));
+            self.print_answer(format!(
+                "{id} gets the response to {what}: {}",
+                transcript::payload(&answer)
+            ));
         }
         if let Some(base) = outputs.install {
-            self.say(format!("{id} installs snapshot {}", base.position));
+            self.print(format!("{id} installs snapshot {}", base.position));
             let index = base.position.index;
             inputs.extend(self.machine(id).report_applied(index));
         }
@@ -216,22 +222,22 @@ impl World {
         inputs.extend(self.apply(id, outputs.apply));
         for fetch in outputs.fetch {
             let (first, last, to) = (fetch.first, fetch.last, fetch.to);
-            self.say_detail(format!("{id} fetches {first}-{last} for {to}"));
+            self.print_detail(format!("{id} fetches {first}-{last} for {to}"));
             let machine = self.machine(id);
             if !machine.is_disk_hung {
                 let entries = if machine.is_log_unreadable {
-Vec::new()
-} else {
-machine.disk_after_writes().read(first, last)
-};
+                    Vec::new()
+                } else {
+                    machine.disk_after_writes().read(first, last)
+                };
                 inputs.push(Input::Fetched(to, entries));
             }
         }
         for snapshot in self.machine(id).snapshots_due() {
             self.send(snapshot);
         }
-        let stored = outputs.pieces.into_iter();
-        inputs.extend(stored.map(|(_, piece)| Input::SnapshotStored(piece.base)));
+        let stored = outputs.chunks.into_iter();
+        inputs.extend(stored.map(|(_, chunk)| Input::SnapshotStored(chunk.base)));
         let is_more = !inputs.is_empty();
         for input in inputs {
             self.machine(id).step(input);
@@ -245,14 +251,18 @@ machine.disk_after_writes().read(first, last)
             Apply::Entries(runs) => runs.concat(),
             Apply::Stored { first, last } => {
                 let entries = self.machine(id).disk.read(first, last);
-                assert_eq!(entries.len() as u64, last + 1 - first, "entries to apply are missing on disk");
+                assert_eq!(
+                    entries.len() as u64,
+                    last + 1 - first,
+                    "entries to apply are missing on disk"
+                );
                 entries
             }
         };
         for entry in &entries {
             self.record_event(id, narration::applied(entry));
             if let Some(applied) = transcript::applied(entry) {
-                self.say(format!("{id} {applied}"));
+                self.print(format!("{id} {applied}"));
             }
         }
         let index = entries.last()?.position.index;
@@ -266,7 +276,7 @@ machine.disk_after_writes().read(first, last)
             machine.shown_committed = committed;
             let is_leader = machine.raft().state() == State::Leader;
             self.record_event(id, is_leader.then(|| narration::committed(committed)));
-            self.say(format!("{id} committed {committed}"));
+            self.print(format!("{id} committed {committed}"));
         }
     }
 
@@ -278,7 +288,7 @@ machine.disk_after_writes().read(first, last)
         let lost = self.cut.contains(&link) || is_bulk;
         self.record_sent(&message, lost);
         if !lost {
-            self.say_detail(format!("{} -> {}   {said}", link.0, link.1));
+            self.print_detail(format!("{} -> {}   {said}", link.0, link.1));
             self.links.entry(link).or_default().push_back(message);
         }
     }

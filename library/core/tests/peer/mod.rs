@@ -9,7 +9,7 @@ pub fn identity(id: u64, initial_members: &[Member]) -> Identity {
         cluster: 9,
         replica: ReplicaId(id),
         directory_id: 100 + id,
-        boot: 1,
+        incarnation: 1,
         initial_members: initial_members.to_vec(),
     }
 }
@@ -23,7 +23,7 @@ pub fn message(from: u64, term: u64, body: Body) -> Message {
         from_directory_id: 100 + from,
         bound_in: 0,
         to_directory_id: None,
-        boot: 1,
+        incarnation: 1,
         term,
         body,
     }

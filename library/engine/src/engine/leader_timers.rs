@@ -59,7 +59,8 @@ impl<M: RawStateMachine> Engine<M> {
     /// Returns when [`fire_leader_timers`](Self::fire_leader_timers) should next be called.
     pub(super) fn leader_timers_due(&self) -> u64 {
         let due = |timers: &LeaderTimers| {
-            timers.digest_at
+            timers
+                .digest_at
                 .min(timers.wake_due(self.applied.wake_at, self.clock.ahead()))
         };
         self.leader_timers.as_ref().map_or(u64::MAX, due)
@@ -72,21 +73,21 @@ impl<M: RawStateMachine> Engine<M> {
         if timers.digest_at <= now.monotonic {
             timers.digest_at = after(now, self.config.digest_interval);
             if mem::take(&mut timers.has_member_back) || self.applied.is_comparison_due {
-                self.propose_own(now, EntryKind::Digest, DigestCommand::Take.to_bytes());
+                self.propose_internal(now, EntryKind::Digest, DigestCommand::Take.to_bytes());
             }
         }
         let wake_at = self.applied.wake_at;
         if timers.wake_due(wake_at, self.clock.ahead()) <= now.monotonic {
             timers.woken = wake_at.map(|at| (at, after(now, WAKE_AGAIN)));
             // The entry carries the current time to all replicas.
-            self.propose_own(now, EntryKind::Wake, Bytes::new());
+            self.propose_internal(now, EntryKind::Wake, Bytes::new());
         }
         self.leader_timers = Some(timers);
     }
 
     /// Schedules a digest comparison, because a returning member may have been restored from a copy
     /// of its data directory.
-    pub(super) fn compare_soon(&mut self, now: Now) {
+    pub(super) fn schedule_digest_comparison(&mut self, now: Now) {
         if let Some(timers) = self.leader_timers.as_mut().filter(|_| self.has_digests) {
             timers.has_member_back = true;
             timers.digest_at = timers.digest_at.min(after(now, COMPARE_AFTER));
@@ -95,7 +96,7 @@ impl<M: RawStateMachine> Engine<M> {
 
     /// Proposes an internal entry without waiting for the outcome. If it is lost, a later one
     /// replaces it.
-    pub(super) fn propose_own(&mut self, now: Now, kind: EntryKind, payload: Bytes) {
+    pub(super) fn propose_internal(&mut self, now: Now, kind: EntryKind, payload: Bytes) {
         let proposal = Proposal::new(kind, crc32c::crc32c(&payload), payload);
         let number = self.numbers.take();
         self.raft.step(now, Input::Propose { number, proposal });

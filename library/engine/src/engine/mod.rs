@@ -22,26 +22,26 @@ use self::versions::VersionReporter;
 use crate::address_changes::AddressChanges;
 use crate::backlog::Backlog;
 use crate::config::EngineConfig;
-use crate::error::Refused;
+use crate::error::Rejected;
 use crate::event::explain;
+use crate::flight_recorder::RecordedRaft;
 use crate::inputs::{EngineInput, TransferRequest};
 use crate::log_writer::LogWork;
-use crate::machine::applier::{Applied, ApplyWork, Batch, part_of};
-use crate::machine::digests::DigestCommand;
+use crate::machine::applier::{Applied, ApplyWork, Batch, entries_in_range};
 use crate::machine::cluster_clock::ClusterClock;
-use crate::telemetry::collector::EventCollector;
+use crate::machine::digests::DigestCommand;
 use crate::outputs::{EngineOutputs, reason_to_stop};
 use crate::raw::RawStateMachine;
-use crate::flight_recorder::RecordedRaft;
+use crate::requests::changes::Changes;
+use crate::requests::deadlines::Deadlines;
+use crate::requests::leader_queries::LeaderQueries;
+use crate::requests::numbers::NumberGenerator;
+use crate::requests::proposals::Proposals;
+use crate::requests::reads::Reads;
 use crate::snapshots::compaction::Compaction;
 use crate::snapshots::files::FileWork;
 use crate::snapshots::snapshot_sender::SnapshotSender;
-use crate::requests::changes::Changes;
-use crate::requests::deadlines::Deadlines;
-use crate::requests::numbers::Numbers;
-use crate::requests::proposals::Proposals;
-use crate::requests::leader_queries::LeaderQueries;
-use crate::requests::reads::Reads;
+use crate::telemetry::collector::EventCollector;
 
 /// The sans-I/O logic of one replica: the Raft core and its pending requests. See the crate
 /// documentation for how to drive it.
@@ -55,21 +55,21 @@ pub struct Engine<M: RawStateMachine> {
     // Pending requests and their deadlines.
     proposals: Proposals<M::Response>,
     reads: Reads<M>,
-    /// Pending leader queries (`Replica::ask_leader`).
-    questions: LeaderQueries,
+    /// Pending leader queries (`Replica::query_leader`).
+    queries: LeaderQueries,
     changes: Changes,
     transfers: Vec<TransferRequest>,
     deadlines: Deadlines,
     /// Numbers for everything except user commands: leader queries, membership changes and internal
     /// entries.
-    numbers: Numbers,
+    numbers: NumberGenerator,
 
     /// The last observed term and leader.
     leadership: (u64, Option<ReplicaId>),
     /// Set while this replica is the leader.
     leader_timers: Option<LeaderTimers>,
     /// The last rejection by another replica. Cleared when a leader is known.
-    refused: Option<Refused>,
+    rejected: Option<Rejected>,
     /// The last index that was passed to the applier. `applied` is the applier's last report.
     applying: u64,
     applied: Applied,
@@ -94,20 +94,20 @@ impl<M: RawStateMachine> Engine<M> {
             EngineInput::Propose(submission) => self.propose(now, submission),
             EngineInput::Read(task) => self.read(now, None, task),
             EngineInput::ReadAtLeast(index, task) => self.read(now, Some(index), task),
-            EngineInput::Ask(question, answer) => self.ask_leader(now, question, answer),
+            EngineInput::Query(query, answer) => self.query_leader(now, query, answer),
             EngineInput::ChangeMembers(change) => self.change_members(now, *change),
             EngineInput::TransferLeadership(request) => self.transfer_leadership(now, request),
             EngineInput::Applied(applied) => self.applied(now, applied),
             EngineInput::Versions(versions) => self.versions_changed(versions),
             EngineInput::SnapshotSaved(base) => self.snapshot_saved(now, base),
-            EngineInput::ChunkStored(piece) => self.piece_stored(now, piece),
-            EngineInput::Reading(to, reading) => self.handle_reading(now, to, reading),
+            EngineInput::ChunkStored(chunk) => self.chunk_stored(now, chunk),
+            EngineInput::SnapshotRead(to, reading) => self.handle_snapshot_read(now, to, reading),
             EngineInput::Found(id, address) => {
                 self.address_changes.found(now, &self.raft, id, address)
             }
-            EngineInput::Refused(refused) => self.refused(refused),
+            EngineInput::Rejected(rejected) => self.rejected(rejected),
             EngineInput::Skip(command) => {
-                self.propose_own(now, EntryKind::Skip, command.to_bytes());
+                self.propose_internal(now, EntryKind::Skip, command.to_bytes());
             }
             EngineInput::Raft(Input::Message(message)) => self.message(now, message),
             EngineInput::Raft(input) => {
@@ -125,8 +125,8 @@ impl<M: RawStateMachine> Engine<M> {
         }
         let now = self.clock.tick(now);
         self.raft.step(now, Input::Wake);
-        if self.questions.repeat_at() <= now.monotonic {
-            self.questions.repeat(now, &mut self.raft);
+        if self.queries.repeat_at() <= now.monotonic {
+            self.queries.repeat(now, &mut self.raft);
         }
         self.fire_leader_timers(now);
         self.report_version_if_due(now);
@@ -144,7 +144,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.deadlines.earliest(),
             self.proposals.send_at(&self.raft),
             self.changes.send_at(&self.raft),
-            self.questions.repeat_at(),
+            self.queries.repeat_at(),
             self.leader_timers_due(),
             self.next_version_report().map_or(u64::MAX, |(_, at)| at),
             self.address_changes.deadline(&self.raft),
@@ -165,7 +165,8 @@ impl<M: RawStateMachine> Engine<M> {
         self.reads.send(now, &mut self.raft);
         self.request_version_barrier(now);
         self.pass_on_outputs(now);
-        self.changes.look(now, &self.raft, &mut self.outputs.ended);
+        self.changes
+            .complete_decided(now, &self.raft, &mut self.outputs.ended);
         // Expire last, so that a request whose outcome has just become known does not time out.
         self.expire(now);
         self.outputs.events = self.events.take(now, &self.raft, self.applied.index);
@@ -178,13 +179,15 @@ impl<M: RawStateMachine> Engine<M> {
         let raft = self.raft.outputs(now);
         self.outputs.messages.extend(raft.messages);
         let files = raft.fetch.into_iter().map(FileWork::Fetch);
-        let pieces = raft.pieces.into_iter();
-        let pieces = pieces.map(|(from, piece)| FileWork::Piece(from, piece));
-        self.outputs.files = files.chain(pieces).collect();
+        let chunks = raft.chunks.into_iter();
+        let chunks = chunks.map(|(from, chunk)| FileWork::Chunk(from, chunk));
+        self.outputs.files = files.chain(chunks).collect();
         self.send_snapshots(now, raft.snapshot_replies);
-        raft.events.into_iter().for_each(|event| self.event(now, event));
-        for (number, refusal) in raft.refused {
-            self.proposal_refused(now, number, refusal);
+        raft.events
+            .into_iter()
+            .for_each(|event| self.event(now, event));
+        for (number, rejection) in raft.rejected {
+            self.proposal_rejected(now, number, rejection);
         }
         // The order matters: an entry is written before it is applied, and a snapshot is installed
         // before the entries that follow it.
@@ -207,15 +210,18 @@ impl<M: RawStateMachine> Engine<M> {
             self.read_answered(ticket, index);
         }
         for (number, answer) in raft.answers {
-            self.questions
+            self.queries
                 .answered(number, answer, &mut self.outputs.ended);
         }
-        raft.questions
+        raft.queries
             .into_iter()
-            .for_each(|query| self.questions.add(query));
+            .for_each(|query| self.queries.add(query));
         let ready = self.reads.ready(self.applying).map(ApplyWork::Read);
         self.outputs.apply.extend(ready);
-        let ready = self.questions.ready(self.applying).map(ApplyWork::Question);
+        let ready = self
+            .queries
+            .ready(self.applying)
+            .map(ApplyWork::LeaderQuery);
         self.outputs.apply.extend(ready);
     }
 
@@ -250,14 +256,14 @@ impl<M: RawStateMachine> Engine<M> {
             if end >= last {
                 break;
             }
-            self.apply(part_of(&apply, first..=end));
+            self.apply(entries_in_range(&apply, first..=end));
             let ready = self.reads.ready(end).map(ApplyWork::Read);
             self.outputs.apply.extend(ready);
             first = end + 1;
         }
         self.apply(match first {
             0 => apply,
-            _ => part_of(&apply, first..=last),
+            _ => entries_in_range(&apply, first..=last),
         });
     }
 
@@ -286,7 +292,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.compaction.skipped = applied.skipped;
         if let Some(report) = applied.digest_report {
             let command = DigestCommand::Report(self.raft.config().id, report);
-            self.propose_own(now, EntryKind::Digest, command.to_bytes());
+            self.propose_internal(now, EntryKind::Digest, command.to_bytes());
         }
         self.raft.step(now, Input::Applied(applied.index));
         if let Some(durable) = applied.durable {
@@ -319,10 +325,10 @@ impl<M: RawStateMachine> Engine<M> {
 
     fn event(&mut self, now: Now, event: RaftEvent) {
         match event {
-            RaftEvent::Matches(_) => self.compare_soon(now),
+            RaftEvent::Matches(_) => self.schedule_digest_comparison(now),
             RaftEvent::Ignored(by, reason @ IgnoreReason::RecipientDirectoryId) => {
                 let reason = explain(reason).into();
-                self.refused(Refused { by, reason });
+                self.rejected(Rejected { by, reason });
             }
             _ => {}
         }
@@ -330,9 +336,9 @@ impl<M: RawStateMachine> Engine<M> {
         self.events.inspect_event(event);
     }
 
-    fn refused(&mut self, refused: Refused) {
+    fn rejected(&mut self, rejected: Rejected) {
         if self.raft.leader().is_none() {
-            self.refused = Some(refused);
+            self.rejected = Some(rejected);
         }
     }
 
@@ -340,12 +346,12 @@ impl<M: RawStateMachine> Engine<M> {
     fn handle_leader_change(&mut self, now: Now) {
         let (term, leader) = (self.raft.term(), self.raft.leader());
         if mem::replace(&mut self.leadership, (term, leader)) != (term, leader) {
-            self.refused.take_if(|_| leader.is_some());
+            self.rejected.take_if(|_| leader.is_some());
             let leads = leader == Some(self.raft.config().id);
             self.leader_timers = leads.then(|| self.start_leader_timers(now));
             self.stall.last_transfer = now.monotonic;
             self.proposals.leader_changed();
-            self.questions.repeat(now, &mut self.raft);
+            self.queries.repeat(now, &mut self.raft);
             self.end_transfers();
         }
     }

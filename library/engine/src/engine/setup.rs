@@ -22,25 +22,25 @@ impl<M: RawStateMachine> Engine<M> {
         let base = restored.base.position.index;
         let compaction = Compaction::new(engine, &restored, applied, saved);
         let newest = restored.tail.last().map_or(0, |entry| entry.time);
-        let snapshot_sender = SnapshotSender::new(config.boot, engine.snapshot_rate);
+        let snapshot_sender = SnapshotSender::new(config.incarnation, engine.snapshot_rate);
         let mut raft = Raft::new(config, restored, now)?;
         if applied > base {
             raft.step(now, Input::Applied(applied));
         }
-        let (for_commands, numbers) = Numbers::pair(engine.random);
+        let (for_commands, numbers) = NumberGenerator::pair(engine.random);
         Ok(Self {
             clock: ClusterClock::new(now, newest),
             config: engine,
             proposals: Proposals::new(for_commands, engine.proposals_bytes_max),
             reads: Reads::new(),
-            questions: LeaderQueries::default(),
+            queries: LeaderQueries::default(),
             changes: Changes::default(),
             transfers: Vec::new(),
             deadlines: Deadlines::default(),
             numbers,
             leadership: (0, None),
             leader_timers: None,
-            refused: None,
+            rejected: None,
             applying: applied,
             applied: Applied {
                 index: applied,
@@ -85,12 +85,12 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     /// Returns the last rejection by another replica, unless a leader has been found since.
-    pub fn refused_by(&self) -> Option<&Refused> {
-        self.refused.as_ref()
+    pub fn rejected_by(&self) -> Option<&Rejected> {
+        self.rejected.as_ref()
     }
 
     /// Returns the number of pending requests.
     pub fn open(&self) -> usize {
-        self.proposals.open() + self.reads.open() + self.questions.open() + self.changes.open()
+        self.proposals.open() + self.reads.open() + self.queries.open() + self.changes.open()
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use little_raft_core::message::{Body, InstallSnapshotReply, SnapshotOutcome};
-use little_raft_core::{SnapshotMeta, Input, Now, ReplicaId};
+use little_raft_core::{Input, Now, ReplicaId, SnapshotMeta};
 
 use super::Engine;
 use crate::event::Event;
@@ -11,7 +11,7 @@ use crate::machine::applier::ApplyWork;
 use crate::raw::RawStateMachine;
 use crate::snapshots::compaction::ActiveFollower;
 use crate::snapshots::files::StoredChunk;
-use crate::snapshots::snapshot_sender::{Reading, SenderAction};
+use crate::snapshots::snapshot_sender::{SnapshotRead, SenderAction};
 
 /// The time without progress after which the log is no longer retained for a follower, in
 /// nanoseconds.
@@ -44,14 +44,14 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     /// Acknowledges a stored chunk, and installs the snapshot after the last one.
-    pub(super) fn piece_stored(&mut self, now: Now, piece: StoredChunk) {
-        let StoredChunk { from, base, reply } = piece;
-        let is_whole = reply.outcome == SnapshotOutcome::Received;
+    pub(super) fn chunk_stored(&mut self, now: Now, chunk: StoredChunk) {
+        let StoredChunk { from, base, reply } = chunk;
+        let is_intact = reply.outcome == SnapshotOutcome::Received;
         let reply = Body::InstallSnapshotReply(reply);
         self.outputs
             .messages
             .push(self.raft.snapshot_message(from, reply));
-        if is_whole {
+        if is_intact {
             self.events
                 .add(Event::SnapshotReceived(from, base.position));
             let input = Input::SnapshotStored(base);
@@ -59,10 +59,10 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    pub(super) fn handle_reading(&mut self, now: Now, to: ReplicaId, reading: Reading) {
+    pub(super) fn handle_snapshot_read(&mut self, now: Now, to: ReplicaId, reading: SnapshotRead) {
         let election = self.election_nanos();
         let sender = &mut self.snapshot_sender;
-        sender.handle_reading(now.monotonic, election, to, reading);
+        sender.handle_snapshot_read(now.monotonic, election, to, reading);
     }
 
     /// Advances the snapshot transfers to followers.
@@ -81,8 +81,8 @@ impl<M: RawStateMachine> Engine<M> {
         for sending in sender.run(now, election, self.raft.followers()) {
             match sending {
                 SenderAction::Find(wanted) => self.outputs.apply.push(ApplyWork::Source(wanted)),
-                SenderAction::Send(to, piece) => {
-                    let message = self.raft.snapshot_message(to, Body::InstallSnapshot(piece));
+                SenderAction::Send(to, chunk) => {
+                    let message = self.raft.snapshot_message(to, Body::InstallSnapshot(chunk));
                     self.outputs.messages.push(message);
                 }
             }

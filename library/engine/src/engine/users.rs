@@ -27,8 +27,8 @@ impl<M: RawStateMachine> Engine<M> {
         let deadline = after(now, timeout);
         self.deadlines
             .add(deadline, submission.waiter.wait().expirable());
-        if let Some(given_at) = submission.given_at {
-            self.events.stages.taken_in(now.monotonic, given_at);
+        if let Some(submitted_at) = submission.submitted_at {
+            self.events.stages.accepted(now.monotonic, submitted_at);
         }
         self.propose_initial_version(now);
         let ended = &mut self.outputs.ended;
@@ -46,20 +46,20 @@ impl<M: RawStateMachine> Engine<M> {
             .wait(applied, self.raft.last().index.max(last_own))
     }
 
-    pub(super) fn proposal_refused(&mut self, now: Now, number: u64, refusal: Rejection) {
-        if refusal == Rejection::PrefixInUse {
+    pub(super) fn proposal_rejected(&mut self, now: Now, number: u64, rejection: Rejection) {
+        if rejection == Rejection::PrefixInUse {
             self.numbers.change_prefix(number);
         }
         let ended = &mut self.outputs.ended;
-        self.proposals.refused(now, number, &refusal, ended);
+        self.proposals.rejected(now, number, &rejection, ended);
         self.changes
-            .refused(now, number, refusal, &self.raft, ended);
+            .rejected(now, number, rejection, &self.raft, ended);
     }
 
     /// Accepts a read that must observe `index`, or the current commit index if there is none.
     pub(super) fn read(&mut self, now: Now, index: Option<u64>, task: Box<dyn ReadTask<M>>) {
         if self.reads.open() >= self.config.reads_count_max {
-            return self.refuse_read(task);
+            return self.reject_read(task);
         }
         // The deadline still applies after the read has been passed to a busy applier.
         self.deadlines
@@ -72,14 +72,14 @@ impl<M: RawStateMachine> Engine<M> {
         if is_follower && index > self.raft.committed() {
             // Request a read index only to learn the commit index before the next heartbeat. No
             // read waits for the reply.
-            self.reads.ask(now, &mut self.raft);
+            self.reads.request_index(now, &mut self.raft);
         }
     }
 
     pub(super) fn read_answered(&mut self, ticket: u64, index: Result<u64, Rejection>) {
         match (self.reads.answered(ticket), index) {
             (Some(task), Ok(index)) => self.reads.await_index(index, task),
-            (Some(task), Err(_)) => self.refuse_read(task),
+            (Some(task), Err(_)) => self.reject_read(task),
             (None, Ok(index)) => self
                 .proposals
                 .gate
@@ -88,26 +88,26 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    fn refuse_read(&mut self, task: Box<dyn ReadTask<M>>) {
+    fn reject_read(&mut self, task: Box<dyn ReadTask<M>>) {
         self.outputs.ended.add(move || task.fail(ReadError::Busy));
     }
 
-    pub(super) fn ask_leader(
+    pub(super) fn query_leader(
         &mut self,
         now: Now,
-        question: Bytes,
+        query: Bytes,
         answer: Answer<Bytes, ReadError>,
     ) {
         let bytes_max = self.config.proposals_bytes_max;
-        if !self.questions.has_room_for(&question, bytes_max) {
+        if !self.queries.has_room_for(&query, bytes_max) {
             let error = ReadError::Busy;
             return self.outputs.ended.add(move || answer.send(Err(error)));
         }
         self.deadlines
             .add(after(now, self.config.timeout), answer.expirable());
         let number = self.numbers.take();
-        self.questions
-            .ask(now, &mut self.raft, number, question, answer);
+        self.queries
+            .submit_query(now, &mut self.raft, number, query, answer);
     }
 
     pub(super) fn change_members(&mut self, now: Now, request: ChangeRequest) {
@@ -157,13 +157,12 @@ impl<M: RawStateMachine> Engine<M> {
         };
         for request in mem::take(&mut self.transfers) {
             if request.to.map_or(leader != us, |to| to == leader) {
-self
-                    .outputs
+                self.outputs
                     .ended
                     .add(move || request.answer.send(Ok(leader)))
-} else {
-self.transfers.push(request)
-}
+            } else {
+                self.transfers.push(request)
+            }
         }
     }
 
@@ -172,11 +171,12 @@ self.transfers.push(request)
         if now.monotonic < self.deadlines.earliest() {
             return;
         }
-        let refused = self.refused.as_ref();
-        if refused.is_some() {
+        let rejected = self.rejected.as_ref();
+        if rejected.is_some() {
             self.proposals
-                .explain_no_leader(&ProposeError::no_leader(refused));
-            self.reads.explain_no_leader(&ReadError::no_leader(refused));
+                .explain_no_leader(&ProposeError::no_leader(rejected));
+            self.reads
+                .explain_no_leader(&ReadError::no_leader(rejected));
         }
         if self
             .deadlines
@@ -184,7 +184,7 @@ self.transfers.push(request)
         {
             self.proposals.forget_expired();
             self.reads.forget_expired();
-            self.questions.forget_expired();
+            self.queries.forget_expired();
             self.changes.forget_expired();
             self.transfers.retain(|transfer| !transfer.answer.is_over());
         }
@@ -203,22 +203,22 @@ self.transfers.push(request)
 
     fn end(&mut self, is_removed: bool, is_repairing: bool) -> Completions {
         let (propose, read, members) = if is_repairing {
-(
+            (
                 ProposeError::Repairing,
                 ReadError::Repairing,
                 MembersError::Repairing,
             )
-} else {
-(
+        } else {
+            (
                 ProposeError::Stopped,
                 ReadError::Stopped,
                 MembersError::Stopped,
             )
-};
+        };
         let mut ended = mem::take(&mut self.outputs.ended);
         self.proposals.stop(&propose, &mut ended);
         self.reads.stop(&read, &mut ended);
-        self.questions.stop(&read, &mut ended);
+        self.queries.stop(&read, &mut ended);
         self.changes
             .stop(&self.raft, is_removed, &members, &mut ended);
         self.snapshot_sender.stop();

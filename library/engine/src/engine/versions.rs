@@ -42,7 +42,7 @@ impl<M: RawStateMachine> Engine<M> {
             // A membership entry has fixed the version, even if it is not applied here yet.
             if reporter.applied.is_unset() && raft.membership().version == 1 {
                 let command = VersionCommand::Initial(reporter.binary);
-                self.propose_own(now, EntryKind::Version, command.to_bytes());
+                self.propose_internal(now, EntryKind::Version, command.to_bytes());
             }
         }
     }
@@ -64,14 +64,14 @@ impl<M: RawStateMachine> Engine<M> {
         if let Some((report, _)) = next.filter(|(_, at)| *at <= now.monotonic) {
             self.versions.proposed = Some((report, after(now, self.raft.config().timing.election)));
             let command = VersionCommand::Report(report);
-            self.propose_own(now, EntryKind::Version, command.to_bytes());
+            self.propose_internal(now, EntryKind::Version, command.to_bytes());
         }
     }
 
     /// Requests a read index if the next proposal waits for one.
     pub(super) fn request_version_barrier(&mut self, now: Now) {
         if self.raft.leader().is_some() && self.proposals.needs_version_barrier() {
-            let ticket = self.reads.ask(now, &mut self.raft);
+            let ticket = self.reads.request_index(now, &mut self.raft);
             self.proposals.gate.requested(ticket);
         }
     }

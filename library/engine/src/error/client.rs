@@ -16,7 +16,7 @@ pub enum ClientError {
     Unavailable(String),
     /// The cluster rejected the request, and would reject a retry as well. It had no effect.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The request may have taken effect, or may still do so. Check the state before you retry.
     #[error("the request may or may not take effect; {0}")]
     Unknown(String),

@@ -27,16 +27,20 @@ const CORRUPTION_HINT: &str = "this replica's votes and entries can no longer be
 
 /// A rejection of this replica by another replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct Rejected {
     /// The replica that rejected this one.
     pub by: ReplicaId,
     /// The reason for the rejection, including a hint.
     pub reason: Arc<str>,
 }
 
-impl std::fmt::Display for Refused {
+impl std::fmt::Display for Rejected {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "replica {} rejects this replica: {}", self.by, self.reason)
+        write!(
+            f,
+            "replica {} rejects this replica: {}",
+            self.by, self.reason
+        )
     }
 }
 
@@ -49,7 +53,7 @@ pub enum ReadError {
     NoLeader,
     /// No leader was found before the timeout, and another replica rejects this one.
     #[error("no leader was found in time, and {0}")]
-    Refused(Refused),
+    Rejected(Rejected),
     /// The index was not applied locally before the timeout. Either this replica is lagging, or the
     /// index does not exist yet.
     #[error(
@@ -61,9 +65,7 @@ pub enum ReadError {
         index: u64,
     },
     /// The state machine was busy until the read timed out.
-    #[error(
-        "the read timed out because the state machine was busy; retry, or use another replica"
-    )]
+    #[error("the read timed out because the state machine was busy; retry, or use another replica")]
     MachineBusy,
     /// Too many reads or leader queries are pending on this replica. Retry with backoff.
     #[error("too many requests are pending; try again later")]
@@ -104,8 +106,8 @@ pub enum ReadError {
 
 impl ReadError {
     /// Returns the error for a replica that has no leader.
-    pub(crate) fn no_leader(refused: Option<&Refused>) -> Self {
-        refused.cloned().map_or(Self::NoLeader, Self::Refused)
+    pub(crate) fn no_leader(rejected: Option<&Rejected>) -> Self {
+        rejected.cloned().map_or(Self::NoLeader, Self::Rejected)
     }
 }
 
@@ -115,7 +117,7 @@ impl Abandoned for ReadError {
     }
 }
 
-/// An error returned by a leadership transfer. Except for [`NotTaken`](Self::NotTaken), the
+/// An error returned by a leadership transfer. Except for [`TimedOut`](Self::TimedOut), the
 /// transfer was not started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -128,15 +130,19 @@ pub enum TransferError {
     },
     /// No other replica in the cluster is eligible to become leader.
     #[error("no other replica is eligible to become leader; add or promote a voter first")]
-    NobodyElse,
+    NoOtherCandidate,
     /// The target is a witness.
-    #[error("replica {id} is a witness and cannot become leader; choose a voter that is a full replica")]
+    #[error(
+        "replica {id} is a witness and cannot become leader; choose a voter that is a full replica"
+    )]
     Witness {
         /// The target of the transfer.
         id: ReplicaId,
     },
     /// The target is not a voter in this replica's current membership.
-    #[error("replica {id} is not a voter and cannot become leader; choose a voter, or promote it first")]
+    #[error(
+        "replica {id} is not a voter and cannot become leader; choose a voter, or promote it first"
+    )]
     NotAVoter {
         /// The target of the transfer.
         id: ReplicaId,
@@ -145,12 +151,12 @@ pub enum TransferError {
     #[error(
         "leadership transfer timed out; check that the target is running and reachable, then retry"
     )]
-    NotTaken,
+    TimedOut,
 }
 
 impl Abandoned for TransferError {
     fn abandoned() -> Self {
-        Self::NotTaken
+        Self::TimedOut
     }
 }
 
@@ -211,7 +217,7 @@ pub enum MembersError {
     },
     /// The leader rejected the change.
     #[error("{}; nothing was changed", describe(.0))]
-    Refused(ChangeError),
+    Rejected(ChangeError),
     /// The replica has stopped.
     #[error("the replica has stopped; nothing was changed, see its status for the reason")]
     Stopped,
@@ -257,16 +263,20 @@ fn describe(error: &ChangeError) -> String {
         ChangeError::InProgress => "another membership change is in progress".into(),
         ChangeError::Unknown(id) => format!("replica {id} is not a member"),
         ChangeError::Known(id) => {
-            format!("replica {id} is already a member; a new member needs an id that has never \
-                 been used")
+            format!(
+                "replica {id} is already a member; a new member needs an id that has never \
+                 been used"
+            )
         }
         ChangeError::AddressInUse(address, by) => {
             format!("{address} is the address of replica {by}; each member needs a unique address")
         }
         ChangeError::NoQuorum(absent) => {
             let absent = list(absent);
-            format!("there would be no quorum without {absent} (currently unreachable); bring it \
-                 back, or remove it first")
+            format!(
+                "there would be no quorum without {absent} (currently unreachable); bring it \
+                 back, or remove it first"
+            )
         }
         ChangeError::NoEligibleLeader => {
             "too few full replicas would have all entries, because witnesses discard them; wait \
@@ -282,20 +292,28 @@ fn describe(error: &ChangeError) -> String {
             format!("replica {id} is {entries} entries behind, and can vote once it has caught up")
         }
         ChangeError::Lagging(id, None) => {
-            format!("replica {id} is unreachable; check that it is running and that its address \
-                 is correct")
+            format!(
+                "replica {id} is unreachable; check that it is running and that its address \
+                 is correct"
+            )
         }
         ChangeError::Witness(id) => {
-            format!("replica {id} is a witness and cannot become leader; only full replicas can \
-                 have a priority")
+            format!(
+                "replica {id} is a witness and cannot become leader; only full replicas can \
+                 have a priority"
+            )
         }
         ChangeError::StillActive(id) => {
-            format!("replica {id} has responded within the last ten election timeouts; another \
-                 process may be running with the same id")
+            format!(
+                "replica {id} has responded within the last ten election timeouts; another \
+                 process may be running with the same id"
+            )
         }
         ChangeError::NewerLog(id) => {
-            format!("replica {id} has newer entries than the leader, and may have the only copy; \
-                 keep its data directory")
+            format!(
+                "replica {id} has newer entries than the leader, and may have the only copy; \
+                 keep its data directory"
+            )
         }
         ChangeError::Timing(timing) => ConfigError::Timing(*timing).to_string(),
         _ => "cannot decode the membership change, which was sent by a different version".into(),
@@ -319,7 +337,7 @@ pub enum StorageError {
     Compacted(Arc<str>),
     /// Stored data is missing or corrupt.
     #[error("{0}")]
-    Damaged(Arc<str>),
+    Corrupt(Arc<str>),
     /// The stored data was bootstrapped with different initial members.
     #[error("{0}")]
     OtherInitialMembers(Arc<str>),
@@ -378,7 +396,7 @@ pub enum StopReason {
          may have the only complete copy of the data, so keep its directory, stop the others, and \
          recover the cluster from it"
     )]
-    GroupLostEntries {
+    ClusterLostEntries {
         /// The position at which the leader's log differs.
         at: Position,
     },
@@ -387,13 +405,13 @@ pub enum StopReason {
     Storage(Arc<str>),
     /// The log is corrupt, and was not repaired.
     #[error("{0}; {CORRUPTION_HINT}")]
-    Damaged(Arc<str>),
+    Corrupt(Arc<str>),
     /// The newest snapshot is corrupt, and was not repaired. The log is intact.
     #[error("{0}; {CORRUPTION_HINT}")]
-    DamagedSnapshot(Arc<str>),
+    CorruptSnapshot(Arc<str>),
     /// The state machine reported that its state is corrupt, and it was not repaired.
     #[error("the state is corrupt: {0}")]
-    DamagedState(Arc<str>),
+    CorruptState(Arc<str>),
     /// The replica moved its corrupt data aside, but then failed to start.
     #[error("restart after a repair failed: {error}")]
     RestartFailed {
@@ -468,7 +486,7 @@ impl Abandoned for StopReason {
 impl From<StorageError> for StopReason {
     fn from(error: StorageError) -> Self {
         match error {
-            StorageError::Damaged(text) => Self::Damaged(text),
+            StorageError::Corrupt(text) => Self::Corrupt(text),
             other => Self::Storage(other.to_string().into()),
         }
     }

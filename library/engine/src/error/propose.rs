@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::Refused;
+use super::Rejected;
 use crate::pending::Abandoned;
 
 /// An error returned by a proposal.
@@ -21,7 +21,7 @@ pub enum ProposeError {
     /// No leader was found before the timeout, and another replica rejects this one. Nothing was
     /// proposed.
     #[error("no leader was found in time, and {0}; nothing was proposed")]
-    Refused(Refused),
+    Rejected(Rejected),
     /// The replica is overloaded. Nothing was proposed; retry with backoff.
     ///
     /// Either too many proposals are uncommitted, or this replica's state machine has a backlog
@@ -131,7 +131,7 @@ pub enum ProposeError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnknownCause {
     /// The proposal timed out after it was sent to a leader.
-    TimeLimit,
+    Timeout,
     /// The replica lagged, and received a snapshot instead of the entries that show the outcome.
     Snapshot,
     /// The replica that received the proposal has stopped.
@@ -141,7 +141,7 @@ pub enum UnknownCause {
 impl std::fmt::Display for UnknownCause {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::TimeLimit => "the proposal timed out",
+            Self::Timeout => "the proposal timed out",
             Self::Snapshot => "a snapshot replaced the entries",
             Self::Stopped => "the replica has stopped",
         })
@@ -155,8 +155,8 @@ impl ProposeError {
     }
 
     /// Returns the error for a replica that has no leader.
-    pub(crate) fn no_leader(refused: Option<&Refused>) -> Self {
-        refused.cloned().map_or(Self::NoLeader, Self::Refused)
+    pub(crate) fn no_leader(rejected: Option<&Rejected>) -> Self {
+        rejected.cloned().map_or(Self::NoLeader, Self::Rejected)
     }
 }
 

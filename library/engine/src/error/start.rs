@@ -25,9 +25,7 @@ pub enum StartError {
         id: ReplicaId,
     },
     /// A member id is zero or appears twice.
-    #[error(
-        "member id {id} is zero or appears twice; each replica needs a unique, positive id"
-    )]
+    #[error("member id {id} is zero or appears twice; each replica needs a unique, positive id")]
     BadMember {
         /// The id of the member.
         id: ReplicaId,
@@ -70,7 +68,7 @@ pub enum StartError {
         "no member responded to the join request: {0}; specify the peer address of a running \
          member"
     )]
-    NobodyToJoin(String),
+    NoClusterToJoin(String),
     /// A joining replica has neither an address nor an entry in the members.
     #[error("replica {id} has no address; set its host:port with `address`")]
     NoAddress {
@@ -89,8 +87,8 @@ pub enum StartError {
     #[error("{0}")]
     Config(ConfigError),
     /// An earlier run found that the leader is missing entries that this replica has committed.
-    #[error("{}", StopReason::GroupLostEntries { at: *at })]
-    GroupLostEntries {
+    #[error("{}", StopReason::ClusterLostEntries { at: *at })]
+    ClusterLostEntries {
         /// The position at which the leader's log differs.
         at: Position,
     },
@@ -133,10 +131,10 @@ pub enum StartError {
          remove it from the cluster, move its data aside and add it as a new member; otherwise \
          keep all data directories, and recover the cluster or restore a backup"
     )]
-    Damaged(String),
+    Corrupt(String),
     /// The state of a durable state machine is corrupt, and was not repaired.
     #[error("{0}")]
-    DamagedState(String),
+    CorruptState(String),
     /// A durable state machine has no directory, because the storage is a custom one.
     #[error("a durable state machine needs a directory; set `data_dir`")]
     NoDataDir,
@@ -178,9 +176,11 @@ pub enum StartError {
     #[error("cannot spawn a thread: {0}")]
     Thread(io::Error),
     /// A default component is required, but its Cargo feature is disabled.
-    #[error("this build has no {0}; enable that feature, or pass a custom implementation to the \
-         builder")]
-    LeftOut(&'static str),
+    #[error(
+        "this build has no {0}; enable that feature, or pass a custom implementation to the \
+         builder"
+    )]
+    FeatureDisabled(&'static str),
 }
 
 impl fmt::Debug for StartError {
@@ -191,7 +191,7 @@ impl fmt::Debug for StartError {
 
 fn hint(error: &StorageError) -> String {
     match error {
-        StorageError::Damaged(_) => format!("; {CORRUPTION_HINT}"),
+        StorageError::Corrupt(_) => format!("; {CORRUPTION_HINT}"),
         _ => String::new(),
     }
 }

@@ -133,7 +133,7 @@ impl Observer {
     }
 
     /// Logs the event and passes it to the listener.
-    pub fn tell(&self, event: &Event) {
+    pub fn emit(&self, event: &Event) {
         self.log(event);
         if let Some(listener) = &self.listener {
             listener(event);
@@ -142,7 +142,7 @@ impl Observer {
 
     /// Reports a failure that does not stop the replica.
     pub fn warn(&self, text: String) {
-        self.tell(&Event::Warning(text));
+        self.emit(&Event::Warning(text));
     }
 
     fn log(&self, event: &Event) {

@@ -28,10 +28,16 @@ impl Display for Event {
                  (`ulimit -n`); proposals are paused until this is resolved",
             ),
             Self::DiskFree => f.write_str("the log can grow again"),
-            Self::ApplyStalled { applied, duration, successor } => write!(f,
+            Self::ApplyStalled {
+                applied,
+                duration,
+                successor,
+            } => write!(
+                f,
                 "the state machine has made no progress after index {applied} for \
-                 {duration:.1?}; transferring leadership to {successor}, which is ahead"),
-Self::Healing(repair) => healing(repair, f),
+                 {duration:.1?}; transferring leadership to {successor}, which is ahead"
+            ),
+            Self::Healing(repair) => healing(repair, f),
             Self::Warning(text) => f.write_str(text),
             Self::Stage(stage, time) => write!(f, "{stage:?}: a batch of writes took {time:.1?}"),
             Self::Flushed(time) => write!(f, "synced the log in {time:.1?}"),
@@ -54,7 +60,7 @@ fn healing(repair: &Repair, f: &mut Formatter<'_>) -> fmt::Result {
         None => write!(f, "repair started, waiting for the other members: {cause}")?,
     }
     match &repair.old_data {
-        Some(folder) if folder.exists() => write!(f, "; the old data is in {}", folder.display()),
+        Some(dir) if dir.exists() => write!(f, "; the old data is in {}", dir.display()),
         _ => Ok(()),
     }
 }
@@ -78,7 +84,9 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
             state,
         } => match (state, leader) {
             (State::Leader, _) => write!(f, "became leader in term {term}"),
-            (State::Follower, Some(leader)) => write!(f, "became a follower of {leader} in term {term}"),
+            (State::Follower, Some(leader)) => {
+                write!(f, "became a follower of {leader} in term {term}")
+            }
             (State::Follower, None) => write!(f, "no leader in term {term}"),
             (State::PreCandidate, _) => {
                 write!(f, "requested pre-votes after term {term}")
@@ -86,7 +94,10 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
             (State::Candidate, _) => write!(f, "requested votes in term {term}"),
         },
         RaftEvent::Campaigns(Campaign::Silence(Some(leader), time)) => {
-            write!(f, "started an election: no message from leader {leader} for {time:.1?}")
+            write!(
+                f,
+                "started an election: no message from leader {leader} for {time:.1?}"
+            )
         }
         RaftEvent::Campaigns(Campaign::Silence(None, time)) => {
             write!(f, "started an election: no leader for {time:.1?}")
@@ -94,18 +105,17 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
         RaftEvent::Campaigns(Campaign::Transfer(leader)) => {
             write!(f, "started an election: leadership transfer from {leader}")
         }
-        RaftEvent::VoteRejected(candidate, reason) => vote_refused(*candidate, *reason, f),
+        RaftEvent::VoteRejected(candidate, reason) => vote_rejected(*candidate, *reason, f),
         RaftEvent::SteppedDown(reason) => f.write_str(match reason {
             StepDown::Transferred(to) => {
                 return write!(f, "stepped down: transferred leadership to {to}");
             }
             StepDown::HigherTerm(by) => {
-                return write!(
-                    f,
-                    "stepped down: received a higher term from {by}"
-                );
+                return write!(f, "stepped down: received a higher term from {by}");
             }
-            StepDown::NoContact => "stepped down: no response from a majority for an election timeout",
+            StepDown::NoContact => {
+                "stepped down: no response from a majority for an election timeout"
+            }
             StepDown::SlowDisk => {
                 "stepped down: the local disk lags a majority by an election timeout"
             }
@@ -139,24 +149,35 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
              directory was restored from an older copy, or its disk loses synced writes; the \
              leader is resending them, but you should replace this member"
         ),
-        RaftEvent::WitnessMismatch => {
-            f.write_str("this replica is a witness in the membership but was started as a full \
-                 replica, or vice versa")
-        }
+        RaftEvent::WitnessMismatch => f.write_str(
+            "this replica is a witness in the membership but was started as a full \
+                 replica, or vice versa",
+        ),
         RaftEvent::Ignored(from, reason) => {
-            write!(f, "ignoring messages from replica {from}: {}", explain(*reason))
+            write!(
+                f,
+                "ignoring messages from replica {from}: {}",
+                explain(*reason)
+            )
         }
         other => write!(f, "{other:?}"),
     }
 }
 
-fn vote_refused(candidate: ReplicaId, reason: VoteRejection, f: &mut Formatter<'_>) -> fmt::Result {
+fn vote_rejected(
+    candidate: ReplicaId,
+    reason: VoteRejection,
+    f: &mut Formatter<'_>,
+) -> fmt::Result {
     write!(f, "rejected the vote request from {candidate}: ")?;
     match reason {
         VoteRejection::HasLeader(Some(leader)) => write!(f, "{leader} is the leader"),
         VoteRejection::HasLeader(None) => f.write_str("a leader's lease may still be valid"),
         VoteRejection::StaleLog(last) => {
-            write!(f, "the candidate's log is not up to date (it ends at {last})")
+            write!(
+                f,
+                "the candidate's log is not up to date (it ends at {last})"
+            )
         }
         VoteRejection::StaleTerm => f.write_str("the candidate's term is stale"),
         VoteRejection::Voted(other) => write!(f, "already voted for {other}"),

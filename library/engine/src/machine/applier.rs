@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
-use little_raft_core::{Apply, SnapshotMeta, Entry as LogEntry, Position, Question, ReplicaId};
+use little_raft_core::{Apply, Entry as LogEntry, LeaderQuery, Position, ReplicaId, SnapshotMeta};
 
 use crate::entry_id::EntryId;
 use crate::error::{ProposeError, ReadError, StopReason, StorageError, UnknownCause};
@@ -20,11 +20,11 @@ use crate::machine::retry::{Pause, Retry};
 use crate::machine::versions::Versions;
 use crate::pending::Answer;
 use crate::raw::RawStateMachine;
-use crate::snapshots::stream::{FullSnapshot, unless_panicking};
-use crate::snapshots::source::Source;
-use crate::storage::{LogReader, SnapshotFiles};
 use crate::requests::outcome::Waiter;
 use crate::requests::reads::ReadTask;
+use crate::snapshots::source::Source;
+use crate::snapshots::stream::{FullSnapshot, unless_panicking};
+use crate::storage::{LogReader, SnapshotFiles};
 
 /// The maximum size of one read from the log, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -41,7 +41,7 @@ pub struct Applier<M: RawStateMachine> {
     snapshots: Arc<dyn SnapshotFiles>,
     /// The last applied index, shared with other threads. It is updated before the entry's waiters
     /// are answered.
-    shown: Arc<AtomicU64>,
+    shared_applied: Arc<AtomicU64>,
     /// Entries and bytes applied since the last snapshot, or since the durable index was last
     /// polled.
     since_count: u64,
@@ -103,7 +103,7 @@ pub enum ApplyWork<M: RawStateMachine> {
     /// Serve a read from the current state.
     Read(Box<dyn ReadTask<M>>),
     /// Answer a leader query.
-    Question(Question),
+    LeaderQuery(LeaderQuery),
     /// Find or create a snapshot for a follower.
     Source(SourceRequest),
     /// Find or create a snapshot for a member that fetches it before startup. The sender is dropped
@@ -121,14 +121,14 @@ pub enum ApplyWork<M: RawStateMachine> {
 pub type Export<M> = Box<dyn FnOnce(&Applier<M>) + Send>;
 
 /// Waiters and the indices of their entries, in ascending order.
-pub type Waiting<R> = VecDeque<(u64, Waiter<R>)>;
+pub type Waiters<R> = VecDeque<(u64, Waiter<R>)>;
 
 /// Entries to apply, and their waiters.
 pub struct Batch<R> {
     /// The entries.
     pub apply: Apply,
     /// The waiters for these entries.
-    pub waiters: Waiting<R>,
+    pub waiters: Waiters<R>,
 }
 
 /// The result of a batch or of an installed snapshot.
@@ -166,7 +166,7 @@ pub struct SourceRequest {
 }
 
 /// The results of an applier task.
-pub struct Done<M: RawStateMachine> {
+pub struct ApplyOutcome<M: RawStateMachine> {
     /// The progress report for the engine.
     pub applied: Option<Applied>,
     /// The remainder of an interrupted batch, which must run before any other work.
@@ -178,7 +178,7 @@ pub struct Done<M: RawStateMachine> {
     /// The follower for which no snapshot could be created.
     pub source_failed: Option<ReplicaId>,
     /// A leader query and the state machine's answer.
-    pub answered: Option<(Question, Bytes)>,
+    pub answered: Option<(LeaderQuery, Bytes)>,
 }
 
 /// A long-running job that only needs a view of the state.
@@ -199,10 +199,10 @@ impl<M: RawStateMachine> Applier<M> {
         newest: Option<SnapshotMeta>,
     ) -> Self {
         let (newest, received) = if state.is_durable() {
-(None, newest.map(|base| base.position.index))
-} else {
-(newest, None)
-};
+            (None, newest.map(|base| base.position.index))
+        } else {
+            (newest, None)
+        };
         let mut applier = Self {
             covered: newest.as_ref().map_or(0, |base| base.position.index),
             newest,
@@ -210,7 +210,7 @@ impl<M: RawStateMachine> Applier<M> {
             due_bytes: 0,
             reported_versions: state.versions().clone(),
             received,
-            shown: Arc::new(state.position().index.into()),
+            shared_applied: Arc::new(state.position().index.into()),
             state,
             config,
             reader,
@@ -232,12 +232,12 @@ impl<M: RawStateMachine> Applier<M> {
     /// # Errors
     ///
     /// Any error is fatal to the replica, and the applier must not be used again.
-    pub fn run(&mut self, work: ApplyWork<M>) -> Result<Done<M>, StopReason> {
+    pub fn run(&mut self, work: ApplyWork<M>) -> Result<ApplyOutcome<M>, StopReason> {
         self.run_until(work, &mut || false)
     }
 
     /// Like [`run`](Self::run), but interrupts a batch after any entry for which `should_yield`
-    /// returns `true`. The applied part is committed and answered, and the [rest](Done::rest) is
+    /// returns `true`. The applied part is committed and answered, and the [rest](ApplyOutcome::rest) is
     /// returned.
     ///
     /// # Errors
@@ -247,8 +247,8 @@ impl<M: RawStateMachine> Applier<M> {
         &mut self,
         work: ApplyWork<M>,
         should_yield: &mut dyn FnMut() -> bool,
-    ) -> Result<Done<M>, StopReason> {
-        let mut done = Done {
+    ) -> Result<ApplyOutcome<M>, StopReason> {
+        let mut done = ApplyOutcome {
             applied: None,
             rest: None,
             versions: None,
@@ -276,10 +276,10 @@ impl<M: RawStateMachine> Applier<M> {
             },
             // Only a former leader can be waiting for a snapshot, so the answer is no longer
             // needed.
-            ApplyWork::Question(_) if self.until_install.is_some() => {}
-            ApplyWork::Question(question) => {
-                let answer = self.state.machine.answer(&question);
-                done.answered = Some((question, answer));
+            ApplyWork::LeaderQuery(_) if self.until_install.is_some() => {}
+            ApplyWork::LeaderQuery(query) => {
+                let answer = self.state.machine.answer(&query);
+                done.answered = Some((query, answer));
             }
             ApplyWork::Source(wanted) => match self.source(wanted) {
                 Some(source) => done.job = Some(Job::Serve(wanted.to, source)),
@@ -299,7 +299,7 @@ impl<M: RawStateMachine> Applier<M> {
                 self.saving = false;
                 match saved {
                     Ok(base) => self.newest = Some(base),
-                    Err(cause) => self.refuse_snapshots(cause),
+                    Err(cause) => self.reject_snapshots(cause),
                 }
                 self.plan_next();
                 // The next snapshot may already be due, and an idle replica would not check again.
@@ -343,8 +343,8 @@ impl<M: RawStateMachine> Applier<M> {
     }
 
     /// Returns a shared handle to the last applied index.
-    pub fn shown(&self) -> Arc<AtomicU64> {
-        self.shown.clone()
+    pub fn shared_applied(&self) -> Arc<AtomicU64> {
+        self.shared_applied.clone()
     }
 
     /// Returns a shared handle to the last index at which this replica's digest matched a majority,
@@ -387,12 +387,12 @@ impl<M: RawStateMachine> Applier<M> {
     pub fn stored(&self, first: u64, last: u64) -> Result<Vec<LogEntry>, StorageError> {
         let entries = self.reader.entries(first, last, READ_BYTES_MAX)?;
         if entries.is_empty() {
-Err(StorageError::fatal(
+            Err(StorageError::fatal(
                 "the log returned no entries for a non-empty range",
             ))
-} else {
-Ok(entries)
-}
+        } else {
+            Ok(entries)
+        }
     }
 
     /// Reads applied entries of `first..=last`, starting at `first`. The result may be empty.
@@ -486,7 +486,7 @@ Ok(entries)
             );
             return None;
         };
-        let apply = part_of(&apply, first..=last);
+        let apply = entries_in_range(&apply, first..=last);
         Some(Batch { apply, waiters })
     }
 
@@ -495,7 +495,7 @@ Ok(entries)
     fn apply_entries(
         &mut self,
         runs: &[Arc<[LogEntry]>],
-        waiters: &mut Waiting<M::Response>,
+        waiters: &mut Waiters<M::Response>,
         should_yield: &mut dyn FnMut() -> bool,
     ) -> Result<bool, StopReason> {
         let (mut answers, mut has_yielded) = (Vec::new(), false);
@@ -516,7 +516,7 @@ Ok(entries)
             }
         }
         self.state.commit()?;
-        self.show();
+        self.publish_applied();
         for ((index, waiter), ended) in answers {
             waiter.end(index, ended);
         }
@@ -531,12 +531,12 @@ Ok(entries)
         let open = || self.snapshots.open(base.position);
         self.state.install(base, open)?;
         if self.state.is_durable() {
-self.received = Some(base.position.index)
-} else {
-self.newest = Some(base.clone())
-}
+            self.received = Some(base.position.index)
+        } else {
+            self.newest = Some(base.clone())
+        }
         self.plan_next();
-        self.show();
+        self.publish_applied();
         (self.since_count, self.since_bytes) = (0, 0);
         self.covered = base.position.index;
         self.installed = base.position.index;
@@ -557,16 +557,15 @@ self.newest = Some(base.clone())
     /// interrupted transfer.
     pub fn source(&self, wanted: SourceRequest) -> Option<Source<M::Snapshot>> {
         let reaches = |at: Position| at.index >= wanted.index_min;
-        let does = |base: &&SnapshotMeta| reaches(base.position) && Some(base.position) != wanted.except;
+        let does =
+            |base: &&SnapshotMeta| reaches(base.position) && Some(base.position) != wanted.except;
         if let Some(base) = self.newest.as_ref().filter(does) {
             let opened = self.snapshots.open(base.position).map_err(io::Error::other);
             match opened.and_then(|stream| Source::kept(base.clone(), stream)) {
                 Ok(source) => return Some(source),
                 Err(error) => {
                     let at = base.position;
-                    self.warn(format!(
-                        "cannot read the snapshot at {at}: {error}"
-                    ));
+                    self.warn(format!("cannot read the snapshot at {at}: {error}"));
                 }
             }
         }
@@ -586,9 +585,9 @@ self.newest = Some(base.clone())
         }
     }
 
-    fn show(&self) {
+    fn publish_applied(&self) {
         let index = self.state.position().index;
-        self.shown.store(index, Ordering::Release);
+        self.shared_applied.store(index, Ordering::Release);
     }
 
     fn durable_if_due(&mut self) -> Option<u64> {
@@ -643,7 +642,7 @@ self.newest = Some(base.clone())
     }
 
     fn snapshot_if_due(&mut self) -> Option<Job<M::Snapshot>> {
-        self.answer_asked();
+        self.answer_snapshot_requests();
         let due = self.since_count >= self.config.snapshot_entries
             || self.since_bytes >= self.due_bytes
             || self.covered < self.state.last_skipped()
@@ -663,7 +662,7 @@ self.newest = Some(base.clone())
                 self.warn(format!(
                     "cannot take a snapshot at {at}, so the log keeps growing: {error}"
                 ));
-                self.refuse_snapshots(error.to_string().into());
+                self.reject_snapshots(error.to_string().into());
                 None
             }
         }
@@ -672,7 +671,7 @@ self.newest = Some(base.clone())
 
 impl<M: RawStateMachine> Applier<M> {
     /// Answers the snapshot requests that the newest snapshot satisfies.
-    fn answer_asked(&mut self) {
+    fn answer_snapshot_requests(&mut self) {
         let saved = self.newest.as_ref().map_or(0, |base| base.position.index);
         let asked = std::mem::take(&mut self.asked).into_iter();
         let (ready, open): (Vec<_>, _) = asked.partition(|(index, _)| *index <= saved);
@@ -682,14 +681,14 @@ impl<M: RawStateMachine> Applier<M> {
             .for_each(|(_, answer)| answer.send(Ok(saved)));
     }
 
-    fn refuse_snapshots(&mut self, cause: Arc<str>) {
+    fn reject_snapshots(&mut self, cause: Arc<str>) {
         let asked = std::mem::take(&mut self.asked).into_iter();
         asked.for_each(|(_, answer)| answer.send(Err(ReadError::Snapshot(cause.clone()))));
     }
 }
 
 /// Returns the entries of `apply` whose index is in `range`.
-pub(crate) fn part_of(apply: &Apply, range: RangeInclusive<u64>) -> Apply {
+pub(crate) fn entries_in_range(apply: &Apply, range: RangeInclusive<u64>) -> Apply {
     match apply {
         Apply::Nothing => Apply::Nothing,
         Apply::Entries(runs) => {
@@ -705,7 +704,7 @@ pub(crate) fn part_of(apply: &Apply, range: RangeInclusive<u64>) -> Apply {
 }
 
 /// Fails the waiters of entries that a snapshot has replaced.
-fn covered_by_snapshot<R>(waiters: &mut Waiting<R>) {
+fn covered_by_snapshot<R>(waiters: &mut Waiters<R>) {
     for (_, waiter) in waiters.drain(..) {
         waiter.fail(ProposeError::Unknown(UnknownCause::Snapshot));
     }

@@ -117,6 +117,10 @@ mod tests {
             wall: now.wall + 10 * SECOND,
         };
         let time = clock.tick(later).wall;
-        assert_eq!(time, 101 * HOUR + 9 * SECOND, "the clock should keep advancing");
+        assert_eq!(
+            time,
+            101 * HOUR + 9 * SECOND,
+            "the clock should keep advancing"
+        );
     }
 }

@@ -86,7 +86,7 @@ impl Digests {
 
     /// Records a replica's report. Returns `true` if a majority of `voters` agrees on a digest that
     /// differs from this replica's.
-    pub fn has_differed(
+    pub fn has_diverged(
         &mut self,
         by: ReplicaId,
         theirs: DigestReport,
@@ -135,32 +135,32 @@ mod tests {
     fn p58_only_replica_that_differs_from_majority_stops() {
         let (three, mut digests) = (voters(3), Digests::default());
         digests.take(report(7, 1));
-        assert!(!digests.has_differed(ReplicaId(1), report(7, 1), &three));
+        assert!(!digests.has_diverged(ReplicaId(1), report(7, 1), &three));
         assert!(
-            !digests.has_differed(ReplicaId(2), report(7, 9), &three),
+            !digests.has_diverged(ReplicaId(2), report(7, 9), &three),
             "a tie is not a divergence"
         );
         assert_eq!(digests.last_matching_digest().load(Ordering::Acquire), 0);
-        assert!(!digests.has_differed(ReplicaId(3), report(7, 1), &three));
+        assert!(!digests.has_diverged(ReplicaId(3), report(7, 1), &three));
         assert_eq!(digests.last_matching_digest().load(Ordering::Acquire), 7);
         digests.take(report(9, 1));
-        assert!(!digests.has_differed(ReplicaId(2), report(9, 2), &three));
-        assert!(digests.has_differed(ReplicaId(3), report(9, 2), &three));
+        assert!(!digests.has_diverged(ReplicaId(2), report(9, 2), &three));
+        assert!(digests.has_diverged(ReplicaId(3), report(9, 2), &three));
     }
 
     #[test]
     fn p58_missing_report_is_not_agreement() {
         let (three, mut digests) = (voters(3), Digests::default());
         assert!(
-            !digests.has_differed(ReplicaId(2), report(7, 1), &three),
+            !digests.has_diverged(ReplicaId(2), report(7, 1), &three),
             "this replica has no digest yet"
         );
         digests.take(report(8, 1));
         for by in [2, 3] {
-            let late = digests.has_differed(ReplicaId(by), report(7, 2), &three);
+            let late = digests.has_diverged(ReplicaId(by), report(7, 2), &three);
             assert!(!late, "reports for another index should be ignored");
         }
-        assert!(!digests.has_differed(ReplicaId(1), report(8, 1), &three));
+        assert!(!digests.has_diverged(ReplicaId(1), report(8, 1), &three));
         assert_eq!(
             digests.last_matching_digest().load(Ordering::Acquire),
             0,
@@ -174,25 +174,32 @@ mod tests {
         assert!(!digests.is_comparison_due(), "nothing was applied");
         digests.state_changed();
         digests.take(report(7, 1));
-        digests.has_differed(ReplicaId(1), report(7, 1), &three);
+        digests.has_diverged(ReplicaId(1), report(7, 1), &three);
         assert!(digests.is_comparison_due(), "the others' reports are lost");
-        digests.has_differed(ReplicaId(2), report(7, 1), &three);
+        digests.has_diverged(ReplicaId(2), report(7, 1), &three);
         assert!(!digests.is_comparison_due(), "two of three agree");
 
         digests.state_changed();
         digests.take(report(9, 1));
         digests.state_changed();
         for by in [1, 2, 3] {
-            digests.has_differed(ReplicaId(by), report(9, 1), &three);
+            digests.has_diverged(ReplicaId(by), report(9, 1), &three);
         }
-        assert!(digests.is_comparison_due(), "the agreement is about an older state");
+        assert!(
+            digests.is_comparison_due(),
+            "the agreement is about an older state"
+        );
 
         let attempts = (10..).take_while(|index| {
             let is_due = digests.is_comparison_due();
             digests.take(report(*index, 1));
             is_due
         });
-        assert_eq!(attempts.count(), ATTEMPTS as usize, "attempts should be limited without reports");
+        assert_eq!(
+            attempts.count(),
+            ATTEMPTS as usize,
+            "attempts should be limited without reports"
+        );
     }
 
     #[test]

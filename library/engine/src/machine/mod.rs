@@ -1,8 +1,8 @@
 //! The replicated state: the user's state machine, the sessions and the cluster time.
 
 pub(crate) mod applier;
-pub(crate) mod digests;
 pub(crate) mod cluster_clock;
+pub(crate) mod digests;
 pub(crate) mod replicated;
 pub(crate) mod retry;
 pub(crate) mod sessions;

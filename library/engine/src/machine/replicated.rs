@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use little_raft_core::{SnapshotMeta, Codec, Entry as LogEntry, EntryKind, Position, ReplicaId};
+use little_raft_core::{Codec, Entry as LogEntry, EntryKind, Position, ReplicaId, SnapshotMeta};
 
 use crate::context::{Context, to_unix_nanos};
 use crate::entry_id::EntryId;
@@ -20,9 +20,9 @@ use crate::machine::sessions::{SessionCommand, Sessions};
 use crate::machine::skips::SkipCommand;
 use crate::machine::versions::Versions;
 use crate::raw::RawStateMachine;
+use crate::requests::outcome::{Outcome, ProposalResult};
 use crate::session::Once;
 use crate::snapshots::stream::{self, FullSnapshot};
-use crate::requests::outcome::{Ended, Outcome};
 
 /// The maximum number of rejected session commands that are tracked for subscribers.
 const REJECTED_MAX: usize = 1 << 16;
@@ -217,7 +217,10 @@ impl<M: RawStateMachine> Replicated<M> {
     /// # Panics
     ///
     /// Panics if the entry does not directly follow the last applied one.
-    pub fn apply(&mut self, entry: &LogEntry) -> Result<Option<Ended<M::Response>>, StopReason> {
+    pub fn apply(
+        &mut self,
+        entry: &LogEntry,
+    ) -> Result<Option<ProposalResult<M::Response>>, StopReason> {
         let new = entry.position;
         assert!(
             new.index == self.at.position.index + 1,
@@ -226,8 +229,11 @@ impl<M: RawStateMachine> Replicated<M> {
         );
         if crc32c::crc32c(&entry.payload) != entry.checksum {
             return Err(StopReason::Storage(
-                format!("the command at {new} does not match its checksum; replace this replica's \
-                     data from its peers").into(),
+                format!(
+                    "the command at {new} does not match its checksum; replace this replica's \
+                     data from its peers"
+                )
+                .into(),
             ));
         }
         let decoded = self.sessions.versions.apply(entry);
@@ -238,7 +244,7 @@ impl<M: RawStateMachine> Replicated<M> {
             self.digests.state_changed();
         }
         if self.to_skip.contains(&EntryId::of(entry)) {
-            self.sessions.skip(new.index, once_of(entry));
+            self.sessions.skip(new.index, session_key(entry));
             return Ok(Some(Err(ProposeError::Skipped)));
         }
         Ok(match entry.kind {
@@ -317,18 +323,21 @@ impl<M: RawStateMachine> Replicated<M> {
             }
             DigestCommand::Report(by, report) => {
                 let voters = &self.at.membership;
-                if self.digests.has_differed(by, report, voters) {
-Err(StopReason::Diverged {
+                if self.digests.has_diverged(by, report, voters) {
+                    Err(StopReason::Diverged {
                         index: report.index,
                     })
-} else {
-Ok(())
-}
+                } else {
+                    Ok(())
+                }
             }
         }
     }
 
-    fn apply_session(&mut self, entry: &LogEntry) -> Result<Ended<M::Response>, StopReason> {
+    fn apply_session(
+        &mut self,
+        entry: &LogEntry,
+    ) -> Result<ProposalResult<M::Response>, StopReason> {
         let position = entry.position;
         let command = SessionCommand::from_bytes(entry.payload.clone());
         match command.map_err(|_| unreadable("session command", position))? {
@@ -347,7 +356,7 @@ Ok(())
         entry: &LogEntry,
         once: Once,
         payload: &Bytes,
-    ) -> Result<Ended<M::Response>, StopReason> {
+    ) -> Result<ProposalResult<M::Response>, StopReason> {
         let (position, checksum) = (entry.position, crc32c::crc32c(payload));
         let codec = M::RESPONSE_ENCODING.ok_or_else(no_codec)?;
         match self.sessions.attempt(position.index, once, checksum) {
@@ -377,7 +386,7 @@ Ok(())
 }
 
 /// Returns the session key of an entry's command, if it has one.
-fn once_of(entry: &LogEntry) -> Option<Once> {
+fn session_key(entry: &LogEntry) -> Option<Once> {
     match (
         entry.kind,
         SessionCommand::from_bytes(entry.payload.clone()),
@@ -409,10 +418,10 @@ fn unreadable(what: &str, position: Position) -> StopReason {
 /// Returns the stop reason for an error from `apply` or `commit`.
 fn write_failed(error: io::Error) -> StopReason {
     if is_not_corruption(&error) {
-machine_failed(error)
-} else {
-StopReason::DamagedState(error.to_string().into())
-}
+        machine_failed(error)
+    } else {
+        StopReason::CorruptState(error.to_string().into())
+    }
 }
 
 fn machine_failed(error: io::Error) -> StopReason {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use little_raft_core::{SnapshotMeta, Codec, DecodeError, codec_enum, codec_struct};
+use little_raft_core::{Codec, DecodeError, SnapshotMeta, codec_enum, codec_struct};
 
 use crate::error::ProposeError;
 use crate::machine::versions::Versions;
@@ -304,7 +304,8 @@ mod tests {
         let first = propose(&mut sessions, 6, once(5, 1, 1), 77, b"first");
         assert_eq!(first.as_deref(), Ok(&b"first"[..]));
         check(&sessions);
-        let mut restored = Sessions::from_bytes(sessions.to_bytes()).expect("sessions should decode");
+        let mut restored =
+            Sessions::from_bytes(sessions.to_bytes()).expect("sessions should decode");
         let again = propose(&mut restored, 9, once(5, 1, 1), 77, b"second");
         assert_eq!(again.as_deref(), Ok(&b"first"[..]));
     }
@@ -332,8 +333,8 @@ mod tests {
             (once(5, 3, 9), 80, ProposeError::Settled { number: 3 }),
         ];
         for (index, (once, command, error)) in (8..).zip(cases) {
-            let refused = propose(&mut sessions, index, once, command, b"never");
-            assert_eq!(refused, Err(error));
+            let rejected = propose(&mut sessions, index, once, command, b"never");
+            assert_eq!(rejected, Err(error));
             check(&sessions);
         }
     }
@@ -358,7 +359,8 @@ mod tests {
         sessions.register(1, MOST);
         let count = ANSWERED_MAX as u64 + 1;
         for number in 1..=count {
-            propose(&mut sessions, 1 + number, once(1, number, 1), 7, b"").expect("new command should apply");
+            propose(&mut sessions, 1 + number, once(1, number, 1), 7, b"")
+                .expect("new command should apply");
         }
         check(&sessions);
         let oldest = propose(&mut sessions, 2 * count, once(1, 1, 1), 7, b"");
@@ -370,6 +372,10 @@ mod tests {
             propose(&mut sessions, index, once, 7, large).expect("new command should apply");
             check(&sessions);
         }
-        assert_eq!(sessions.by_id.len(), 1, "other sessions should be evicted first");
+        assert_eq!(
+            sessions.by_id.len(),
+            1,
+            "other sessions should be evicted first"
+        );
     }
 }

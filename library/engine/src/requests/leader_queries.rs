@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use little_raft_core::{Input, Now, Question};
+use little_raft_core::{Input, LeaderQuery, Now};
 
 use crate::after;
 use crate::error::ReadError;
-use crate::pending::{Answer, Wait};
 use crate::flight_recorder::RecordedRaft;
+use crate::pending::{Answer, Wait};
 use crate::requests::completions::Completions;
 
 /// The maximum number of pending queries from local callers.
@@ -26,39 +26,39 @@ pub struct LeaderQueries {
     /// leader failure.
     repeat_at: u64,
     /// Queries to this leader that wait for their index to be applied.
-    to_answer: VecDeque<Question>,
+    to_answer: VecDeque<LeaderQuery>,
 }
 
 impl LeaderQueries {
     /// Returns whether one more query is within the limits. A single query always is.
-    pub fn has_room_for(&self, question: &[u8], bytes_max: usize) -> bool {
-        let is_full = self.bytes > 0 && self.bytes + question.len() > bytes_max;
+    pub fn has_room_for(&self, query: &[u8], bytes_max: usize) -> bool {
+        let is_full = self.bytes > 0 && self.bytes + query.len() > bytes_max;
         self.asked.len() < COUNT_MAX && !is_full
     }
 
     /// Sends a caller's query to the leader.
-    pub fn ask(
+    pub fn submit_query(
         &mut self,
         now: Now,
         raft: &mut RecordedRaft,
         number: u64,
-        question: Bytes,
+        query: Bytes,
         answer: Answer<Bytes, ReadError>,
     ) {
         if self.asked.is_empty() {
             self.repeat_at = after(now, raft.config().timing.election);
         }
-        raft.step(now, Input::Ask(number, question.clone()));
+        raft.step(now, Input::Query(number, query.clone()));
         answer.set_timeout_error(ReadError::NoLeader);
-        self.bytes += question.len();
-        self.asked.insert(number, (question, answer));
+        self.bytes += query.len();
+        self.asked.insert(number, (query, answer));
     }
 
     /// Resends all pending queries.
     pub fn repeat(&mut self, now: Now, raft: &mut RecordedRaft) {
         self.repeat_at = after(now, raft.config().timing.election);
-        for (number, (question, _)) in &self.asked {
-            raft.step(now, Input::Ask(*number, question.clone()));
+        for (number, (query, _)) in &self.asked {
+            raft.step(now, Input::Query(*number, query.clone()));
         }
     }
 
@@ -73,32 +73,30 @@ impl LeaderQueries {
 
     /// Delivers the leader's response, if the caller is still waiting.
     pub fn answered(&mut self, number: u64, text: Bytes, ended: &mut Completions) {
-        if let Some((question, answer)) = self.asked.remove(&number) {
-            self.bytes -= question.len();
+        if let Some((query, answer)) = self.asked.remove(&number) {
+            self.bytes -= query.len();
             ended.add(move || answer.send(Ok(text)));
         }
     }
 
     /// Queues a query that this leader has received.
-    pub fn add(&mut self, question: Question) {
-        self.to_answer.push_back(question);
+    pub fn add(&mut self, query: LeaderQuery) {
+        self.to_answer.push_back(query);
     }
 
     /// Removes and returns the queries whose index is at most `applying`, the last index passed to
     /// the applier.
-    pub fn ready(&mut self, applying: u64) -> impl Iterator<Item = Question> {
-        let count = self.to_answer.partition_point(|query| query.index <= applying);
+    pub fn ready(&mut self, applying: u64) -> impl Iterator<Item = LeaderQuery> {
+        let count = self
+            .to_answer
+            .partition_point(|query| query.index <= applying);
         self.to_answer.drain(..count)
     }
 
     /// Removes the queries that have timed out.
     pub fn forget_expired(&mut self) {
         self.asked.retain(|_, (_, answer)| !answer.is_over());
-        self.bytes = self
-            .asked
-            .values()
-            .map(|(question, _)| question.len())
-            .sum();
+        self.bytes = self.asked.values().map(|(query, _)| query.len()).sum();
     }
 
     /// Fails all queries from local callers, because the engine is stopping.

@@ -1,12 +1,12 @@
 //! Pending proposals, reads, leader queries and membership changes, and their deadlines.
 
 pub(crate) mod changes;
-pub(crate) mod deadlines;
 pub(crate) mod completions;
+pub(crate) mod deadlines;
+pub(crate) mod leader_queries;
 pub(crate) mod numbers;
 pub(crate) mod outcome;
 pub(crate) mod proposals;
-pub(crate) mod leader_queries;
 pub(crate) mod reads;
 pub(crate) mod submission;
 pub(crate) mod version_gate;

@@ -4,11 +4,11 @@ use little_raft_core::prefix_of;
 
 /// A generator of increasing numbers. The upper 32 bits are a random prefix, and the lower 32 bits
 /// are a counter. If two processes choose the same prefix, the leader rejects the second.
-pub struct Numbers {
+pub struct NumberGenerator {
     last: u64,
 }
 
-impl Numbers {
+impl NumberGenerator {
     /// Returns two generators with different prefixes. `random` must come from the operating
     /// system, because a disk may be copied or wiped.
     pub fn pair(random: u32) -> (Self, Self) {

@@ -17,7 +17,7 @@ pub enum Outcome<R> {
 }
 
 /// The result of a proposal.
-pub type Ended<R> = Result<Outcome<R>, ProposeError>;
+pub type ProposalResult<R> = Result<Outcome<R>, ProposeError>;
 
 /// A caller that waits for the outcome of a proposal.
 pub enum Waiter<R> {
@@ -37,7 +37,7 @@ impl<R> Waiter<R> {
     ///
     /// Panics if the outcome is of a different kind, which means that the waiter was matched to the
     /// wrong entry.
-    pub fn end(self, index: u64, ended: Ended<R>) {
+    pub fn end(self, index: u64, ended: ProposalResult<R>) {
         match (self, ended) {
             (waiter, Err(error)) => waiter.fail(error),
             (Self::Response(answer), Ok(Outcome::Response(response))) => answer.send(Ok(response)),

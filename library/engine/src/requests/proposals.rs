@@ -26,13 +26,13 @@ use little_raft_core::{
 };
 
 use crate::error::{ProposeError, UnknownCause};
-use crate::machine::applier::Waiting;
 use crate::flight_recorder::RecordedRaft;
-use crate::stopwatch::Stopwatch;
+use crate::machine::applier::Waiters;
 use crate::requests::completions::Completions;
-use crate::requests::numbers::Numbers;
+use crate::requests::numbers::NumberGenerator;
 use crate::requests::submission::Submission;
 use crate::requests::version_gate::VersionGate;
+use crate::stopwatch::Stopwatch;
 use crate::{RETRY, after};
 
 /// The uncommitted commands. `sent` followed by `unsent` is the order of submission.
@@ -43,7 +43,7 @@ pub struct Proposals<R> {
     term: u64,
     /// Commands that no leader has.
     unsent: VecDeque<Submission<R>>,
-    numbers: Numbers,
+    numbers: NumberGenerator,
     /// The total size of both queues in bytes.
     bytes: usize,
     bytes_max: usize,
@@ -64,7 +64,7 @@ struct Attempt<R> {
 
 impl<R: Send + 'static> Proposals<R> {
     /// Creates a queue that holds at most `bytes_max` bytes of commands.
-    pub fn new(numbers: Numbers, bytes_max: usize) -> Self {
+    pub fn new(numbers: NumberGenerator, bytes_max: usize) -> Self {
         Self {
             sent: VecDeque::new(),
             term: 0,
@@ -116,7 +116,7 @@ impl<R: Send + 'static> Proposals<R> {
                 );
                 continue;
             }
-            let unknown = ProposeError::Unknown(UnknownCause::TimeLimit);
+            let unknown = ProposeError::Unknown(UnknownCause::Timeout);
             submission.waiter.wait().set_timeout_error(unknown);
             if let Some(stopwatch) = &submission.stopwatch {
                 stopwatch.enter(None, now.monotonic);
@@ -155,7 +155,9 @@ impl<R: Send + 'static> Proposals<R> {
     }
 
     fn has_sendable(&self) -> bool {
-        self.unsent.front().is_some_and(|submission| !self.gate.holds(submission))
+        self.unsent
+            .front()
+            .is_some_and(|submission| !self.gate.holds(submission))
     }
 
     /// Returns whether the next command waits for a version barrier that was not requested yet.
@@ -193,8 +195,8 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// Records that the entries up to `last` are committed, and returns their waiters for the
     /// applier.
-    pub fn committed(&mut self, last: Position, raft: &Raft) -> Waiting<R> {
-        let mut waiting = Waiting::new();
+    pub fn committed(&mut self, last: Position, raft: &Raft) -> Waiters<R> {
+        let mut waiting = Waiters::new();
         // Another leader's entry may have replaced the attempt at its index.
         let term = self.term;
         let is_committed = |index: &u64| *index <= last.index && raft.term_at(*index) == Some(term);
@@ -203,7 +205,11 @@ impl<R: Send + 'static> Proposals<R> {
             .front()
             .and_then(|attempt| attempt.index.filter(is_committed))
         {
-            let submission = self.sent.pop_front().expect("queue should not be empty").submission;
+            let submission = self
+                .sent
+                .pop_front()
+                .expect("queue should not be empty")
+                .submission;
             self.bytes -= submission.bytes();
             waiting.push_back((index, submission.waiter));
         }
@@ -215,8 +221,14 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// Handles the rejection of the proposal with this number. Neither it nor its successors will
     /// be appended.
-    pub fn refused(&mut self, now: Now, number: u64, refusal: &Rejection, ended: &mut Completions) {
-        let last_safe = match *refusal {
+    pub fn rejected(
+        &mut self,
+        now: Now,
+        number: u64,
+        rejection: &Rejection,
+        ended: &mut Completions,
+    ) {
+        let last_safe = match *rejection {
             Rejection::Gap(last_appended) => last_appended,
             Rejection::PrefixInUse => {
                 self.numbers.change_prefix(number);
@@ -224,15 +236,18 @@ impl<R: Send + 'static> Proposals<R> {
             }
             _ => number.saturating_sub(1),
         };
-        let first_lost = self.sent.partition_point(|attempt| attempt.number <= last_safe);
+        let first_lost = self
+            .sent
+            .partition_point(|attempt| attempt.number <= last_safe);
         // The rejection may be for an attempt that was already requeued, or for a proposal that is
         // not a command.
-        let is_ours =
-            |attempt: &Attempt<R>| attempt.number <= number && prefix_of(attempt.number) == prefix_of(number);
+        let is_ours = |attempt: &Attempt<R>| {
+            attempt.number <= number && prefix_of(attempt.number) == prefix_of(number)
+        };
         if !self.sent.get(first_lost).is_some_and(is_ours) {
             return;
         }
-        match refusal {
+        match rejection {
             Rejection::Busy => self.fail_sent(first_lost.., ProposeError::Busy, ended),
             Rejection::DiskFull => self.fail_sent(first_lost.., ProposeError::DiskFull, ended),
             Rejection::Gap(_) => self.requeue(first_lost),
@@ -247,7 +262,10 @@ impl<R: Send + 'static> Proposals<R> {
     /// were among them.
     pub fn covered_by_snapshot(&mut self, last: Position, ended: &mut Completions) {
         if last.term >= self.term {
-            let first_after = self.sent.iter().position(|attempt| attempt.index > Some(last.index));
+            let first_after = self
+                .sent
+                .iter()
+                .position(|attempt| attempt.index > Some(last.index));
             let unknown = ProposeError::Unknown(UnknownCause::Snapshot);
             self.fail_sent(..first_after.unwrap_or(self.sent.len()), unknown, ended);
         }
@@ -287,7 +305,11 @@ impl<R: Send + 'static> Proposals<R> {
             !is_over
         };
         self.unsent.retain(&mut keep);
-        while self.sent.front().is_some_and(|attempt| !keep(&attempt.submission)) {
+        while self
+            .sent
+            .front()
+            .is_some_and(|attempt| !keep(&attempt.submission))
+        {
             self.sent.pop_front();
         }
     }

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use little_raft_core::{Input, Now};
 
 use crate::error::ReadError;
-use crate::pending::Wait;
 use crate::flight_recorder::RecordedRaft;
+use crate::pending::Wait;
 use crate::requests::completions::Completions;
 
 /// A read of the state machine, which runs once it is safe to serve.
@@ -55,13 +55,13 @@ impl<M: 'static> Reads<M> {
             return;
         }
         while let Some(task) = self.unsent.pop_front() {
-            let ticket = self.ask(now, raft);
+            let ticket = self.request_index(now, raft);
             self.asked.push_back((ticket, task));
         }
     }
 
     /// Requests a read index from the core, and returns the ticket.
-    pub fn ask(&mut self, now: Now, raft: &mut RecordedRaft) -> u64 {
+    pub fn request_index(&mut self, now: Now, raft: &mut RecordedRaft) -> u64 {
         self.last_ticket += 1;
         raft.step(now, Input::Read(self.last_ticket));
         self.last_ticket
@@ -77,7 +77,9 @@ impl<M: 'static> Reads<M> {
     pub fn await_index(&mut self, index: u64, task: Box<dyn ReadTask<M>>) {
         task.wait()
             .set_timeout_error(ReadError::NotReached { index });
-        let at = self.confirmed.partition_point(|(read_index, _)| *read_index <= index);
+        let at = self
+            .confirmed
+            .partition_point(|(read_index, _)| *read_index <= index);
         self.confirmed.insert(at, (index, task));
     }
 
@@ -89,7 +91,9 @@ impl<M: 'static> Reads<M> {
     /// Removes and returns the reads whose index is at most `applying`, the last index passed to
     /// the applier.
     pub fn ready(&mut self, applying: u64) -> impl Iterator<Item = Box<dyn ReadTask<M>>> {
-        let count = self.confirmed.partition_point(|(read_index, _)| *read_index <= applying);
+        let count = self
+            .confirmed
+            .partition_point(|(read_index, _)| *read_index <= applying);
         let ready = self.confirmed.drain(..count).map(|(_, task)| task);
         ready.inspect(|task| task.wait().set_timeout_error(ReadError::MachineBusy))
     }

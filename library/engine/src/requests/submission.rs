@@ -7,8 +7,8 @@ use little_raft_core::EntryKind;
 
 use crate::error::ProposeError;
 use crate::pending::Answer;
-use crate::stopwatch::Stopwatch;
 use crate::requests::outcome::Waiter;
+use crate::stopwatch::Stopwatch;
 
 /// A command and its waiter. The engine proposes it again if an attempt is lost.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub struct Submission<R> {
     /// The timeout, if it differs from the default.
     pub within: Option<Duration>,
     /// The monotonic time of submission, if known.
-    pub given_at: Option<u64>,
+    pub submitted_at: Option<u64>,
     /// Records the command's progress, if the caller requested that.
     pub stopwatch: Option<Stopwatch>,
     /// Receives the outcome.
@@ -51,7 +51,7 @@ impl<R> Submission<R> {
             min_version: 0,
             previous_barrier: 0,
             within: None,
-            given_at: None,
+            submitted_at: None,
             stopwatch: None,
             waiter,
         }

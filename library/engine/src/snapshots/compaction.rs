@@ -32,8 +32,8 @@ pub(crate) struct Compaction {
     /// The total size of all applied entries.
     bytes: u64,
     /// Periodic samples of the applied index and `bytes`, both in increasing order.
-    marks: VecDeque<(u64, u64)>,
-    next_mark: u64,
+    samples: VecDeque<(u64, u64)>,
+    next_sample: u64,
     /// The free space on the log's disk, if known.
     pub free_bytes: Option<u64>,
     /// The index of the last skipped entry, or zero.
@@ -58,13 +58,13 @@ impl Compaction {
             cut: base,
             free: base,
             bytes: 0,
-            marks: VecDeque::new(),
-            next_mark: 0,
+            samples: VecDeque::new(),
+            next_sample: 0,
             free_bytes: None,
             skipped: 0,
             stored: 0,
         };
-        compaction.next_mark = compaction.step_bytes();
+        compaction.next_sample = compaction.step_bytes();
         // Only the newest entries were read, so use their average size for all entries.
         let newest: usize = restored.tail.iter().map(Entry::bytes).sum();
         let average = newest / restored.tail.len().max(1);
@@ -75,9 +75,9 @@ impl Compaction {
     /// Records that `bytes` of entries were applied, up to `index`.
     pub fn applied(&mut self, index: u64, bytes: usize) {
         self.bytes += bytes as u64;
-        if self.bytes >= self.next_mark {
-            self.marks.push_back((index, self.bytes));
-            self.next_mark = self.bytes + self.step_bytes();
+        if self.bytes >= self.next_sample {
+            self.samples.push_back((index, self.bytes));
+            self.next_sample = self.bytes + self.step_bytes();
         }
     }
 
@@ -93,7 +93,7 @@ impl Compaction {
         let start = applied.saturating_sub(self.config.tail_entries);
         // The tail is only an optimization, so it must not keep a full disk full.
         let free_bytes = self.free_bytes.unwrap_or(u64::MAX);
-        start.max(self.mark_before(self.config.tail_bytes.min(free_bytes)))
+        start.max(self.sample_before(self.config.tail_bytes.min(free_bytes)))
     }
 
     /// Records a local snapshot at `index`.
@@ -122,7 +122,7 @@ impl Compaction {
     /// would otherwise need one snapshot after another.
     pub fn due(&mut self, followers: impl Iterator<Item = ActiveFollower>) -> Option<u64> {
         let held = followers.map(|follower| {
-            let least = self.mark_before(self.held_bytes_max(follower));
+            let least = self.sample_before(self.held_bytes_max(follower));
             follower.match_index.max(least)
         });
         let index = held.fold(self.free, u64::min);
@@ -132,7 +132,7 @@ impl Compaction {
         if self.cut < self.skipped && self.skipped <= kept {
             return Some(self.cut_at(index.max(self.skipped)));
         }
-        let is_due = index > self.cut && self.is_worth_it(index);
+        let is_due = index > self.cut && self.is_worth_compacting(index);
         is_due.then(|| self.cut_at(index))
     }
 
@@ -151,25 +151,25 @@ impl Compaction {
         step.min(self.config.held_bytes_max)
     }
 
-    fn is_worth_it(&self, index: u64) -> bool {
+    fn is_worth_compacting(&self, index: u64) -> bool {
         let step = STEP_ENTRIES.min(self.config.tail_entries);
-        let passes_mark = self.marks.front().is_some_and(|(at, _)| *at <= index);
-        self.saved.contains(&index) || index >= self.cut + step || passes_mark
+        let passes_sample = self.samples.front().is_some_and(|(at, _)| *at <= index);
+        self.saved.contains(&index) || index >= self.cut + step || passes_sample
     }
 
     fn cut_at(&mut self, index: u64) -> u64 {
         self.cut = index;
-        while self.marks.front().is_some_and(|(at, _)| *at <= index) {
-            self.marks.pop_front();
+        while self.samples.front().is_some_and(|(at, _)| *at <= index) {
+            self.samples.pop_front();
         }
         index
     }
 
     /// Returns the last sampled index after which at least `bytes` were applied, or zero.
-    fn mark_before(&self, bytes: u64) -> u64 {
+    fn sample_before(&self, bytes: u64) -> u64 {
         let has_enough = |(_, at): &(u64, u64)| self.bytes - at >= bytes;
-        let count = self.marks.partition_point(has_enough);
-        let last = count.checked_sub(1).map(|last| self.marks[last].0);
+        let count = self.samples.partition_point(has_enough);
+        let last = count.checked_sub(1).map(|last| self.samples[last].0);
         last.unwrap_or_default()
     }
 
@@ -238,18 +238,30 @@ mod tests {
     fn tail_is_limited_by_entries_and_bytes() {
         let mut log = new();
         let cut = apply(&mut log, 1..=1_000, 100, None);
-        assert!((800..=900).contains(&cut), "100 to 200 entries should remain: {cut}");
+        assert!(
+            (800..=900).contains(&cut),
+            "100 to 200 entries should remain: {cut}"
+        );
         let cut = apply(&mut log, 1_001..=1_050, MIB, None);
-        assert!((1_036..=1_040).contains(&cut), "10 to 14 entries should remain: {cut}");
-        assert!(log.marks.len() < 10, "{:?}", log.marks);
+        assert!(
+            (1_036..=1_040).contains(&cut),
+            "10 to 14 entries should remain: {cut}"
+        );
+        assert!(log.samples.len() < 10, "{:?}", log.samples);
     }
 
     #[test]
     fn follower_retention_grows_with_its_snapshot() {
         let cut = apply(&mut new(), 1..=200, MIB, receiving(0));
-        assert!((146..=150).contains(&cut), "50 to 54 entries should remain: {cut}");
+        assert!(
+            (146..=150).contains(&cut),
+            "50 to 54 entries should remain: {cut}"
+        );
         let cut = apply(&mut new(), 1..=200, MIB, receiving(100 * MIB));
-        assert!((46..=50).contains(&cut), "150 to 154 entries should remain: {cut}");
+        assert!(
+            (46..=50).contains(&cut),
+            "150 to 154 entries should remain: {cut}"
+        );
         let cut = apply(&mut new(), 1..=200, MIB, receiving(150 * MIB));
         assert_eq!(cut, 0, "the limit should not be reached yet");
         let cut = apply(&mut new(), 1..=500_000, 100, receiving(0));
@@ -265,7 +277,11 @@ mod tests {
             assert!(left <= disk / 2 + 4, "{left} MiB of {disk}");
             log.free_bytes = Some((disk - left) * MIB as u64);
         }
-        assert!(log.cut < 175, "the allowed space should be used: {}", log.cut);
+        assert!(
+            log.cut < 175,
+            "the allowed space should be used: {}",
+            log.cut
+        );
     }
 
     #[test]
@@ -295,6 +311,9 @@ mod tests {
         };
         let mut log = Compaction::new(config(), &restored, 100, []);
         let cut = apply(&mut log, [101], MIB, None);
-        assert!((87..=91).contains(&cut), "10 to 14 entries should remain: {cut}");
+        assert!(
+            (87..=91).contains(&cut),
+            "10 to 14 entries should remain: {cut}"
+        );
     }
 }

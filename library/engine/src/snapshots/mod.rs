@@ -2,6 +2,6 @@
 
 pub(crate) mod compaction;
 pub(crate) mod files;
-pub(crate) mod stream;
 pub(crate) mod snapshot_sender;
 pub(crate) mod source;
+pub(crate) mod stream;

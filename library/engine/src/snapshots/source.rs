@@ -17,7 +17,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// resume from any offset after an interruption.
 pub struct Source<V> {
     label: SnapshotLabel,
-    form: Form<V>,
+    form: SourceKind<V>,
 }
 
 /// The snapshot metadata that every chunk carries.
@@ -43,9 +43,9 @@ impl ChunkReader {
     }
 }
 
-enum Form<V> {
-    Kept(Box<dyn SnapshotStream>),
-    Made(FullSnapshot<V>),
+enum SourceKind<V> {
+    Stored(Box<dyn SnapshotStream>),
+    Streamed(FullSnapshot<V>),
 }
 
 impl<V: Snapshot> Source<V> {
@@ -66,7 +66,7 @@ impl<V: Snapshot> Source<V> {
         };
         Ok(Self {
             label: SnapshotLabel { base, content },
-            form: Form::Kept(stream),
+            form: SourceKind::Stored(stream),
         })
     }
 
@@ -75,7 +75,7 @@ impl<V: Snapshot> Source<V> {
         let content = Content::Streamed(number);
         Self {
             label: SnapshotLabel { base, content },
-            form: Form::Made(view),
+            form: SourceKind::Streamed(view),
         }
     }
 
@@ -91,15 +91,17 @@ impl<V: Snapshot> Source<V> {
     /// Fails if reading or writing fails, or if the snapshot ends before `offset`.
     pub fn write_from(&mut self, offset: u64, out: &mut dyn Write) -> io::Result<()> {
         match &mut self.form {
-            Form::Kept(stream) => {
+            SourceKind::Stored(stream) => {
                 stream.seek(SeekFrom::Start(offset))?;
                 io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, stream), out)?;
             }
-            Form::Made(view) => {
-                let mut rest = Rest { skip: offset, out };
+            SourceKind::Streamed(view) => {
+                let mut rest = SkipWriter { skip: offset, out };
                 view.write_to(&mut rest)?;
                 if rest.skip > 0 {
-                    return Err(io::Error::other("the offset is beyond the end of the snapshot"));
+                    return Err(io::Error::other(
+                        "the offset is beyond the end of the snapshot",
+                    ));
                 }
             }
         }
@@ -114,13 +116,13 @@ impl SnapshotLabel {
     }
 
     /// Returns whether the chunk belongs to this snapshot.
-    pub fn is_of(&self, piece: &message::InstallSnapshot) -> bool {
-        (&self.base, self.content) == (&piece.base, piece.content)
+    pub fn is_of(&self, chunk: &message::InstallSnapshot) -> bool {
+        (&self.base, self.content) == (&chunk.base, chunk.content)
     }
 
     /// Creates a chunk of this snapshot, without a message number. An empty chunk is a probe for
     /// the follower's offset.
-    pub fn piece(&self, offset: u64, data: Bytes, done: bool) -> message::InstallSnapshot {
+    pub fn chunk(&self, offset: u64, data: Bytes, done: bool) -> message::InstallSnapshot {
         message::InstallSnapshot {
             number: 0,
             base: self.base.clone(),
@@ -133,12 +135,12 @@ impl SnapshotLabel {
 }
 
 /// A writer that discards the first `skip` bytes.
-struct Rest<'a> {
+struct SkipWriter<'a> {
     skip: u64,
     out: &'a mut dyn Write,
 }
 
-impl Write for Rest<'_> {
+impl Write for SkipWriter<'_> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         if self.skip == 0 {
             return self.out.write(data);

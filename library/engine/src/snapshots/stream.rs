@@ -82,21 +82,23 @@ pub fn read_with<T>(
 }
 
 /// Copies a stream to its end, and verifies that it is an intact [`FullSnapshot`].
-pub fn copy_whole(stream: &mut dyn Read, out: &mut dyn Write) -> io::Result<()> {
+pub fn copy_verified(stream: &mut dyn Read, out: &mut dyn Write) -> io::Result<()> {
     let mut out = ChecksumWriter { out, checksum: 0 };
     io::copy(&mut BufReader::with_capacity(COPY_BYTES, stream), &mut out)?;
-    if is_whole(out.checksum) {
-Ok(())
-} else {
-Err(invalid(CHECKSUM_DIFFERS))
-}
+    if is_intact(out.checksum) {
+        Ok(())
+    } else {
+        Err(invalid(CHECKSUM_DIFFERS))
+    }
 }
 
 fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
     let (mut magic, mut length) = ([0; 4], [0; 4]);
     stream.read_exact(&mut magic)?;
     if magic != MAGIC {
-        return Err(invalid("the snapshot is corrupt, or has a different format version"));
+        return Err(invalid(
+            "the snapshot is corrupt, or has a different format version",
+        ));
     }
     stream.read_exact(&mut length)?;
     let (length, mut sessions) = (u64::from(u32::from_le_bytes(length)), Vec::new());
@@ -203,7 +205,7 @@ impl Read for TrailerReader {
 
 /// Returns whether a stream with this CRC-32C is intact. All data that ends in its own CRC-32C has
 /// the same checksum.
-pub fn is_whole(checksum: u32) -> bool {
+pub fn is_intact(checksum: u32) -> bool {
     checksum == 0x4867_4bc7
 }
 
@@ -212,21 +214,21 @@ pub fn is_whole(checksum: u32) -> bool {
 ///
 /// A full chunk is only emitted when more data follows, so that the last one can be marked.
 pub struct ChunkWriter<F> {
-    piece: Vec<u8>,
-    piece_bytes: usize,
+    chunk: Vec<u8>,
+    chunk_bytes: usize,
     offset: u64,
-    hand_on: F,
+    on_chunk: F,
 }
 
 impl<F: FnMut(u64, Vec<u8>, bool) -> io::Result<()>> ChunkWriter<F> {
-    /// Creates a writer that starts at `offset`, and calls `hand_on(offset, data, done)` with
-    /// chunks of at most `piece_bytes`.
-    pub fn new(offset: u64, piece_bytes: usize, hand_on: F) -> Self {
+    /// Creates a writer that starts at `offset`, and calls `on_chunk(offset, data, done)` with
+    /// chunks of at most `chunk_bytes`.
+    pub fn new(offset: u64, chunk_bytes: usize, on_chunk: F) -> Self {
         Self {
-            piece: Vec::with_capacity(piece_bytes),
-            piece_bytes,
+            chunk: Vec::with_capacity(chunk_bytes),
+            chunk_bytes,
             offset,
-            hand_on,
+            on_chunk,
         }
     }
 
@@ -236,20 +238,20 @@ impl<F: FnMut(u64, Vec<u8>, bool) -> io::Result<()>> ChunkWriter<F> {
     ///
     /// Returns any error from the callback.
     pub fn finish(mut self) -> io::Result<()> {
-        (self.hand_on)(self.offset, std::mem::take(&mut self.piece), true)
+        (self.on_chunk)(self.offset, std::mem::take(&mut self.chunk), true)
     }
 }
 
 impl<F: FnMut(u64, Vec<u8>, bool) -> io::Result<()>> Write for ChunkWriter<F> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        if self.piece.len() == self.piece_bytes && !data.is_empty() {
-            let full = std::mem::replace(&mut self.piece, Vec::with_capacity(self.piece_bytes));
+        if self.chunk.len() == self.chunk_bytes && !data.is_empty() {
+            let full = std::mem::replace(&mut self.chunk, Vec::with_capacity(self.chunk_bytes));
             let at = self.offset;
             self.offset += full.len() as u64;
-            (self.hand_on)(at, full, false)?;
+            (self.on_chunk)(at, full, false)?;
         }
-        let count = data.len().min(self.piece_bytes - self.piece.len());
-        self.piece.extend_from_slice(&data[..count]);
+        let count = data.len().min(self.chunk_bytes - self.chunk.len());
+        self.chunk.extend_from_slice(&data[..count]);
         Ok(count)
     }
 
@@ -300,7 +302,9 @@ mod tests {
             sessions: sessions().to_bytes(),
             view: data.to_vec(),
         };
-        snapshot.write_to(&mut out).expect("writing to memory should succeed");
+        snapshot
+            .write_to(&mut out)
+            .expect("writing to memory should succeed");
         out
     }
 
@@ -321,12 +325,15 @@ mod tests {
 
     #[test]
     fn bit_flip_and_truncation_are_detected() {
-        let whole = stream(b"some state");
-        for at in 0..whole.len() {
-            let mut bad = whole.clone();
+        let intact_stream = stream(b"some state");
+        for at in 0..intact_stream.len() {
+            let mut bad = intact_stream.clone();
             bad[at] ^= 1;
             assert!(read_back(bad).is_err(), "byte {at}");
-            assert!(read_back(whole[..at].to_vec()).is_err(), "truncated at {at}");
+            assert!(
+                read_back(intact_stream[..at].to_vec()).is_err(),
+                "truncated at {at}"
+            );
         }
     }
 
@@ -343,7 +350,8 @@ mod tests {
     fn failing_streams(kind: io::ErrorKind) -> impl Iterator<Item = impl Read + Send> {
         let intact = stream(b"some state");
         (0..=intact.len()).map(move |at| {
-            let [head, tail] = [&intact[..at], &intact[at..]].map(|part| Cursor::new(part.to_vec()));
+            let [head, tail] =
+                [&intact[..at], &intact[at..]].map(|part| Cursor::new(part.to_vec()));
             head.chain(FailOnce(Some(kind))).chain(tail)
         })
     }
@@ -371,17 +379,17 @@ mod tests {
     #[test]
     fn chunks_are_contiguous_and_only_the_last_is_marked() {
         for bytes in [0, 1, 9, 10, 11, 35] {
-            let mut pieces = Vec::new();
+            let mut chunks = Vec::new();
             let mut writer = ChunkWriter::new(0, 10, |offset, data, done| {
-                pieces.push((offset, data, done));
+                chunks.push((offset, data, done));
                 Ok(())
             });
             writer.write_all(&vec![7; bytes]).expect("room");
             writer.finish().expect("room");
-            let total: usize = pieces.iter().map(|(_, data, _)| data.len()).sum();
+            let total: usize = chunks.iter().map(|(_, data, _)| data.len()).sum();
             assert_eq!(total, bytes);
-            assert!(pieces.iter().rev().skip(1).all(|(_, _, done)| !done));
-            assert!(pieces.last().expect("there should be at least one chunk").2);
+            assert!(chunks.iter().rev().skip(1).all(|(_, _, done)| !done));
+            assert!(chunks.last().expect("there should be at least one chunk").2);
         }
     }
 }

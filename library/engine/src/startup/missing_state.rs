@@ -8,7 +8,7 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use little_raft_core::{SnapshotMeta, Identity, Position, Restored};
+use little_raft_core::{Identity, Position, Restored, SnapshotMeta};
 use thiserror::Error;
 
 use crate::error::{StartError, StorageError};
@@ -27,16 +27,16 @@ pub struct MissingState {
 
 /// The reason why another member's snapshot was not stored. Nothing was changed.
 #[derive(Debug, Error)]
-pub enum SnapshotRefused {
+pub enum SnapshotRejected {
     /// There would be a gap between the snapshot and the log.
     #[error("its snapshot ends at {0}, before this member's log begins")]
     TooOld(Position),
     /// The snapshot may be from a second cluster with the same id, bootstrapped by wiped members.
     #[error("its snapshot does not list this member with this data directory")]
-    OtherGroup,
+    OtherCluster,
     /// The snapshot conflicts with the log, so one of the two replicas has lost committed entries.
     #[error("its snapshot conflicts with the committed entry at {0}")]
-    OtherHistory(Position),
+    ConflictingLog(Position),
     /// The snapshot was incomplete or corrupt.
     #[error("its snapshot could not be copied: {0}")]
     Broken(#[from] io::Error),
@@ -67,7 +67,12 @@ impl MissingState {
     pub fn index_min(&self) -> u64 {
         // The storage keeps the two newest snapshots even if they are corrupt, and would
         // immediately delete an older one.
-        let oldest = self.snapshots.positions().iter().map(|position| position.index).min();
+        let oldest = self
+            .snapshots
+            .positions()
+            .iter()
+            .map(|position| position.index)
+            .min();
         self.log.base.position.index.max(oldest.unwrap_or(0))
     }
 
@@ -76,30 +81,39 @@ impl MissingState {
     /// # Errors
     ///
     /// Fails if the snapshot does not match the log, is corrupt, or cannot be stored.
-    pub fn store(&self, base: &SnapshotMeta, stream: &mut dyn Read) -> Result<(), SnapshotRefused> {
+    pub fn store(
+        &self,
+        base: &SnapshotMeta,
+        stream: &mut dyn Read,
+    ) -> Result<(), SnapshotRejected> {
         self.check(base)?;
         let mut sink = self.snapshots.create(base)?;
-        stream::copy_whole(stream, &mut sink)?;
+        stream::copy_verified(stream, &mut sink)?;
         sink.finish()?;
         // The older snapshots are corrupt, or end before the log starts.
         Ok(self.snapshots.remove_to(base.position.index - 1)?)
     }
 
-    fn check(&self, base: &SnapshotMeta) -> Result<(), SnapshotRefused> {
+    fn check(&self, base: &SnapshotMeta) -> Result<(), SnapshotRejected> {
         if base.position.index < self.index_min().max(1) {
-            return Err(SnapshotRefused::TooOld(base.position));
+            return Err(SnapshotRejected::TooOld(base.position));
         }
         let own = base.membership.member(self.identity.replica);
-        let is_bound = own.is_some_and(|member| member.directory_id == Some(self.identity.directory_id));
+        let is_bound =
+            own.is_some_and(|member| member.directory_id == Some(self.identity.directory_id));
         if !is_bound || !base.is_plausible() {
-            return Err(SnapshotRefused::OtherGroup);
+            return Err(SnapshotRejected::OtherCluster);
         }
         // If the newest entry that both have committed matches, so do all earlier ones (Log
         // Matching, Raft §5.3).
         let committed = self.log.hard_state.committed;
         let shared = base.position_at(committed.min(base.position.index));
-        match shared.filter(|at| self.log.term_at(at.index).is_some_and(|term| term != at.term)) {
-            Some(at) => Err(SnapshotRefused::OtherHistory(at)),
+        match shared.filter(|at| {
+            self.log
+                .term_at(at.index)
+                .is_some_and(|term| term != at.term)
+        }) {
+            Some(at) => Err(SnapshotRejected::ConflictingLog(at)),
             None => Ok(()),
         }
     }

@@ -1,7 +1,7 @@
 //! Startup: resumes a replica from its stored state.
 
 pub(crate) mod missing_state;
-pub(crate) mod validate;
 pub(crate) mod reconcile;
 pub(crate) mod start;
+pub(crate) mod validate;
 mod version;

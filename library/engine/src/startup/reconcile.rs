@@ -4,7 +4,7 @@ use crate::machine::sessions::library_state;
 use crate::raw::Kind;
 use std::io;
 
-use little_raft_core::{SnapshotMeta, Entry, Membership, Position, Restored, Write};
+use little_raft_core::{Entry, Membership, Position, Restored, SnapshotMeta, Write};
 
 use crate::error::{StartError, StorageError};
 use crate::machine::sessions::Sessions;
@@ -50,23 +50,23 @@ pub fn recover<M: RawStateMachine>(
             reset: None,
         });
     }
-    let own = own_base(machine, &restored.base)?;
+    let own = persisted_meta(machine, &restored.base)?;
     version::check(own.1.versions.cluster(), M::Kind::version(machine))?;
     let (at, sessions) = if snapshot_needed(machine, &own.0, opened) {
-restore_newest(machine, opened, files)?.unwrap_or(own)
-} else {
-own
-};
+        restore_newest(machine, opened, files)?.unwrap_or(own)
+    } else {
+        own
+    };
     if at.position.index < restored.base.position.index {
         let stored = opened.snapshots.last().map(|snapshot| snapshot.position);
         let (begins, ends) = (
             restored.base.position,
             at.position.max(stored.unwrap_or_default()),
         );
-        let damage = damage_of(files, begins);
-        return Err(StartError::Damaged(format!(
+        let corruption = describe_corruption(files, begins);
+        return Err(StartError::Corrupt(format!(
             "the log begins after {begins}, but the newest state is from {ends}: a snapshot is \
-             missing or corrupt ({damage})"
+             missing or corrupt ({corruption})"
         )));
     }
     let mut reset = None;
@@ -91,9 +91,11 @@ own
 fn check_no_entries_lost(at: &SnapshotMeta, opened: &Opened) -> Result<(), StorageError> {
     let (identity, log) = (&opened.identity, &opened.restored);
     let newest_snapshot = opened.snapshots.last();
-    let from_snapshot = newest_snapshot.is_some_and(|snapshot| snapshot.position.index >= at.position.index);
+    let from_snapshot =
+        newest_snapshot.is_some_and(|snapshot| snapshot.position.index >= at.position.index);
     let own = at.membership.member(identity.replica);
-    let names_this_log = own.is_some_and(|member| member.directory_id == Some(identity.directory_id));
+    let names_this_log =
+        own.is_some_and(|member| member.directory_id == Some(identity.directory_id));
     let from_previous_log = log.last == 0 && !names_this_log;
     if from_snapshot || from_previous_log {
         return Ok(());
@@ -103,12 +105,12 @@ fn check_no_entries_lost(at: &SnapshotMeta, opened: &Opened) -> Result<(), Stora
          index: {}), so its state may be the newest copy",
         at.position, log.last
     );
-    Err(StorageError::Damaged(text.into()))
+    Err(StorageError::Corrupt(text.into()))
 }
 
 /// Describes the corruption of the snapshot that the log continues from, which the storage has
 /// skipped.
-fn damage_of(files: &dyn SnapshotFiles, position: Position) -> String {
+fn describe_corruption(files: &dyn SnapshotFiles, position: Position) -> String {
     let opened = files.open(position).map_err(|error| error.to_string());
     let read = opened.and_then(|mut stream| {
         io::copy(&mut stream, &mut io::sink()).map_err(|error| error.to_string())
@@ -117,7 +119,10 @@ fn damage_of(files: &dyn SnapshotFiles, position: Position) -> String {
 }
 
 /// Returns the position and sessions that a durable state machine has persisted.
-fn own_base<M: RawStateMachine>(machine: &M, log: &SnapshotMeta) -> Result<(SnapshotMeta, Sessions), StartError> {
+fn persisted_meta<M: RawStateMachine>(
+    machine: &M,
+    log: &SnapshotMeta,
+) -> Result<(SnapshotMeta, Sessions), StartError> {
     let begin = SnapshotMeta {
         membership: log.membership.clone(),
         ..SnapshotMeta::default()
@@ -126,7 +131,7 @@ fn own_base<M: RawStateMachine>(machine: &M, log: &SnapshotMeta) -> Result<(Snap
         Some((position, library)) if position.index > 0 => {
             let (base, sessions) = library.read().map_err(|error| {
                 let text = format!("the state machine has no valid library state: {error}");
-                StartError::DamagedState(text)
+                StartError::CorruptState(text)
             })?;
             Ok((SnapshotMeta { position, ..base }, sessions))
         }

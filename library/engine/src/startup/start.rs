@@ -13,13 +13,13 @@ use crate::log_writer::LogWriter;
 use crate::machine::applier::{Applier, ApplierConfig};
 use crate::machine::replicated::Replicated;
 use crate::raw::RawStateMachine;
-use crate::snapshots::files::Files;
+use crate::snapshots::files::FileWorker;
 use crate::startup::reconcile::{Reconciled, newest_membership, recover};
 use crate::startup::{validate, version};
 use crate::storage::{LogReader, Opened, SnapshotFiles, Storage};
 
 /// A starting replica whose storage is open and whose state machine has been restored.
-pub struct Opening {
+pub struct StartingReplica {
     storage: Box<dyn Storage>,
     snapshots: Arc<dyn SnapshotFiles>,
     opened: Opened,
@@ -33,7 +33,7 @@ pub struct ReplicaParts<M: RawStateMachine> {
     /// Appends to the log.
     pub log: LogWriter,
     /// Reads entries and stores snapshot chunks.
-    pub files: Files,
+    pub files: FileWorker,
     /// Applies committed entries.
     pub applier: Applier<M>,
     /// Reads the log.
@@ -42,7 +42,7 @@ pub struct ReplicaParts<M: RawStateMachine> {
     pub snapshots: Arc<dyn SnapshotFiles>,
 }
 
-impl Opening {
+impl StartingReplica {
     /// Opens the storage and restores `machine` to the stored state. The incarnation number is
     /// derived from `now`.
     ///
@@ -62,7 +62,7 @@ impl Opening {
         check_role::<M>(&opened)?;
         opened.identity.number_start(now.wall);
         if let Some(at) = opened.restored.hard_state.diverged_at {
-            return Err(StartError::GroupLostEntries { at });
+            return Err(StartError::ClusterLostEntries { at });
         }
         let snapshots = storage.snapshots();
         let mut recovery = recover(machine, &opened, &*snapshots)?;
@@ -117,7 +117,7 @@ impl Opening {
         let state = Replicated::new(machine, at, sessions, applier.sessions_max);
         Ok(ReplicaParts {
             engine,
-            files: Files::new(reader.clone(), snapshots.clone()),
+            files: FileWorker::new(reader.clone(), snapshots.clone()),
             applier: Applier::new(state, applier, reader.clone(), snapshots.clone(), newest),
             reader,
             snapshots,

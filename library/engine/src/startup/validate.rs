@@ -56,8 +56,8 @@ pub(crate) fn check(opened: &Opened, replica: ReplicaId) -> Result<(), StartErro
             "is zero, but must keep its value from the first startup",
         ),
         (
-            "identity.boot",
-            identity.boot != 0,
+            "identity.incarnation",
+            identity.incarnation != 0,
             "is zero, but must increase with each startup",
         ),
         (

@@ -19,7 +19,9 @@ pub(super) fn check_log(
     while next <= committed {
         let entries = reader.entries(next, committed, READ_BYTES_MAX)?;
         if entries.is_empty() {
-            return Err(StorageError::fatal(format!("entry {next} is missing from the log")).into());
+            return Err(
+                StorageError::fatal(format!("entry {next} is missing from the log")).into(),
+            );
         }
         next += entries.len() as u64;
         if entries.iter().any(|entry| versions.apply(entry).is_none()) {

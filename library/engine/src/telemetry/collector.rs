@@ -82,7 +82,7 @@ impl EventCollector {
                 applied,
             };
             let term = (raft.term(), raft.state() == State::Leader);
-            let passed = self.stages.look(now.monotonic, term, reached);
+            let passed = self.stages.poll(now.monotonic, term, reached);
             let events = passed
                 .into_iter()
                 .map(|(stage, time)| Event::Stage(stage, time));

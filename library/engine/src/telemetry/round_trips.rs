@@ -43,6 +43,10 @@ mod tests {
         let end = begun + PERIOD;
         let shortest = Some(Duration::from_nanos(200));
         assert_eq!(trips.add(end, to, end - 900), shortest);
-        assert_eq!(trips.add(end, to, end - 900), None, "a new period should start");
+        assert_eq!(
+            trips.add(end, to, end - 900),
+            None,
+            "a new period should start"
+        );
     }
 }

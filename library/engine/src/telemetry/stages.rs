@@ -43,9 +43,9 @@ pub(crate) struct Stages {
 }
 
 impl Stages {
-    /// Records that the Raft core has accepted a proposal that was submitted at `given_at`.
-    pub(crate) fn taken_in(&mut self, now: u64, given_at: u64) {
-        self.queued = self.queued.max(Some(now.saturating_sub(given_at)));
+    /// Records that the Raft core has accepted a proposal that was submitted at `submitted_at`.
+    pub(crate) fn accepted(&mut self, now: u64, submitted_at: u64) {
+        self.queued = self.queued.max(Some(now.saturating_sub(submitted_at)));
     }
 
     /// Tracks the entry that was just appended at `index`.
@@ -63,7 +63,7 @@ impl Stages {
     }
 
     /// Returns the stages that batches have completed since the last poll, in the current term.
-    pub(crate) fn look(
+    pub(crate) fn poll(
         &mut self,
         now: u64,
         (term, leads): (u64, bool),
@@ -144,12 +144,12 @@ mod tests {
 
     /// Returns the completed stages and their durations in nanoseconds, given the indices reached
     /// at each time.
-    fn passed(leads: bool, looks: &[(u64, [u64; 4])]) -> Vec<(Stage, u64)> {
+    fn passed(leads: bool, polls: &[(u64, [u64; 4])]) -> Vec<(Stage, u64)> {
         let mut stages = Stages::default();
-        stages.look(0, (1, leads), reached([4; 4]));
-        let times = looks
+        stages.poll(0, (1, leads), reached([4; 4]));
+        let times = polls
             .iter()
-            .flat_map(|(now, indices)| stages.look(*now, (1, leads), reached(*indices)));
+            .flat_map(|(now, indices)| stages.poll(*now, (1, leads), reached(*indices)));
         times
             .map(|(stage, time)| (stage, time.as_nanos() as u64))
             .collect()
@@ -188,11 +188,16 @@ mod tests {
     fn stuck_state_machine_uses_bounded_memory() {
         let mut stages = Stages::default();
         for index in 1..5_000 {
-            stages.look(index, (1, true), reached([index, index, index, 0]));
+            stages.poll(index, (1, true), reached([index, index, index, 0]));
         }
-        assert!(stages.waiting.iter().all(|timers| timers.len() <= BATCHES_MAX));
+        assert!(
+            stages
+                .waiting
+                .iter()
+                .all(|timers| timers.len() <= BATCHES_MAX)
+        );
         let end = 4_999;
-        let applied = stages.look(end, (1, true), reached([end; 4]));
+        let applied = stages.poll(end, (1, true), reached([end; 4]));
         assert_eq!(
             applied.len(),
             BATCHES_MAX,
@@ -203,15 +208,15 @@ mod tests {
     #[test]
     fn new_term_discards_tracked_batches() {
         let mut stages = Stages::default();
-        stages.look(0, (1, true), reached([9, 4, 4, 4]));
-        stages.look(1, (1, true), reached([12, 4, 4, 4]));
-        assert!(stages.look(2, (2, false), reached([5, 5, 5, 5])).is_empty());
+        stages.poll(0, (1, true), reached([9, 4, 4, 4]));
+        stages.poll(1, (1, true), reached([12, 4, 4, 4]));
+        assert!(stages.poll(2, (2, false), reached([5, 5, 5, 5])).is_empty());
         assert!(
             stages
-                .look(3, (2, false), reached([12, 5, 5, 5]))
+                .poll(3, (2, false), reached([12, 5, 5, 5]))
                 .is_empty()
         );
-        let flushed = stages.look(7, (2, false), reached([12, 12, 5, 5]));
+        let flushed = stages.poll(7, (2, false), reached([12, 12, 5, 5]));
         assert_eq!(flushed, [(Stage::Flushed, Duration::from_nanos(4))]);
     }
 }

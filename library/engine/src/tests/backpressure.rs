@@ -48,7 +48,12 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
     cluster.pass(TIMEOUT);
     let outcomes_of_reads = outcomes(reads);
     let outcomes = outcomes(proposals);
-    let count = |wanted| outcomes.iter().filter(|outcome| **outcome == wanted).count();
+    let count = |wanted| {
+        outcomes
+            .iter()
+            .filter(|outcome| **outcome == wanted)
+            .count()
+    };
     let (succeeded, busy) = (count(Ok(())), count(Err(ProposeError::Busy)));
     let unknown = outcomes.len() - succeeded - busy;
     let summary = format!("{succeeded} succeeded, {busy} busy, {unknown} unknown");

@@ -58,14 +58,20 @@ impl Node {
         let mut outputs = self.engine.take_outputs(now);
         if let Some(work) = outputs.write {
             let flushed = Input::Flushed(work.write.number);
-            self.storage.append(&[work.write]).expect("append should succeed");
+            self.storage
+                .append(&[work.write])
+                .expect("append should succeed");
             self.inbox.push(EngineInput::Raft(flushed));
             outputs.messages.extend(work.acknowledgement);
         }
         self.works.extend(outputs.apply);
         self.events.extend(outputs.events);
         outputs.ended.wake_all();
-        outputs.messages.into_iter().map(|message| *message).collect()
+        outputs
+            .messages
+            .into_iter()
+            .map(|message| *message)
+            .collect()
     }
 
     /// Runs each slice of work at the time when it would be complete.
@@ -152,7 +158,10 @@ impl Cluster {
 
     pub(super) fn leader(&self) -> usize {
         let leads = |node: &Node| node.engine.raft().state() == State::Leader;
-        self.nodes.iter().position(leads).expect("cluster should have a leader")
+        self.nodes
+            .iter()
+            .position(leads)
+            .expect("cluster should have a leader")
     }
 
     pub(super) fn set_cost(&mut self, cost: Duration) {

@@ -14,8 +14,8 @@ use little_raft_core::message::{
     RequestVoteReply, SnapshotOutcome, Stamp,
 };
 use little_raft_core::{
-    Apply, SnapshotMeta, Codec, Config, Entry, EntryKind, Identity, Input, Member, Membership, Message,
-    Now, Position, ReplicaId, Restored, State, Timing, Write,
+    Apply, Codec, Config, Entry, EntryKind, Identity, Input, Member, Membership, Message, Now,
+    Position, ReplicaId, Restored, SnapshotMeta, State, Timing, Write,
 };
 
 use super::*;
@@ -79,7 +79,7 @@ fn initial_state(id: u64) -> (Config, Restored) {
         cluster: 1,
         replica: ReplicaId(id),
         directory_id: id,
-        boot: 1,
+        incarnation: 1,
         initial_members: initial_members.clone(),
     };
     let mut config = Config::new(&identity);
@@ -157,17 +157,20 @@ fn uncommitted_proposal_times_out_as_unknown() {
         monotonic: now.monotonic + EngineConfig::default().timeout.as_nanos() as u64,
         wall: 0,
     };
-    assert!(engine.deadline() <= late.monotonic, "the engine should wake at the timeout");
+    assert!(
+        engine.deadline() <= late.monotonic,
+        "the engine should wake at the timeout"
+    );
     engine.wake(late);
     engine.take_outputs(late).ended.wake_all();
     assert!(applied.is_ready() && registered.is_ready());
     assert_eq!(
         applied.wait(),
-        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+        Err(ProposeError::Unknown(UnknownCause::Timeout))
     );
     assert_eq!(
         registered.wait(),
-        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+        Err(ProposeError::Unknown(UnknownCause::Timeout))
     );
 }
 
@@ -207,8 +210,11 @@ fn new_leader_continues_the_cluster_time() {
 /// Creates a read that returns the applied index.
 fn read() -> (Box<dyn ReadTask<Nothing>>, Pending<u64, ReadError>) {
     let (answer, pending) = Answer::new();
-    let look = |_: &Nothing, applied| applied;
-    (Box::new(crate::read::ClosureRead { look, answer }), pending)
+    let read_fn = |_: &Nothing, applied| applied;
+    (
+        Box::new(crate::read::ClosureRead { read_fn, answer }),
+        pending,
+    )
 }
 
 /// On a slow link, confirming a read can take arbitrarily long.
@@ -261,7 +267,7 @@ fn reads_beyond_the_limit_are_rejected() {
 fn leader_queries_beyond_the_byte_limit_are_rejected() {
     let ask = |engine: &mut Engine<Nothing>, now: Now| {
         let (answer, pending) = Answer::new();
-        engine.step(now, EngineInput::Ask(vec![0; 3_000].into(), answer));
+        engine.step(now, EngineInput::Query(vec![0; 3_000].into(), answer));
         engine.take_outputs(now).ended.wake_all();
         pending
     };
@@ -420,16 +426,16 @@ fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) 
     let label = source.label().clone();
     engine.take_outputs(now);
     let reading = match before {
-        0 => Reading::Found(ChunkReader {
+        0 => SnapshotRead::Found(ChunkReader {
             label,
             offsets: channel().0,
         }),
-        _ => Reading::Piece(label.piece(before, bytes::Bytes::new(), false).into()),
+        _ => SnapshotRead::Chunk(label.chunk(before, bytes::Bytes::new(), false).into()),
     };
-    engine.step(now, EngineInput::Reading(ReplicaId(2), reading));
+    engine.step(now, EngineInput::SnapshotRead(ReplicaId(2), reading));
     let sent = engine.take_outputs(now).messages;
     let number = sent.iter().find_map(|message| match &message.body {
-        Body::InstallSnapshot(piece) => Some(piece.number),
+        Body::InstallSnapshot(chunk) => Some(chunk.number),
         _ => None,
     });
     let reply = Body::InstallSnapshotReply(InstallSnapshotReply {
@@ -484,10 +490,16 @@ fn corrupt_command_is_not_applied() {
         apply: Apply::Entries(vec![[rotten].into()]),
         waiters: VecDeque::new(),
     });
-    let ended = applier.run(work).map(|_| ()).expect_err("corrupt command should be rejected");
+    let ended = applier
+        .run(work)
+        .map(|_| ())
+        .expect_err("corrupt command should be rejected");
     assert!(matches!(ended, StopReason::Storage(_)), "{ended}");
     let text = ended.to_string();
-    assert!(text.contains("at 1@1 does not match its checksum"), "{text}");
+    assert!(
+        text.contains("at 1@1 does not match its checksum"),
+        "{text}"
+    );
 }
 
 /// The read may depend on the snapshot, which is never installed during shutdown.
@@ -497,7 +509,9 @@ fn read_after_a_pending_snapshot_fails_at_shutdown() {
     let [(before, served), (behind, dropped)] = [read(), read()];
     let install = ApplyWork::Install(SnapshotMeta::default());
     let works = [ApplyWork::Read(before), install, ApplyWork::Read(behind)];
-    applier.finish(works, || false).expect("shutdown should succeed");
+    applier
+        .finish(works, || false)
+        .expect("shutdown should succeed");
     assert_eq!(served.wait(), Ok(0));
     assert_eq!(dropped.wait(), Err(ReadError::Stopped));
 }
@@ -537,7 +551,10 @@ fn snapshot_may_overtake_the_applier() {
         ApplyWork::Read(task),
         ApplyWork::Install(base),
     ] {
-        applier.run(work).map(|_| ()).expect("applier should continue");
+        applier
+            .run(work)
+            .map(|_| ())
+            .expect("applier should continue");
     }
     assert_eq!(
         pending.wait(),
@@ -579,13 +596,13 @@ fn entries_below_an_installed_snapshot_are_not_exported() {
 
 /// A waker that records the applied index when it is woken.
 struct WakeProbe {
-    shown: Arc<AtomicU64>,
+    shared_applied: Arc<AtomicU64>,
     seen: AtomicU64,
 }
 
 impl Wake for WakeProbe {
     fn wake(self: Arc<Self>) {
-        let applied = self.shown.load(Ordering::SeqCst);
+        let applied = self.shared_applied.load(Ordering::SeqCst);
         self.seen.store(applied, Ordering::SeqCst);
     }
 }
@@ -593,12 +610,12 @@ impl Wake for WakeProbe {
 #[test]
 fn applied_index_is_published_before_the_response() {
     let mut applier = applier(Membership::default(), &MemoryStorage::new());
-    let look = Arc::new(WakeProbe {
-        shown: applier.shown(),
+    let probe = Arc::new(WakeProbe {
+        shared_applied: applier.shared_applied(),
         seen: AtomicU64::new(0),
     });
     let (answer, pending) = Answer::new();
-    let waker = Waker::from(look.clone());
+    let waker = Waker::from(probe.clone());
     let polled = pin!(pending).poll(&mut Context::from_waker(&waker));
     assert!(polled.is_pending());
     let at = Position::new(1, 1);
@@ -607,7 +624,7 @@ fn applied_index_is_published_before_the_response() {
         waiters: [(at.index, Waiter::Response(answer))].into(),
     });
     applier.run(work).map(drop).expect("batch should apply");
-    assert_eq!(look.seen.load(Ordering::SeqCst), 1);
+    assert_eq!(probe.seen.load(Ordering::SeqCst), 1);
 }
 
 pub(crate) fn heartbeat() -> Message {
@@ -618,7 +635,7 @@ pub(crate) fn heartbeat() -> Message {
         from_directory_id: 2,
         bound_in: 0,
         to_directory_id: None,
-        boot: 1,
+        incarnation: 1,
         term: 1,
         body: Body::AppendEntries(AppendEntries {
             stamp: Stamp::default(),

@@ -72,9 +72,14 @@ impl Follower {
     /// `commands`.
     fn forwarded<const N: usize>(&mut self, commands: [&str; N]) -> [Forward; N] {
         let forwards = std::mem::take(&mut self.forwards);
-        let payloads: Vec<_> = forwards.iter().map(|forward| &forward.proposal.payload).collect();
+        let payloads: Vec<_> = forwards
+            .iter()
+            .map(|forward| &forward.proposal.payload)
+            .collect();
         assert_eq!(payloads, commands);
-        forwards.try_into().expect("there should be one forward per command")
+        forwards
+            .try_into()
+            .expect("there should be one forward per command")
     }
 
     /// Delivers these proposals as entries from the leader, with the given commit index.
@@ -104,7 +109,7 @@ impl Follower {
             acknowledged: None,
             entries: entries.collect(),
         };
-        self.hear(Body::AppendEntries(append));
+        self.receive(Body::AppendEntries(append));
     }
 
     /// Elects a new leader whose log ends at `last`, and delivers its uncommitted first entry.
@@ -125,7 +130,7 @@ impl Follower {
         self.append(&[], self.last.index);
     }
 
-    fn hear(&mut self, body: Body) {
+    fn receive(&mut self, body: Body) {
         let message = Message {
             term: self.term,
             body,
@@ -233,17 +238,17 @@ fn lost_forward_is_detected_by_next_proposal_or_noop() {
     let _waits = ["a", "b", "c"].map(|command| follower.propose(command));
     let [a, b, c] = follower.forwarded(["a", "b", "c"]);
     assert_eq!([b.proposal.after, c.proposal.after], [a.number, b.number]);
-    let gap = Body::ForwardRefused(c.number, Rejection::Gap(a.number));
-    follower.hear(gap.clone());
+    let gap = Body::ForwardRejected(c.number, Rejection::Gap(a.number));
+    follower.receive(gap.clone());
     let [_, c] = follower.forwarded(["b", "c"]);
     // A duplicate of that rejection must not affect the new attempts.
-    follower.hear(gap);
+    follower.receive(gap);
     follower.forwarded([]);
 
     follower.pass(ELECTION);
     let [noop] = follower.forwarded([""]);
     assert_eq!(noop.proposal.after, c.number);
-    follower.hear(Body::ForwardRefused(noop.number, Rejection::Gap(a.number)));
+    follower.receive(Body::ForwardRejected(noop.number, Rejection::Gap(a.number)));
     follower.forwarded(["b", "c"]);
 }
 
@@ -257,7 +262,7 @@ fn prefix_collision_changes_the_prefix() {
     follower.append(&[&Forward { proposal, ..ours }], 1);
     assert!(!pending.is_ready());
     // The first rejection is lost.
-    follower.hear(Body::ForwardRefused(next.number, Rejection::PrefixInUse));
+    follower.receive(Body::ForwardRejected(next.number, Rejection::PrefixInUse));
     follower.pass(RETRY);
     let [again, _] = follower.forwarded(["ours", "next"]);
     assert_ne!(prefix_of(again.number), prefix_of(ours.number));
@@ -272,7 +277,7 @@ fn timeout_is_unknown_only_if_the_command_was_sent() {
     follower.pass(EngineConfig::default().timeout);
     assert_eq!(
         ended(sent),
-        Err(ProposeError::Unknown(UnknownCause::TimeLimit))
+        Err(ProposeError::Unknown(UnknownCause::Timeout))
     );
     assert_eq!(ended(unsent), Err(ProposeError::NoLeader));
     follower.commit();
@@ -336,7 +341,7 @@ fn permanent_rejection_also_fails_later_commands() {
     let mut follower = Follower::new();
     let [first, second, third] = ["a", "b", "c"].map(|command| follower.propose(command));
     let [_, b, _] = follower.forwarded(["a", "b", "c"]);
-    follower.hear(Body::ForwardRefused(b.number, Rejection::DiskFull));
+    follower.receive(Body::ForwardRejected(b.number, Rejection::DiskFull));
     assert!(!first.is_ready());
     assert_eq!(
         [second, third].map(ended),
@@ -348,8 +353,8 @@ fn permanent_rejection_also_fails_later_commands() {
 fn commands_beyond_the_limit_are_rejected() {
     let mut follower = Follower::new();
     let _fit = [(); 15].map(|()| follower.propose("a"));
-    let refused = follower.propose("b");
-    assert_eq!(ended(refused), Err(ProposeError::Busy));
+    let rejected = follower.propose("b");
+    assert_eq!(ended(rejected), Err(ProposeError::Busy));
     let [first, ..] = follower.forwarded(["a"; 15]);
     follower.append(&[&first], 1);
     let _fits = follower.propose("c");
@@ -371,7 +376,11 @@ fn stopwatch_times_its_own_entry() {
     assert_eq!(first(), [0, 1, 1, 7].map(Some));
     assert_eq!(second(), [Some(0), Some(3), None, None]);
     follower.pass(ms(8));
-    for flush in follower.late_flushes.take().expect("disk should be stalled") {
+    for flush in follower
+        .late_flushes
+        .take()
+        .expect("disk should be stalled")
+    {
         follower.step(flush);
     }
     assert_eq!(second(), [0, 3, 15, 15].map(Some));

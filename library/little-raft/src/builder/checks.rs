@@ -41,13 +41,18 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Checks that the addresses are distinct and that the TCP transport can dial them.
     fn check_addresses(&self) -> Result<(), StartError> {
-        if let Some(address) = self.address.iter().find(|address| !is_host_and_port(address)) {
+        if let Some(address) = self
+            .address
+            .iter()
+            .find(|address| !is_host_and_port(address))
+        {
             let (id, address) = (self.id, address.clone());
             return Err(StartError::BadAddress { id, address });
         }
         for (at, Member { id, address, .. }) in self.members.iter().enumerate() {
             let mut others = self.members[..at].iter();
-            let is_taken = others.any(|other| canonical_address(&other.address) == canonical_address(address));
+            let is_taken =
+                others.any(|other| canonical_address(&other.address) == canonical_address(address));
             if !is_host_and_port(address) || is_taken {
                 let (id, address) = (*id, address.clone());
                 return Err(StartError::BadAddress { id, address });

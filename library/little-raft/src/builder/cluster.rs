@@ -36,7 +36,9 @@ impl<M: RawStateMachine> Builder<M> {
             };
             let bound = crate::builtin::TcpCluster::bind(first, identity, addresses.clone());
             let mut others = others.iter();
-            let cluster = bound.and_then(|transport| others.try_fold(transport, |transport, other| transport.and_on(other)));
+            let cluster = bound.and_then(|transport| {
+                others.try_fold(transport, |transport, other| transport.and_on(other))
+            });
             let cluster = cluster.map_err(StartError::Cluster)?;
             let cluster = cluster.secured_by(self.tls.clone());
             Ok(Arc::new(match self.address.clone() {
@@ -47,7 +49,7 @@ impl<M: RawStateMachine> Builder<M> {
         #[cfg(not(feature = "net"))]
         {
             let _ = (identity, addresses);
-            Err(StartError::LeftOut("cluster (feature `net`)"))
+            Err(StartError::FeatureDisabled("cluster (feature `net`)"))
         }
     }
 }

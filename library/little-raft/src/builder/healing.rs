@@ -12,7 +12,7 @@ use crate::heal::mark::{Mark, now};
 use crate::heal::{Damage, Healing};
 use crate::options::HealingOptions;
 use crate::random::random;
-use little_raft_engine::Opening;
+use little_raft_engine::StartingReplica;
 use little_raft_engine::error::StartError;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::{Identity, Storage};
@@ -21,7 +21,7 @@ use little_raft_engine::storage::{Identity, Storage};
 pub(super) const WAIT_FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// An open storage, the identity that it was opened with, and the updated member file.
-pub(super) type OpenedStorage = (Opening, Identity, Option<Mark>);
+pub(super) type OpenedStorage = (StartingReplica, Identity, Option<Mark>);
 
 impl<M: RawStateMachine> Builder<M> {
     /// Changes how the replica repairs lost or corrupt data, in the same way as
@@ -91,7 +91,7 @@ impl<M: RawStateMachine> Builder<M> {
     fn open(&mut self, machine: &mut M) -> Result<OpenedStorage, StartError> {
         let storage = self.take_storage()?;
         let (bootstrap, mark) = self.identify(&*storage)?;
-        let opening = Opening::open(storage, &bootstrap, machine, clock::now())?;
+        let opening = StartingReplica::open(storage, &bootstrap, machine, clock::now())?;
         Ok((opening, bootstrap, mark))
     }
 
@@ -111,7 +111,7 @@ impl<M: RawStateMachine> Builder<M> {
             replica: self.id,
             directory_id: random(),
             initial_members,
-            boot: 0,
+            incarnation: 0,
         };
         Ok((bootstrap, mark))
     }
@@ -128,17 +128,24 @@ impl<M: RawStateMachine> Builder<M> {
             // An earlier start has rejoined the cluster, which overrides the settings.
             let has_healed = !mark.repairs.is_empty() && recorded.initial_members.is_empty();
             return if has_healed && recorded.cluster == cluster {
-joins_again
-} else {
-self.configured_cluster(storage)
-};
+                joins_again
+            } else {
+                self.configured_cluster(storage)
+            };
         }
         if !mark.is_healing() {
             mark.begin_repair("its data directory was empty".into(), now(), None);
         }
-        let healing = self.healing.as_ref().expect("a member file implies that self-healing is enabled");
+        let healing = self
+            .healing
+            .as_ref()
+            .expect("a member file implies that self-healing is enabled");
         let is_group_up = || id == self.id && healing.is_group_up(mark);
-        let is_described = |member: &Member| self.members.iter().any(|configured| configured.id == member.id);
+        let is_described = |member: &Member| {
+            self.members
+                .iter()
+                .any(|configured| configured.id == member.id)
+        };
         let waits_for_all_former = mark.members.members.iter().all(is_described);
         let former = || StartError::FormerMember {
             id,
@@ -146,8 +153,8 @@ self.configured_cluster(storage)
             member_file: healing.mark_path(),
         };
         match self.configured_cluster(storage) {
-            Err(StartError::NobodyToJoin(_)) if is_group_up() => joins_again,
-            Err(StartError::NobodyToJoin(_)) if id == self.id => Err(former()),
+            Err(StartError::NoClusterToJoin(_)) if is_group_up() => joins_again,
+            Err(StartError::NoClusterToJoin(_)) if id == self.id => Err(former()),
             // An operator may have added it to another cluster.
             described if self.joins => described,
             Ok(described) if waits_for_all_former && described.0 == cluster => Ok(described),
@@ -162,7 +169,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// Fetches the state from another member if `error` reports it as corrupt. Returns `true` on
     /// success.
     fn fetch_state(&mut self, machine: &M, error: &StartError) -> Result<bool, StartError> {
-        let (Some(healing), StartError::Damaged(text)) = (self.healing.clone(), error) else {
+        let (Some(healing), StartError::Corrupt(text)) = (self.healing.clone(), error) else {
             return Ok(false);
         };
         let storage = self.take_storage()?;

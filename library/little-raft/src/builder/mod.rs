@@ -325,7 +325,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// Starts the replica with a state machine that stores its state on disk.
     ///
     /// `open` opens or creates the state in the given directory, `<data_dir>/state`, which the
-    /// library owns. It must return [`StorageError::Damaged`] if the state is corrupt. The library
+    /// library owns. It must return [`StorageError::Corrupt`] if the state is corrupt. The library
     /// then moves the directory aside, calls `open` again and fetches the state from another
     /// replica. Any other error leaves the directory untouched.
     ///
@@ -371,7 +371,7 @@ impl<M: RawStateMachine> Builder<M> {
         let notes = self
             .has_data_dir()
             .then(|| SkipNotes::new(&self.chosen_data_dir()));
-        let (opening, bootstrap, mark) = self.open_or_fetch(&mut machine)?;
+        let (opening, bootstrap, member_file) = self.open_or_fetch(&mut machine)?;
         let identity = opening.identity().clone();
         let is_recovered = bootstrap.cluster != identity.cluster;
         if is_recovered && bootstrap.initial_members != identity.initial_members {
@@ -395,14 +395,14 @@ impl<M: RawStateMachine> Builder<M> {
             - (2 * Message::OVERHEAD_BYTES).min(cluster.max_message_bytes() / 2);
         let chunk_bytes = self.chunk_bytes(cluster.max_message_bytes());
         let observer = Observer::new(self.id, self.listener.clone());
-        let mark = self
+        let member_file = self
             .healing
             .clone()
-            .map(|healing| MarkKeeper::new(healing, identity.clone(), mark));
+            .map(|healing| MarkKeeper::new(healing, identity.clone(), member_file));
         let aux_writers = AuxWriters {
             record,
             notes,
-            mark,
+            member_file,
         };
         let runtime = Runtime::start(begun, cluster, observer, chunk_bytes, aux_writers)?;
         Ok(Started {
@@ -424,10 +424,10 @@ impl<M: RawStateMachine> Builder<M> {
     /// Returns the cluster id and the initial members according to the settings.
     fn configured_cluster(&self, storage: &dyn Storage) -> Result<(u64, Vec<Member>), StartError> {
         Ok(if self.joins {
-(self.cluster_to_join(storage)?, Vec::new())
-} else {
-self.cluster_to_bootstrap(storage)
-})
+            (self.cluster_to_join(storage)?, Vec::new())
+        } else {
+            self.cluster_to_bootstrap(storage)
+        })
     }
 
     /// Returns the id and initial members of the cluster to bootstrap. If the stored identity is
@@ -435,7 +435,9 @@ self.cluster_to_bootstrap(storage)
     fn cluster_to_bootstrap(&self, storage: &dyn Storage) -> (u64, Vec<Member>) {
         // A read error is reported later, when the storage is opened.
         let recorded = storage.identity().ok().flatten();
-        match recorded.filter(|stored| is_bootstrapped_by(stored, &self.bootstrap.token, &self.members)) {
+        match recorded
+            .filter(|stored| is_bootstrapped_by(stored, &self.bootstrap.token, &self.members))
+        {
             Some(identity) => (identity.cluster, identity.initial_members),
             None => (
                 cluster_id(&self.bootstrap.token, &self.members),
@@ -496,15 +498,15 @@ self.cluster_to_bootstrap(storage)
         #[cfg(feature = "wal")]
         {
             Ok(Box::new(if M::Kind::IS_WITNESS {
-crate::builtin::WalStorage::for_witness(dir)
-} else {
-crate::builtin::WalStorage::new(dir)
-}))
+                crate::builtin::WalStorage::for_witness(dir)
+            } else {
+                crate::builtin::WalStorage::new(dir)
+            }))
         }
         #[cfg(not(feature = "wal"))]
         {
             let _ = dir;
-            Err(StartError::LeftOut("storage (feature `wal`)"))
+            Err(StartError::FeatureDisabled("storage (feature `wal`)"))
         }
     }
 }

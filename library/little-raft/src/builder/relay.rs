@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{Member, Message, ReplicaId};
-use little_raft_engine::error::Refused;
+use little_raft_engine::error::Rejected;
 use little_raft_engine::event::Event;
 
 use crate::transport::{self, Cluster, Deliver, Inbox};
@@ -69,7 +69,9 @@ impl Drop for Relay {
 impl Link {
     fn with<T>(&self, call: impl FnOnce(&dyn Cluster) -> T) -> Option<T> {
         let transport = read(&self.shared.transport);
-        transport.as_ref().map(|transport| call(&*transport.cluster))
+        transport
+            .as_ref()
+            .map(|transport| call(&*transport.cluster))
     }
 }
 
@@ -131,9 +133,9 @@ impl Deliver for CurrentInbox {
         }
     }
 
-    fn refused(&self, refused: Refused) {
+    fn rejected(&self, rejected: Rejected) {
         if let Some(inbox) = self.get() {
-            inbox.refused(refused.by, refused.reason);
+            inbox.rejected(rejected.by, rejected.reason);
         }
     }
 
@@ -148,9 +150,9 @@ impl Deliver for CurrentInbox {
         Some(self.get()?.respond(request))
     }
 
-    fn tell(&self, event: &Event) {
+    fn emit(&self, event: &Event) {
         if let Some(inbox) = self.get() {
-            inbox.tell(event);
+            inbox.emit(event);
         }
     }
 }

@@ -93,7 +93,7 @@ impl<M: RawStateMachine> Supervisor<M> {
             Ok(started) => Ok(started.runtime),
             Err(_) if self.settings.interrupt.is_set() => Err(reason),
             Err(error) => Err(StopReason::RestartFailed {
-                is_corrupt: matches!(error, StartError::Damaged(_))
+                is_corrupt: matches!(error, StartError::Corrupt(_))
                     || Damage::of_start(&error).is_some(),
                 error: error.to_string().into(),
             }),
@@ -127,7 +127,7 @@ impl<M: RawStateMachine> Supervisor<M> {
             healing.former_mark()?;
         }
         let machine = (self.factory)(&self.settings.state_dir()).map_err(|error| match error {
-            StorageError::Damaged(text) => StartError::DamagedState(text.to_string()),
+            StorageError::Corrupt(text) => StartError::CorruptState(text.to_string()),
             error => StartError::Storage(error),
         })?;
         self.settings.start_runtime(machine)

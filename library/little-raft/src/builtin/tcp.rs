@@ -58,7 +58,7 @@ impl TcpCluster {
                 cluster: identity.cluster,
                 replica: identity.replica,
                 directory_id: identity.directory_id,
-                boot: identity.boot,
+                boot: identity.incarnation,
             },
             peers: Mutex::new(Peers {
                 addresses: peers,
@@ -77,7 +77,10 @@ impl TcpCluster {
     /// # Errors
     /// Returns an error if the address cannot be bound.
     pub fn and_on(mut self, address: &str) -> io::Result<Self> {
-        let listener = self.listener.take().map(|listener| listener.and_on(address));
+        let listener = self
+            .listener
+            .take()
+            .map(|listener| listener.and_on(address));
         self.listener = listener.transpose().map_err(io::Error::other)?;
         Ok(self)
     }
@@ -86,7 +89,10 @@ impl TcpCluster {
     #[must_use]
     pub fn secured_by(mut self, tls: Option<Tls>) -> Self {
         self.callers = Callers::new(tls.clone());
-        self.listener = self.listener.take().map(|listener| listener.secured_by(tls));
+        self.listener = self
+            .listener
+            .take()
+            .map(|listener| listener.secured_by(tls));
         self
     }
 
@@ -127,7 +133,8 @@ pub fn identify_peer(address: &str, timeout: Duration, tls: Option<&Tls>) -> Opt
 impl Cluster for TcpCluster {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         let listener = self.listener.take();
-        let listener = listener.ok_or_else(|| io::Error::other("transport has already been started"))?;
+        let listener =
+            listener.ok_or_else(|| io::Error::other("transport has already been started"))?;
         if let Some(address) = &self.address {
             inbox.found(self.hello.replica, address);
         }
@@ -150,7 +157,10 @@ impl Cluster for TcpCluster {
         let Some(tcp) = &self.tcp else { return };
         let recorded_address = address_of(self.hello.replica, members);
         tcp.set_own_address(self.address.as_ref().unwrap_or(&recorded_address));
-        let Peers { addresses, unconnected } = &mut *self.peers();
+        let Peers {
+            addresses,
+            unconnected,
+        } = &mut *self.peers();
         addresses.retain(|id, _| {
             let is_member = members.iter().any(|member| member.id == *id);
             if !is_member {
@@ -209,11 +219,11 @@ impl Handler for Incoming {
     }
 
     fn sent(&self, to: ReplicaId, bytes: usize) {
-        self.inbox.tell(&Event::Sent(to, bytes));
+        self.inbox.emit(&Event::Sent(to, bytes));
     }
 
     fn received(&self, from: ReplicaId, bytes: usize) {
-        self.inbox.tell(&Event::Received(from, bytes));
+        self.inbox.emit(&Event::Received(from, bytes));
     }
 
     fn found(&self, peer: ReplicaId, address: &str) {
@@ -226,12 +236,14 @@ impl Handler for Incoming {
 
     fn refused(&self, refusal: Refusal) {
         if let (Some(by), Some(reason)) = (refusal.peer, rejection_reason(&refusal)) {
-            self.inbox.refused(by, reason);
+            self.inbox.rejected(by, reason);
         }
         match refusal.reason {
             // A joining replica may start before it has been added.
             Reason::NotMember { .. } => tracing::info!(%refusal, "connection rejected"),
-            Reason::Copied { .. } => tracing::error!(%refusal, "two replicas are running as the same member"),
+            Reason::Copied { .. } => {
+                tracing::error!(%refusal, "two replicas are running as the same member")
+            }
             _ => tracing::warn!(%refusal, "connection rejected"),
         }
     }
@@ -256,14 +268,14 @@ mod tests {
 
     use super::*;
     use crate::transport::Deliver;
-    use little_raft_engine::error::Refused;
+    use little_raft_engine::error::Rejected;
 
     struct Nobody;
     impl Deliver for Nobody {
         fn message(&self, _: Box<Message>) {}
         fn unreachable(&self, _: ReplicaId) {}
-        fn refused(&self, _: Refused) {}
-        fn tell(&self, _: &Event) {}
+        fn rejected(&self, _: Rejected) {}
+        fn emit(&self, _: &Event) {}
     }
 
     #[test]
@@ -273,11 +285,11 @@ mod tests {
             cluster: 7,
             replica: ReplicaId(1),
             directory_id: 1,
-            boot: 1,
+            incarnation: 1,
             initial_members: members.to_vec(),
         };
-        let mut cluster =
-            TcpCluster::bind("127.0.0.1:0", &identity, BTreeMap::new()).expect("a port should be free");
+        let mut cluster = TcpCluster::bind("127.0.0.1:0", &identity, BTreeMap::new())
+            .expect("a port should be free");
         let inbox = Inbox::new(Arc::new(Nobody));
         cluster.start(inbox).expect("transport should start");
         cluster.members_changed(&members);

@@ -4,16 +4,16 @@ use std::io::{self, Write as IoWrite};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use little_raft_core::{SnapshotMeta, Entry, Identity, Membership, Position, Restored, Write};
+use little_raft_core::{Entry, Identity, Membership, Position, Restored, SnapshotMeta, Write};
 use little_raft_wal::{
-    AppendError, Damage, Disk, OpenError, Options, ReadError, Reader, RealDisk, SnapshotError,
+    AppendError, Corruption, Disk, OpenError, Options, ReadError, Reader, RealDisk, SnapshotError,
     SnapshotStore, SnapshotWriter, Wal,
 };
 
 use super::upkeep::Upkeep;
 use little_raft_engine::error::StorageError;
 use little_raft_engine::storage::{
-    Arriving, LogReader, Opened, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
+    LogReader, Opened, PartialSnapshot, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
 };
 
 /// The maximum number of appended bytes between two maintenance runs.
@@ -27,28 +27,30 @@ pub struct WalStorage {
     dir: PathBuf,
     options: Options,
     has_threads: bool,
-    open: Option<Open>,
+    open: Option<OpenWal>,
 }
 
-struct Open {
+struct OpenWal {
     /// Declared before `wal`, so that a pending checkpoint completes before the log is closed.
     upkeep: Upkeep,
     wal: Wal,
     snapshots: SnapshotStore,
     /// The corruption in the newest snapshot, if no intact snapshot reaches the start of the log.
-    damage: Option<Damage>,
+    corruption: Option<Corruption>,
     since_upkeep: usize,
     low: bool,
     /// Whether the last check of the log's files failed with an I/O error.
     check_failed: bool,
 }
 
-impl Open {
+impl OpenWal {
     /// Converts the error of a failed write. If the directory has disappeared, a write can fail
     /// before the periodic check detects it, and this must still count as a lost disk.
     fn failure(&self, error: AppendError) -> StorageError {
         match self.wal.check_files() {
-            Err(ReadError::Damaged(damage)) => StorageError::Damaged(damage.to_string().into()),
+            Err(ReadError::Corrupt(corruption)) => {
+                StorageError::Corrupt(corruption.to_string().into())
+            }
             _ => append_failed(error),
         }
     }
@@ -88,7 +90,7 @@ impl WalStorage {
         self
     }
 
-    fn opened(&mut self) -> &mut Open {
+    fn opened(&mut self) -> &mut OpenWal {
         self.open.as_mut().expect("storage should be open")
     }
 }
@@ -115,12 +117,12 @@ impl Storage for WalStorage {
         let dir = wal.snapshots_dir();
         let snapshots =
             SnapshotStore::open(self.disk.clone(), &dir, directory_id).map_err(snapshot_failed)?;
-        let (kept, damage) = newest(&snapshots, restored.base.position)?;
-        self.open = Some(Open {
+        let (kept, corruption) = newest(&snapshots, restored.base.position)?;
+        self.open = Some(OpenWal {
             upkeep: Upkeep::new(wal.maintainer(), self.has_threads).map_err(StorageError::fatal)?,
             wal,
             snapshots,
-            damage,
+            corruption,
             since_upkeep: 0,
             low: false,
             check_failed: false,
@@ -169,8 +171,8 @@ impl Storage for WalStorage {
         let checked = open.wal.check_files();
         let failed_before = std::mem::replace(&mut open.check_failed, checked.is_err());
         match checked {
-            Err(ReadError::Damaged(damage)) => {
-                return Err(StorageError::Damaged(damage.to_string().into()));
+            Err(ReadError::Corrupt(corruption)) => {
+                return Err(StorageError::Corrupt(corruption.to_string().into()));
             }
             Err(error) if !failed_before => tracing::warn!(%error, "cannot check the WAL files"),
             _ => {}
@@ -190,7 +192,7 @@ impl Storage for WalStorage {
         let open = self.open.as_ref().expect("storage should be open");
         Arc::new(WalSnapshots {
             store: open.snapshots.clone(),
-            damage: open.damage.clone(),
+            corruption: open.corruption.clone(),
         })
     }
 }
@@ -203,22 +205,22 @@ impl Storage for WalStorage {
 fn newest(
     snapshots: &SnapshotStore,
     log_base: Position,
-) -> Result<(Option<SnapshotMeta>, Option<Damage>), StorageError> {
+) -> Result<(Option<SnapshotMeta>, Option<Corruption>), StorageError> {
     // Startup checks whether the snapshot reaches the log, because a durable state machine may not
     // need one.
     let found = snapshots
         .newest(Position::default())
         .map_err(snapshot_failed)?;
-    for damage in &found.damaged {
-        tracing::error!(%damage, "skipping corrupt snapshot");
+    for corruption in &found.corrupt {
+        tracing::error!(%corruption, "skipping corrupt snapshot");
     }
     let base = found.snapshot.map(|snapshot| snapshot.base().clone());
     let best = base.as_ref().map_or(0, |base| base.position.index);
-    let damage = found.damaged.into_iter().next();
+    let corruption = found.corrupt.into_iter().next();
     if best < log_base.index {
-        return Ok((base, damage));
+        return Ok((base, corruption));
     }
-    if damage.is_some() {
+    if corruption.is_some() {
         for position in snapshots.list().map_err(snapshot_failed)? {
             if position.index > best {
                 snapshots.remove(position).map_err(snapshot_failed)?;
@@ -235,7 +237,7 @@ impl LogReader for WalReader {
         let read = self.0.read(first, last, bytes_max);
         read.map_err(|error| match error {
             ReadError::Compacted { .. } => StorageError::Compacted(error.to_string().into()),
-            ReadError::Damaged(_) => StorageError::Damaged(error.to_string().into()),
+            ReadError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),
             _ => StorageError::fatal(error),
         })
     }
@@ -247,7 +249,7 @@ impl LogReader for WalReader {
 
 struct WalSnapshots {
     store: SnapshotStore,
-    damage: Option<Damage>,
+    corruption: Option<Corruption>,
 }
 
 impl SnapshotFiles for WalSnapshots {
@@ -257,9 +259,9 @@ impl SnapshotFiles for WalSnapshots {
         )))
     }
 
-    fn receive(&self, base: &SnapshotMeta, content: &str) -> Result<Arriving, StorageError> {
+    fn receive(&self, base: &SnapshotMeta, content: &str) -> Result<PartialSnapshot, StorageError> {
         let writer = self.store.receive(base, content).map_err(snapshot_failed)?;
-        Ok(Arriving {
+        Ok(PartialSnapshot {
             length: writer.length(),
             checksum: writer.checksum(),
             sink: Box::new(WalSink(writer)),
@@ -267,12 +269,12 @@ impl SnapshotFiles for WalSnapshots {
     }
 
     fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError> {
-        match (self.store.at(position), &self.damage) {
+        match (self.store.at(position), &self.corruption) {
             // The requested snapshot was deleted in favor of newer ones, which are corrupt.
-            (Err(SnapshotError::Missing { log_base, .. }), Some(damage)) => {
-                let damage = damage.clone();
+            (Err(SnapshotError::Missing { log_base, .. }), Some(corruption)) => {
+                let corruption = corruption.clone();
                 Err(snapshot_failed(SnapshotError::Unusable {
-                    damage,
+                    corruption,
                     log_base,
                 }))
             }
@@ -320,7 +322,7 @@ impl SnapshotSink for WalSink {
 /// Converts an error from opening the WAL into a storage error.
 pub fn open_failed(error: OpenError) -> StorageError {
     match error {
-        OpenError::Damaged(_) => StorageError::Damaged(error.to_string().into()),
+        OpenError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),
         OpenError::OtherInitialMembers { .. } | OpenError::Joined { .. } => {
             StorageError::OtherInitialMembers(error.to_string().into())
         }
@@ -338,7 +340,7 @@ fn append_failed(error: AppendError) -> StorageError {
 fn snapshot_failed(error: SnapshotError) -> StorageError {
     match error {
         SnapshotError::NoSpace { .. } => StorageError::no_space(error),
-        SnapshotError::Unusable { .. } => StorageError::Damaged(error.to_string().into()),
+        SnapshotError::Unusable { .. } => StorageError::Corrupt(error.to_string().into()),
         other => StorageError::fatal(other),
     }
 }

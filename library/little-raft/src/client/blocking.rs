@@ -9,9 +9,9 @@ use little_raft_core::Codec;
 use little_raft_engine::error::ClientError;
 use little_raft_engine::session::{Once, Session};
 
-use super::session::ClientSession;
 use super::request::{Failure, Request};
 use super::router::Router;
+use super::session::ClientSession;
 use crate::command::EncodedCommand;
 use crate::transport::Cluster;
 
@@ -90,10 +90,10 @@ impl BlockingClient {
             may_be_done |= matches!(failure, Failure::Unknown(_));
             if !failure.is_transient() || Instant::now() >= end {
                 return Err(if may_be_done {
-Failure::Unknown(failure.to_string())
-} else {
-failure
-});
+                    Failure::Unknown(failure.to_string())
+                } else {
+                    failure
+                });
             }
             thread::sleep(PAUSE);
         }
@@ -113,12 +113,12 @@ pub(super) fn read<T: Codec>(reply: Bytes) -> Result<T, ClientError> {
 impl From<Failure> for ClientError {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::Refused(text) => Self::Refused(text),
-            Failure::NotNow(text) => Self::Unavailable(text),
+            Failure::Rejected(text) => Self::Rejected(text),
+            Failure::Transient(text) => Self::Unavailable(text),
             Failure::Unknown(text) => Self::Unknown(text),
             done @ Failure::NoReply(_) => Self::Unknown(done.to_string()),
             other @ (Failure::SessionExpired | Failure::TooOld(_)) => {
-                Self::Refused(other.to_string())
+                Self::Rejected(other.to_string())
             }
         }
     }

@@ -4,7 +4,7 @@ use std::io::{self, Read};
 use std::time::Duration;
 
 use little_raft_core::message::InstallSnapshot;
-use little_raft_core::{SnapshotMeta, Identity, Position};
+use little_raft_core::{Identity, Position, SnapshotMeta};
 
 use super::blocking::{BlockingClient, after, read};
 use super::request::{About, Request};
@@ -50,18 +50,18 @@ impl BlockingClient {
         member: &'a Identity,
         index_min: u64,
     ) -> io::Result<(SnapshotMeta, Download<'a>)> {
-        let piece = self.piece(member, Some(index_min))?;
-        let base = piece.base.clone();
+        let chunk = self.chunk(member, Some(index_min))?;
+        let base = chunk.base.clone();
         let download = Download {
             client: self,
             member,
-            piece,
+            chunk,
         };
         Ok((base, download))
     }
 
-    fn piece(&self, member: &Identity, index_min: Option<u64>) -> io::Result<InstallSnapshot> {
-        let request = Request::Piece {
+    fn chunk(&self, member: &Identity, index_min: Option<u64>) -> io::Result<InstallSnapshot> {
+        let request = Request::Chunk {
             cluster: member.cluster,
             id: member.replica,
             index_min,
@@ -76,22 +76,23 @@ pub(crate) struct Download<'a> {
     client: &'a BlockingClient,
     member: &'a Identity,
     /// The unread part of the latest chunk.
-    piece: InstallSnapshot,
+    chunk: InstallSnapshot,
 }
 
 impl Read for Download<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.piece.data.is_empty() && !self.piece.done {
-            let next = self.client.piece(self.member, None)?;
-            let place = |chunk: &InstallSnapshot| (chunk.base.position, chunk.content, chunk.offset);
-            if place(&next) != place(&self.piece) {
+        if self.chunk.data.is_empty() && !self.chunk.done {
+            let next = self.client.chunk(self.member, None)?;
+            let place =
+                |chunk: &InstallSnapshot| (chunk.base.position, chunk.content, chunk.offset);
+            if place(&next) != place(&self.chunk) {
                 return Err(io::Error::other("received a chunk of a different snapshot"));
             }
-            self.piece = next;
+            self.chunk = next;
         }
-        let count = out.len().min(self.piece.data.len());
-        out[..count].copy_from_slice(&self.piece.data.split_to(count));
-        self.piece.offset = self.piece.offset.saturating_add(count as u64);
+        let count = out.len().min(self.chunk.data.len());
+        out[..count].copy_from_slice(&self.chunk.data.split_to(count));
+        self.chunk.offset = self.chunk.offset.saturating_add(count as u64);
         Ok(count)
     }
 }

@@ -60,7 +60,7 @@ pub(crate) fn join(
             }
         }
         if addresses.is_empty() || Instant::now() >= deadline {
-            return Err(rejection.unwrap_or_else(|| StartError::NobodyToJoin(errors.join(", "))));
+            return Err(rejection.unwrap_or_else(|| StartError::NoClusterToJoin(errors.join(", "))));
         }
         thread::sleep(BACKOFF);
     }

@@ -37,7 +37,10 @@ pub(super) fn change(
         let members = client.repeat(&Request::Members, end);
         let members = members.map_err(|failure| final_error(outcome, &failure.to_string()))?;
         let members: Membership = read(members)?;
-        let looks_applied = change.changes.iter().all(|step| is_reflected_in(step, &members));
+        let looks_applied = change
+            .changes
+            .iter()
+            .all(|step| is_reflected_in(step, &members));
         outcome = infer_outcome(outcome, &members, looks_applied)?;
         if members.is_joint() {
             // Wait for the change in progress, which may be this one or another.
@@ -46,8 +49,10 @@ pub(super) fn change(
         } else if !looks_applied {
             let text = "the change was applied, but a later change reverted it; check the current \
                  membership";
-            return Err(ClientError::Refused(text.into()));
-        } else if !change.awaits_voters || change.changes.iter().all(|step| has_vote(step, &members)) {
+            return Err(ClientError::Rejected(text.into()));
+        } else if !change.awaits_voters
+            || change.changes.iter().all(|step| has_vote(step, &members))
+        {
             return Ok(members);
         }
         if Instant::now() >= end {
@@ -62,16 +67,25 @@ pub(super) fn change(
 }
 
 /// Infers the outcome of an attempt whose response was lost from the committed membership.
-fn infer_outcome(outcome: ChangeOutcome, members: &Membership, looks_applied: bool) -> Result<ChangeOutcome, ClientError> {
+fn infer_outcome(
+    outcome: ChangeOutcome,
+    members: &Membership,
+    looks_applied: bool,
+) -> Result<ChangeOutcome, ClientError> {
     match outcome {
         ChangeOutcome::Uncertain(_) if looks_applied => Ok(ChangeOutcome::Committed),
-        ChangeOutcome::Uncertain(asked_at) if members.version > asked_at && !members.is_joint() => {
+        ChangeOutcome::Uncertain(requested_at)
+            if members.version > requested_at && !members.is_joint() =>
+        {
             // The attempt could only have produced the next version, which lacks the change.
-            if members.version == asked_at + 1 {
+            if members.version == requested_at + 1 {
                 return Ok(ChangeOutcome::NotApplied);
             }
             // The change may have been applied and then reverted, so a retry could apply it twice.
-            Err(final_error(outcome, "the membership was changed concurrently"))
+            Err(final_error(
+                outcome,
+                "the membership was changed concurrently",
+            ))
         }
         _ => Ok(outcome),
     }
@@ -100,17 +114,19 @@ fn attempt(
     if version != members.version {
         let (expected, found) = (version, members.version);
         let error = MembersError::OtherVersion { expected, found };
-        return Err(ClientError::Refused(error.to_string()));
+        return Err(ClientError::Rejected(error.to_string()));
     }
     let changes = change.changes.clone();
     let request = Request::Change { changes, version };
     match client.router.call(&request, end) {
         Ok(_) => Ok(ChangeOutcome::Committed),
         Err(Failure::Unknown(_)) => Ok(ChangeOutcome::Uncertain(version)),
-        Err(Failure::NotNow(_)) => Ok(outcome),
+        Err(Failure::Transient(_)) => Ok(outcome),
         // An earlier attempt may have succeeded.
-        Err(refused) if outcome != ChangeOutcome::NotApplied => Err(final_error(outcome, &refused.to_string())),
-        Err(refused) => Err(refused.into()),
+        Err(rejected) if outcome != ChangeOutcome::NotApplied => {
+            Err(final_error(outcome, &rejected.to_string()))
+        }
+        Err(rejected) => Err(rejected.into()),
     }
 }
 
@@ -125,7 +141,9 @@ fn is_reflected_in(change: &Change, members: &Membership) -> bool {
         Change::SetRole(id, role) => is(*id, &|member| member.role == Some(*role)),
         Change::SetAddress(id, address) => is(*id, &|member| member.address == *address),
         Change::SetPriority(id, priority) => is(*id, &|member| member.priority == *priority),
-        Change::Bind(id, directory_id) => is(*id, &|member| member.directory_id == Some(*directory_id)),
+        Change::Bind(id, directory_id) => {
+            is(*id, &|member| member.directory_id == Some(*directory_id))
+        }
         Change::Renew(id, _) => is(*id, &|member| member.role == Some(Role::Learner)),
         Change::SetTiming(timing) => members.timing == Some(*timing),
     }

@@ -6,10 +6,10 @@ mod blocking;
 mod healing;
 pub(crate) mod joining;
 mod members;
-mod session;
 mod pool;
 pub(crate) mod request;
 mod router;
+mod session;
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -121,7 +121,7 @@ impl<M: RawStateMachine> Client<M> {
     /// other error, it has definitely not been applied.
     pub fn propose(&self, command: M::Command) -> Pending<M::Response, ClientError> {
         let Some(decode) = M::RESPONSE_ENCODING.map(|encoding| encoding.decode) else {
-            return failed(ClientError::Refused(ProposeError::NoSessions.to_string()));
+            return failed(ClientError::Rejected(ProposeError::NoSessions.to_string()));
         };
         let command = match encode::<M>(&command) {
             Ok(command) => command,
@@ -141,14 +141,14 @@ impl<M: RawStateMachine> Client<M> {
     }
 
     /// Sends a query to the leader's state machine, like
-    /// [`Replica::ask_leader`](crate::Replica::ask_leader).
+    /// [`Replica::query_leader`](crate::Replica::query_leader).
     ///
     /// # Errors
     /// Returns an error if no leader responds in time, or if the query exceeds 16 KiB.
-    pub fn ask_leader(&self, question: impl Into<Bytes>) -> Pending<Bytes, ClientError> {
-        let question = question.into();
-        self.run(question.len(), self.timeout, |client, deadline| {
-            Ok(client.repeat(&Request::Ask(question), deadline)?)
+    pub fn query_leader(&self, query: impl Into<Bytes>) -> Pending<Bytes, ClientError> {
+        let query = query.into();
+        self.run(query.len(), self.timeout, |client, deadline| {
+            Ok(client.repeat(&Request::Query(query), deadline)?)
         })
     }
 
@@ -185,10 +185,12 @@ impl<M: RawStateMachine> Client<M> {
         let (client, deadline) = (self.blocking.clone(), after(timeout));
         let job = move || {
             answer.send(if Instant::now() < deadline {
-operation(&client, deadline)
-} else {
-Err(ClientError::Unavailable("request timed out in the client's queue".into()))
-});
+                operation(&client, deadline)
+            } else {
+                Err(ClientError::Unavailable(
+                    "request timed out in the client's queue".into(),
+                ))
+            });
         };
         match self.pool.submit(bytes, Box::new(job)) {
             Ok(()) => pending,

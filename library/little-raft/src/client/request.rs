@@ -21,7 +21,7 @@ pub(crate) enum Request {
     /// Proposes a command, which is deduplicated by its session key.
     Propose { once: Once, command: EncodedCommand },
     /// Sends a query to the leader's state machine.
-    Ask(Bytes),
+    Query(Bytes),
     /// Returns the current membership.
     Members,
     /// Changes the membership if it still has this version.
@@ -39,7 +39,7 @@ pub(crate) enum Request {
     About,
     /// Returns the next snapshot chunk for a member of this cluster. If `index_min` is set, it
     /// starts a new download of a snapshot that covers that index.
-    Piece {
+    Chunk {
         cluster: u64,
         id: ReplicaId,
         index_min: Option<u64>,
@@ -87,10 +87,10 @@ codec_struct! {
 pub(crate) enum Failure {
     /// The request was rejected permanently.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The request was not executed, but a retry may succeed.
     #[error("{0}")]
-    NotNow(String),
+    Transient(String),
     /// The request may have been executed, or may still be.
     #[error("{0}")]
     Unknown(String),
@@ -108,17 +108,17 @@ pub(crate) enum Failure {
 impl Failure {
     /// Returns whether another attempt may succeed.
     pub(super) fn is_transient(&self) -> bool {
-        matches!(self, Self::NotNow(_) | Self::Unknown(_))
+        matches!(self, Self::Transient(_) | Self::Unknown(_))
     }
 }
 
 codec_enum! {
     Request as "request" {
-        Addresses = 0, Register = 1, Propose { once, command } = 2, Ask(question) = 3, Members = 4,
+        Addresses = 0, Register = 1, Propose { once, command } = 2, Query(query) = 3, Members = 4,
         Change { changes, version } = 5, Renew { cluster, id, directory_ids, last } = 6, About = 7,
-        Piece { cluster, id, index_min } = 8, Join(newcomer) = 9,
+        Chunk { cluster, id, index_min } = 8, Join(newcomer) = 9,
     }
     Failure as "failure" {
-        Refused(text) = 0, NotNow(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4, TooOld(version) = 5,
+        Rejected(text) = 0, Transient(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4, TooOld(version) = 5,
     }
 }

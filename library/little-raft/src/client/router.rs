@@ -55,14 +55,14 @@ impl Router {
         let (bytes, limit) = (request.len(), self.cluster.max_message_bytes());
         if bytes > limit {
             let text = format!("request is too large ({bytes} bytes, limit: {limit})");
-            return Err(Failure::Refused(text));
+            return Err(Failure::Rejected(text));
         }
         let current = self.lock().current.clone();
         let address = current.map_or_else(|| self.find_replica(time), Ok)?;
         let response = exchange(&*self.cluster, &address, request, time + TRANSIT);
         let at = |text| format!("{address}: {text}");
         let failure = match response.unwrap_or_else(|error| Err(failure_of(&error))) {
-            Err(Failure::NotNow(text)) => Failure::NotNow(at(text)),
+            Err(Failure::Transient(text)) => Failure::Transient(at(text)),
             Err(Failure::Unknown(text)) => Failure::Unknown(at(text)),
             reply => return reply,
         };
@@ -92,7 +92,7 @@ impl Router {
             errors.push(format!("{address}: {error}"));
             self.leave(&address);
         }
-        Err(Failure::NotNow(errors.join(", ")))
+        Err(Failure::Transient(errors.join(", ")))
     }
 
     /// Moves `address` to the end of the probe order.
@@ -147,8 +147,8 @@ pub(super) fn exchange(
 fn failure_of(error: &io::Error) -> Failure {
     let text = error.to_string();
     match error.kind() {
-        ErrorKind::Unsupported => Failure::Refused(text),
-        ErrorKind::ConnectionRefused => Failure::NotNow(text),
+        ErrorKind::Unsupported => Failure::Rejected(text),
+        ErrorKind::ConnectionRefused => Failure::Transient(text),
         _ => Failure::Unknown(text),
     }
 }

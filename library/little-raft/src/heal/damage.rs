@@ -21,8 +21,8 @@ impl Damage {
     /// recur after a repair.
     pub(crate) fn of(reason: &StopReason) -> Option<Self> {
         match reason {
-            StopReason::Damaged(text) => Some(Self::Log(text.to_string())),
-            StopReason::DamagedSnapshot(text) | StopReason::DamagedState(text) => {
+            StopReason::Corrupt(text) => Some(Self::Log(text.to_string())),
+            StopReason::CorruptSnapshot(text) | StopReason::CorruptState(text) => {
                 Some(Self::State(text.to_string()))
             }
             StopReason::Diverged { index } => Some(Self::Differs(format!(
@@ -36,8 +36,8 @@ impl Damage {
     /// state is not included, because the start itself fetches it.
     pub(crate) fn of_start(error: &StartError) -> Option<Self> {
         match error {
-            StartError::Storage(StorageError::Damaged(text)) => Some(Self::Log(text.to_string())),
-            StartError::DamagedState(text) => Some(Self::State(text.clone())),
+            StartError::Storage(StorageError::Corrupt(text)) => Some(Self::Log(text.to_string())),
+            StartError::CorruptState(text) => Some(Self::State(text.clone())),
             _ => None,
         }
     }

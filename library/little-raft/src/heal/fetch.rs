@@ -7,7 +7,7 @@ use super::mark::{Mark, now};
 
 use super::error::HealError;
 use super::{Damage, Healing};
-use little_raft_engine::{MissingState, SnapshotRefused};
+use little_raft_engine::{MissingState, SnapshotRejected};
 
 impl Healing {
     /// Fetches a snapshot from any other member. The next start continues from it.
@@ -40,7 +40,7 @@ impl Healing {
         for member in mark.full_others() {
             match self.fetch_from(mark, member, missing) {
                 Ok(()) => return Ok(()),
-                Err(SnapshotRefused::OtherHistory(_)) => return Err(HealError::LastCopy),
+                Err(SnapshotRejected::ConflictingLog(_)) => return Err(HealError::LastCopy),
                 Err(why) => reasons.push(format!("member {}: {why}", member.id)),
             }
         }
@@ -52,7 +52,7 @@ impl Healing {
         mark: &Mark,
         member: &Member,
         missing: &MissingState,
-    ) -> Result<(), SnapshotRefused> {
+    ) -> Result<(), SnapshotRejected> {
         let client = self.client([member]);
         let (base, mut stream) = client.download(&mark.identity, missing.index_min())?;
         missing.store(&base, &mut stream)

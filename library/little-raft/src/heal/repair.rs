@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use std::time::Duration;
 
-use little_raft_wal::{DamagedDirectory, Disk, RealDisk};
+use little_raft_wal::{CorruptDirectory, Disk, RealDisk};
 
 use super::keeper::DAMAGED;
 use super::mark::{Mark, flush_names, now};
@@ -39,7 +39,7 @@ impl Healing {
         let began = now();
         let mut mark = self.former_mark()?.ok_or(HealError::Alone)?;
         // No replica can start on the old data while this is held.
-        let old = DamagedDirectory::read(&RealDisk, &self.log_dir).map_err(open_failed)?;
+        let old = CorruptDirectory::read(&RealDisk, &self.log_dir).map_err(open_failed)?;
         self.check(&mark, &old, damage)?;
         let pause = self.pause(&mark)?;
         let id = mark.identity.replica;
@@ -72,7 +72,7 @@ impl Healing {
     }
 
     /// Returns the files and folders that this damage makes useless, in the order in which they are moved.
-    fn given_up(&self, old: &DamagedDirectory, damage: &Damage) -> Vec<PathBuf> {
+    fn given_up(&self, old: &CorruptDirectory, damage: &Damage) -> Vec<PathBuf> {
         let state = self.state.iter().cloned();
         let log = old.names.iter().map(|name| self.log_dir.join(name));
         match damage {
@@ -95,7 +95,7 @@ impl Healing {
         Ok(())
     }
 
-    fn check(&self, mark: &Mark, old: &DamagedDirectory, damage: &Damage) -> Result<(), HealError> {
+    fn check(&self, mark: &Mark, old: &CorruptDirectory, damage: &Damage) -> Result<(), HealError> {
         let cluster = mark.identity.cluster;
         // The directory was recovered or restored since, and the marked members are those of the lost group.
         if old
@@ -125,16 +125,18 @@ impl Healing {
         Ok(PAUSE_MAX.mul_f64(used * used))
     }
 
-    fn await_other_state(&self, mark: &Mark, old: &DamagedDirectory) -> Result<(), HealError> {
+    fn await_other_state(&self, mark: &Mark, old: &CorruptDirectory) -> Result<(), HealError> {
         let text = format!("none answers that has applied entry {}", old.base.index);
-        self.patiently(mark, || if self.has_other_state(mark, old.base.index) {
-Ok(())
-} else {
-Err(HealError::NoState(text.clone()))
-})
+        self.patiently(mark, || {
+            if self.has_other_state(mark, old.base.index) {
+                Ok(())
+            } else {
+                Err(HealError::NoState(text.clone()))
+            }
+        })
     }
 
-    fn ask_for_renewal(&self, mark: &Mark, old: &DamagedDirectory) -> Result<(), HealError> {
+    fn ask_for_renewal(&self, mark: &Mark, old: &CorruptDirectory) -> Result<(), HealError> {
         let client = self.client(mark.others());
         // The two differ for a while after each renewal.
         let identities = old.identity.iter().chain([&mark.identity]);

@@ -30,14 +30,14 @@ impl Cancellation {
 
     fn check(&self) -> io::Result<()> {
         if self.is_cancelled() {
-// `Interrupted` would make `write_all` retry.
-Err(io::Error::new(
+            // `Interrupted` would make `write_all` retry.
+            Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
                 "the replica is stopping",
             ))
-} else {
-Ok(())
-}
+        } else {
+            Ok(())
+        }
     }
 }
 

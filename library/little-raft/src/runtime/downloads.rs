@@ -21,10 +21,10 @@ use little_raft_engine::{ApplyWork, ChunkWriter, Source, SourceRequest};
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// A request for the next chunk, in the form of its reply channel.
-type Wanted = Sender<InstallSnapshot>;
+type ChunkRequest = Sender<InstallSnapshot>;
 
 /// The active download of each member, or `None` once the replica has stopped.
-pub(super) struct Downloads(Mutex<Option<BTreeMap<ReplicaId, Sender<Wanted>>>>);
+pub(super) struct Downloads(Mutex<Option<BTreeMap<ReplicaId, Sender<ChunkRequest>>>>);
 
 impl Downloads {
     pub(super) fn new() -> Self {
@@ -75,11 +75,11 @@ impl<M: RawStateMachine> Runtime<M> {
     /// Returns the next chunk of a member's download, or `None` if it is not available within
     /// `time`.
     pub(crate) fn next_chunk(&self, to: ReplicaId, time: Duration) -> Option<InstallSnapshot> {
-        let (wanted, piece) = channel();
+        let (wanted, chunk) = channel();
         let requests = lock(&self.downloads.0).as_ref()?.get(&to)?.clone();
         requests.send(wanted).ok()?;
         drop(requests);
-        piece.recv_timeout(time).ok()
+        chunk.recv_timeout(time).ok()
     }
 }
 
@@ -87,16 +87,16 @@ impl<M: RawStateMachine> Runtime<M> {
 fn read_chunks<V: Snapshot>(
     mut source: Source<V>,
     chunk_bytes: usize,
-    wanted: &Receiver<Wanted>,
+    wanted: &Receiver<ChunkRequest>,
     cancellation: &Cancellation,
 ) -> io::Result<()> {
     let label = source.label().clone();
-    let hand_on = |offset, data: Vec<u8>, done| {
+    let on_chunk = |offset, data: Vec<u8>, done| {
         let answer = wanted.recv_timeout(IDLE_MAX).ok();
-        let sent = answer.and_then(|reply| reply.send(label.piece(offset, data.into(), done)).ok());
+        let sent = answer.and_then(|reply| reply.send(label.chunk(offset, data.into(), done)).ok());
         sent.ok_or(io::ErrorKind::ConnectionAborted.into())
     };
-    let mut writer = ChunkWriter::new(0, chunk_bytes, hand_on);
+    let mut writer = ChunkWriter::new(0, chunk_bytes, on_chunk);
     source.write_from(0, &mut cancellation.wrap(&mut writer))?;
     writer.finish()
 }

@@ -46,7 +46,7 @@ use little_raft_core::{Entry, Input, Message, ReplicaId};
 
 use self::cancel::Cancellation;
 use self::pause::Blocked;
-use self::queue::{Limits, Queue, Refused};
+use self::queue::{Limits, Queue, Rejected};
 use self::raft_thread::RaftThread;
 use self::scrub::Scrub;
 use self::stop::Shutdown;
@@ -63,17 +63,17 @@ use little_raft_engine::event::{Event, Observer};
 use little_raft_engine::pending::{Answer, Pending};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{
-    Applier, ApplyWork, ReplicaParts, EngineInput, FileWork, LogWork, ReadTask, Recording,
+    Applier, ApplyWork, EngineInput, FileWork, LogWork, ReadTask, RecordingChunk, ReplicaParts,
 };
 
 /// A function that writes a chunk of the flight recording. Its errors do not stop the replica.
-pub(crate) type RecordWriter = Box<dyn FnMut(Recording) -> io::Result<()> + Send>;
+pub(crate) type RecordWriter = Box<dyn FnMut(RecordingChunk) -> io::Result<()> + Send>;
 
 /// The optional writers of the auxiliary files in a replica's data directory.
 pub(crate) struct AuxWriters {
     pub(crate) record: Option<RecordWriter>,
     pub(crate) notes: Option<SkipNotes>,
-    pub(crate) mark: Option<MarkKeeper>,
+    pub(crate) member_file: Option<MarkKeeper>,
 }
 
 /// A blocking handler for client requests. It returns `None` if the replica has been dropped.
@@ -98,9 +98,9 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     log: Queue<LogWork>,
     apply: Queue<ApplyWork<M>>,
     files: Queue<FileWork>,
-    record: Queue<Recording>,
+    record: Queue<RecordingChunk>,
     /// Membership change notifications for the thread that updates the member file.
-    mark: Queue<()>,
+    member_file: Queue<()>,
     /// Requests for an immediate scan, sent when a read encounters corruption.
     scrub: Queue<()>,
     blocked: Mutex<Blocked>,
@@ -141,10 +141,10 @@ impl<M: RawStateMachine> Runtime<M> {
         let AuxWriters {
             record,
             notes,
-            mark,
+            member_file,
         } = aux_writers;
-        let scrub = mark.as_ref().map(|mark| Scrub {
-            healing: mark.healing.clone(),
+        let scrub = member_file.as_ref().map(|member_file| Scrub {
+            healing: member_file.healing.clone(),
             log: reader,
             snapshots: snapshots.clone(),
         });
@@ -155,7 +155,7 @@ impl<M: RawStateMachine> Runtime<M> {
             engine.record(clock::now());
         }
         let progress = ApplierProgress {
-            applied: applier.shown(),
+            applied: applier.shared_applied(),
             last_matching_digest: applier.last_matching_digest(),
         };
         let runtime = Arc::new(Self {
@@ -164,7 +164,7 @@ impl<M: RawStateMachine> Runtime<M> {
             apply: Queue::new(EXTERNAL_LIMITS),
             files: Queue::new(EXTERNAL_LIMITS),
             record: Queue::new(EXTERNAL_LIMITS),
-            mark: Queue::new(EXTERNAL_LIMITS),
+            member_file: Queue::new(EXTERNAL_LIMITS),
             scrub: Queue::new(EXTERNAL_LIMITS),
             blocked: Mutex::default(),
             version: scrub
@@ -182,27 +182,33 @@ impl<M: RawStateMachine> Runtime<M> {
             workers: Mutex::default(),
             cancellation: Cancellation::default(),
             end: Shutdown::default(),
-            is_repairable: mark.is_some(),
+            is_repairable: member_file.is_some(),
         });
         runtime
             .status
-            .set_repair(mark.as_ref().and_then(MarkKeeper::last_repair));
+            .set_repair(member_file.as_ref().and_then(MarkKeeper::last_repair));
         runtime.status.set_versions(applier.versions());
         let inbox = Inbox::new(runtime.clone());
         crate::transport::start(&mut cluster, inbox).map_err(StartError::Cluster)?;
 
         let raft_thread = RaftThread::new(runtime.clone(), engine, cluster.clone());
         let started = runtime
-            .spawn("raft-log", move |runtime| workers::write_log(runtime, log, &cluster))
+            .spawn("raft-log", move |runtime| {
+                workers::write_log(runtime, log, &cluster)
+            })
             .and_then(|()| {
                 runtime.spawn("raft-apply", move |runtime| {
                     workers::apply(runtime, applier, &snapshots, notes.as_ref())
                 })
             })
-            .and_then(|()| runtime.spawn("raft-files", |runtime| workers::serve_files(runtime, files)))
+            .and_then(|()| {
+                runtime.spawn("raft-files", |runtime| workers::serve_files(runtime, files))
+            })
             .and_then(|()| runtime.spawn_for("raft-record", record, workers::write_record))
-            .and_then(|()| runtime.spawn_for("raft-mark", mark, workers::update_member_file))
-            .and_then(|()| runtime.spawn_for("raft-scrub", scrub, |runtime, scrub| scrub.run(runtime)))
+            .and_then(|()| runtime.spawn_for("raft-mark", member_file, workers::update_member_file))
+            .and_then(|()| {
+                runtime.spawn_for("raft-scrub", scrub, |runtime, scrub| scrub.run(runtime))
+            })
             .and_then(|()| spawn(raft_thread));
         match started {
             Ok(()) => Ok(runtime),
@@ -225,20 +231,20 @@ impl<M: RawStateMachine> Runtime<M> {
         let bytes = match &mut input {
             EngineInput::Propose(proposal) => {
                 let is_heard = self.observer.has_listener();
-                proposal.given_at = is_heard.then(clock::monotonic);
+                proposal.submitted_at = is_heard.then(clock::monotonic);
                 proposal.payload.len()
             }
-            EngineInput::Ask(question, _) => question.len(),
+            EngineInput::Query(query, _) => query.len(),
             _ => 0,
         };
-        if let Err(refused) = self.inbox.offer(input, bytes) {
-            refuse(refused, &self.status);
+        if let Err(rejected) = self.inbox.offer(input, bytes) {
+            reject(rejected, &self.status);
         }
     }
 
     /// Queues a snapshot request for the apply thread.
     pub(crate) fn take_snapshot(&self, answer: Answer<u64, ReadError>) {
-        if let Err(Refused::Closed(work)) = self.apply.offer(ApplyWork::Snapshot(answer), 0) {
+        if let Err(Rejected::Closed(work)) = self.apply.offer(ApplyWork::Snapshot(answer), 0) {
             self.discard([work]);
         }
     }
@@ -278,12 +284,12 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Queues a read for the apply thread, or rejects it if the queue is full.
     pub(crate) fn serve_read(&self, task: Box<dyn ReadTask<M>>) {
-        let (refused, error) = match self.apply.offer(ApplyWork::Read(task), 0) {
+        let (rejected, error) = match self.apply.offer(ApplyWork::Read(task), 0) {
             Ok(()) => return,
-            Err(Refused::Full(work)) => (work, ReadError::Busy),
-            Err(Refused::Closed(work)) => (work, repair::closed(&self.status)),
+            Err(Rejected::Full(work)) => (work, ReadError::Busy),
+            Err(Rejected::Closed(work)) => (work, repair::closed(&self.status)),
         };
-        if let ApplyWork::Read(task) = refused {
+        if let ApplyWork::Read(task) = rejected {
             task.fail(error);
         }
     }
@@ -297,14 +303,14 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn unreachable(&self, peer: ReplicaId) {
-        self.tell(&Event::Unreachable(peer));
+        self.emit(&Event::Unreachable(peer));
         let input = Input::Unreachable(peer);
         let _ = self.inbox.offer(EngineInput::Raft(input), 0);
     }
 
-    fn refused(&self, refused: error::Refused) {
+    fn rejected(&self, rejected: error::Rejected) {
         // If this is dropped, the next rejected connection reports it again.
-        let _ = self.inbox.offer(EngineInput::Refused(refused), 0);
+        let _ = self.inbox.offer(EngineInput::Rejected(rejected), 0);
     }
 
     fn found(&self, peer: ReplicaId, address: &str) {
@@ -318,10 +324,10 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
         self.callers.get()?(request)
     }
 
-    fn tell(&self, event: &Event) {
+    fn emit(&self, event: &Event) {
         // The listener may panic, and unwinding a transport thread would not stop the replica.
-        let tell = || self.observer.tell(event);
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(tell)) {
+        let emit = || self.observer.emit(event);
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(emit)) {
             self.fail(panicked(&*panic));
         }
     }
@@ -333,21 +339,21 @@ fn spawn<M: RawStateMachine>(raft_thread: RaftThread<M>) -> io::Result<()> {
 }
 
 /// Fails a request that was never queued and therefore had no effect.
-fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>, status: &SharedStatus) {
-    let (input, propose, read, members) = match refused {
-        Refused::Full(input) => (
+fn reject<M: RawStateMachine>(rejected: Rejected<EngineInput<M>>, status: &SharedStatus) {
+    let (input, propose, read, members) = match rejected {
+        Rejected::Full(input) => (
             input,
             ProposeError::Busy,
             ReadError::Busy,
             MembersError::Busy,
         ),
-        Refused::Closed(input) if status.is_repairing() => (
+        Rejected::Closed(input) if status.is_repairing() => (
             input,
             ProposeError::Repairing,
             ReadError::Repairing,
             MembersError::Repairing,
         ),
-        Refused::Closed(input) => (
+        Rejected::Closed(input) => (
             input,
             ProposeError::Stopped,
             ReadError::Stopped,
@@ -357,12 +363,12 @@ fn refuse<M: RawStateMachine>(refused: Refused<EngineInput<M>>, status: &SharedS
     match input {
         EngineInput::Propose(proposal) => proposal.waiter.fail(propose),
         EngineInput::Read(task) | EngineInput::ReadAtLeast(_, task) => task.fail(read),
-        EngineInput::Ask(_, answer) => answer.send(Err(read)),
+        EngineInput::Query(_, answer) => answer.send(Err(read)),
         EngineInput::ChangeMembers(change) => change.answer.send(Err(members)),
         // Dropping the request reports that leadership was not transferred.
         EngineInput::TransferLeadership(request) => drop(request),
         EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::ChunkStored(_) => {}
-        EngineInput::Reading(..) | EngineInput::Found(..) | EngineInput::Refused(_) => {}
+        EngineInput::SnapshotRead(..) | EngineInput::Found(..) | EngineInput::Rejected(_) => {}
         EngineInput::Skip(_) | EngineInput::Versions(_) | EngineInput::Raft(_) => {}
     }
 }

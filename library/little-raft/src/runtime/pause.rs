@@ -67,7 +67,9 @@ impl<M: RawStateMachine> Pause for Backoff<M> {
             runtime.update_blocked(|blocked| blocked.state_machine = true);
         }
         runtime.status.set_apply_error(Some(error));
-        let delay = self.delay.map_or(BACKOFF_MIN, |previous| BACKOFF_MAX.min(2 * previous));
+        let delay = self
+            .delay
+            .map_or(BACKOFF_MIN, |previous| BACKOFF_MAX.min(2 * previous));
         self.delay = Some(delay);
         !runtime.apply.wait_until_closed(delay)
     }

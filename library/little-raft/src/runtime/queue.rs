@@ -13,7 +13,7 @@ pub(super) struct Limits {
 
 /// An item that was rejected, with the reason.
 #[derive(Debug, PartialEq)]
-pub(super) enum Refused<T> {
+pub(super) enum Rejected<T> {
     Full(T),
     Closed(T),
 }
@@ -50,10 +50,10 @@ impl<T> Queue<T> {
     }
 
     /// Queues an external item, unless the queue is full or closed.
-    pub(super) fn offer(&self, item: T, bytes: usize) -> Result<(), Refused<T>> {
+    pub(super) fn offer(&self, item: T, bytes: usize) -> Result<(), Rejected<T>> {
         let mut state = self.lock();
         if state.is_closed {
-            return Err(Refused::Closed(item));
+            return Err(Rejected::Closed(item));
         }
         let Limits {
             count_max,
@@ -61,7 +61,7 @@ impl<T> Queue<T> {
         } = self.limits;
         // The first item is always accepted, regardless of its size.
         if state.count >= count_max || (state.count > 0 && state.bytes + bytes > bytes_max) {
-            return Err(Refused::Full(item));
+            return Err(Rejected::Full(item));
         }
         state.count += 1;
         state.bytes += bytes;
@@ -161,10 +161,10 @@ mod tests {
     fn external_items_are_bounded_by_count_and_bytes() {
         let queue = queue();
         assert_eq!(queue.offer(1, 100), Ok(()), "the first item always fits");
-        assert_eq!(queue.offer(2, 1), Err(Refused::Full(2)));
+        assert_eq!(queue.offer(2, 1), Err(Rejected::Full(2)));
         assert_eq!(queue.take(SECOND), Some([1].into()));
         assert_eq!((queue.offer(3, 1), queue.offer(4, 1)), (Ok(()), Ok(())));
-        assert_eq!(queue.offer(5, 1), Err(Refused::Full(5)));
+        assert_eq!(queue.offer(5, 1), Err(Rejected::Full(5)));
         queue.push(6);
         assert_eq!(queue.take(SECOND), Some([3, 4, 6].into()));
     }
@@ -183,7 +183,7 @@ mod tests {
         let queue = self::queue();
         queue.push(1);
         queue.close();
-        assert_eq!(queue.offer(2, 0), Err(Refused::Closed(2)));
+        assert_eq!(queue.offer(2, 0), Err(Rejected::Closed(2)));
         queue.push(3);
         assert_eq!((queue.take(SECOND), queue.drain()), (None, [1].into()));
     }

@@ -96,10 +96,10 @@ impl<M: RawStateMachine> RaftThread<M> {
         let engine = &self.engine;
         runtime
             .status
-            .update(engine.raft(), engine.refused_by(), engine.time_ahead());
+            .update(engine.raft(), engine.rejected_by(), engine.time_ahead());
         if has_new_members {
             // One pending notification is enough.
-            let _ = runtime.mark.offer((), 0);
+            let _ = runtime.member_file.offer((), 0);
         }
         for event in &outputs.events {
             if let Event::RoundTrip(follower, time) = event {
@@ -107,7 +107,7 @@ impl<M: RawStateMachine> RaftThread<M> {
                     tracing::warn!("{warning}");
                 }
             }
-            runtime.observer.tell(event);
+            runtime.observer.emit(event);
         }
         outputs.ended.wake_all();
         outputs.stop.map_or(Ok(()), Err)
@@ -128,14 +128,14 @@ impl<M: RawStateMachine> RaftThread<M> {
     /// Completes all pending requests, and stops the other threads.
     fn end(mut self) {
         let reason = self.runtime.status.stop_reason();
-        self.runtime.refuse_inputs();
+        self.runtime.reject_inputs();
         let is_removed = reason == Some(StopReason::Removed);
         // Complete the requests first, because a worker may still be writing a large snapshot.
         if self.runtime.status.is_repairing() {
-self.engine.stop_for_repair().wake_all()
-} else {
-self.engine.stop(is_removed).wake_all()
-}
+            self.engine.stop_for_repair().wake_all()
+        } else {
+            self.engine.stop(is_removed).wake_all()
+        }
         self.runtime.end_workers();
     }
 }

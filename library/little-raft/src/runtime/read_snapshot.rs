@@ -11,7 +11,7 @@ use little_raft_core::ReplicaId;
 
 use super::Runtime;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{EngineInput, ChunkReader, ChunkWriter, Reading, Source};
+use little_raft_engine::{ChunkReader, ChunkWriter, EngineInput, SnapshotRead, Source};
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Starts reading a snapshot for a follower.
@@ -22,21 +22,21 @@ impl<M: RawStateMachine> Runtime<M> {
             if let Err(error) = runtime.read_chunks(to, source, &wanted) {
                 let text = format!("cannot read a snapshot for replica {to}: {error}");
                 runtime.observer.warn(text);
-                runtime.has_read(to, Reading::Failed);
+                runtime.has_read(to, SnapshotRead::Failed);
             }
             Ok(())
         });
         self.has_read(
             to,
             match started {
-                Ok(()) => Reading::Found(ChunkReader { label, offsets }),
-                Err(_) => Reading::Failed,
+                Ok(()) => SnapshotRead::Found(ChunkReader { label, offsets }),
+                Err(_) => SnapshotRead::Failed,
             },
         );
     }
 
-    pub(super) fn has_read(&self, to: ReplicaId, reading: Reading) {
-        self.inbox.push(EngineInput::Reading(to, reading));
+    pub(super) fn has_read(&self, to: ReplicaId, reading: SnapshotRead) {
+        self.inbox.push(EngineInput::SnapshotRead(to, reading));
     }
 
     /// Reads chunks until no more are requested. Requests are usually sequential, so the next chunk
@@ -53,18 +53,18 @@ impl<M: RawStateMachine> Runtime<M> {
         while let Some(begin) = next.or_else(|| wanted.recv().ok()) {
             next = Some(begin);
             let mut is_wanted = true;
-            let hand_on = |offset, data: Vec<u8>, done| {
+            let on_chunk = |offset, data: Vec<u8>, done| {
                 let now_wanted = next.take().or_else(|| wanted.recv().ok());
                 is_wanted = now_wanted == Some(offset);
                 if !is_wanted {
                     next = now_wanted;
                     return Err(io::Error::other("chunk is no longer needed"));
                 }
-                let piece = label.piece(offset, data.into(), done);
-                self.has_read(to, Reading::Piece(piece.into()));
+                let chunk = label.chunk(offset, data.into(), done);
+                self.has_read(to, SnapshotRead::Chunk(chunk.into()));
                 Ok(())
             };
-            let mut writer = ChunkWriter::new(begin, self.chunk_bytes, hand_on);
+            let mut writer = ChunkWriter::new(begin, self.chunk_bytes, on_chunk);
             let written = source.write_from(begin, &mut self.cancellation.wrap(&mut writer));
             let written = written.and_then(|()| writer.finish());
             if self.cancellation.is_cancelled() {

@@ -28,7 +28,7 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Ends the runtime if `find` reports corruption in the current state machine.
     #[cfg(feature = "internals")]
-    pub(crate) fn report_damage(
+    pub(crate) fn report_corruption(
         self: &Arc<Self>,
         find: impl FnOnce(&M) -> Option<String> + Send + 'static,
     ) {
@@ -36,7 +36,7 @@ impl<M: RawStateMachine> Runtime<M> {
         let check = move |applier: &little_raft_engine::Applier<M>| {
             if let Some(text) = find(applier.machine()) {
                 runtime.transfer_leadership_and_wait();
-                runtime.fail(StopReason::DamagedState(text.into()));
+                runtime.fail(StopReason::CorruptState(text.into()));
                 runtime.apply.close();
             }
         };
@@ -59,10 +59,10 @@ impl<M: RawStateMachine> Runtime<M> {
 /// Returns the error for a read that an ended runtime cannot serve.
 pub(super) fn closed(status: &SharedStatus) -> ReadError {
     if status.is_repairing() {
-ReadError::Repairing
-} else {
-ReadError::Stopped
-}
+        ReadError::Repairing
+    } else {
+        ReadError::Stopped
+    }
 }
 
 /// A reply handle that reports why the runtime has ended if it is dropped without a result.

@@ -37,7 +37,7 @@ impl Scrub {
             .is_some()
         {
             if let Err(damage) = self.pass(runtime) {
-                return self.stop_once_spared(runtime, damage);
+                return self.stop_when_dispensable(runtime, damage);
             }
         }
         Ok(())
@@ -45,13 +45,13 @@ impl Scrub {
 
     fn pass<M: RawStateMachine>(&self, runtime: &Runtime<M>) -> Result<(), StopReason> {
         let dir = &self.healing.log_dir;
-        let folders = [dir.clone(), dir.join("snapshots")];
-        for file in folders.iter().flat_map(fs::read_dir).flatten().flatten() {
+        let dirs = [dir.clone(), dir.join("snapshots")];
+        for file in dirs.iter().flat_map(fs::read_dir).flatten().flatten() {
             drop_from_page_cache(&file.path());
         }
-        self.read_log(runtime).map_err(StopReason::Damaged)?;
+        self.read_log(runtime).map_err(StopReason::Corrupt)?;
         self.read_snapshots(runtime)
-            .map_err(StopReason::DamagedSnapshot)
+            .map_err(StopReason::CorruptSnapshot)
     }
 
     /// Verifies all snapshots. Only the newest is required, so a corrupt older one is simply
@@ -89,7 +89,7 @@ impl Scrub {
                     next += entries.len() as u64;
                     entries.iter().map(Entry::bytes).sum()
                 }
-                Err(StorageError::Damaged(damage)) => return Err(damage),
+                Err(StorageError::Corrupt(damage)) => return Err(damage),
                 Err(StorageError::Compacted(_)) => STEP_BYTES,
                 Err(error) => {
                     let text = format!("cannot check the log for corruption: {error}");
@@ -110,7 +110,7 @@ impl Scrub {
     ) -> Result<(), Arc<str>> {
         let mut stream = match self.snapshots.open(position) {
             Ok(stream) => stream,
-            Err(StorageError::Damaged(damage)) => return Err(damage),
+            Err(StorageError::Corrupt(damage)) => return Err(damage),
             // A newer snapshot has replaced it.
             Err(_) => return Ok(()),
         };
@@ -133,7 +133,7 @@ impl Scrub {
 
     /// Ends the runtime once the cluster can do without this member. Until then, the replica keeps
     /// running, because it needs the corrupt data only to restart.
-    fn stop_once_spared<M: RawStateMachine>(
+    fn stop_when_dispensable<M: RawStateMachine>(
         &self,
         runtime: &Runtime<M>,
         damage: StopReason,

@@ -102,14 +102,18 @@ fn wait<M: RawStateMachine>(
         let note = notes.of(entry).map_err(unusable)?;
         if agreement.is_decided {
             for old in [SkipNote::Failed, SkipNote::Agreed] {
-                notes.change(entry, old, SkipNote::Skipped).map_err(unusable)?;
+                notes
+                    .change(entry, old, SkipNote::Skipped)
+                    .map_err(unusable)?;
             }
             return Ok(Outcome::Skip);
         } else if note != Some(SkipNote::Agreed) {
             let is_over = begun.elapsed() >= RETRY_AFTER_TIMEOUTS * election;
             // If an operator agrees concurrently, the note is renamed and the removal has no
             // effect.
-            if is_over && (note.is_none() || notes.remove(entry, SkipNote::Failed).map_err(unusable)?) {
+            if is_over
+                && (note.is_none() || notes.remove(entry, SkipNote::Failed).map_err(unusable)?)
+            {
                 return Ok(Outcome::TryAgain);
             }
         } else if Instant::now() >= propose_at && status.leader.is_some() {

@@ -14,7 +14,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
-use little_raft_core::{SnapshotMeta, Codec, Position};
+use little_raft_core::{Codec, Position, SnapshotMeta};
 
 use little_raft_engine::error::StorageError;
 use little_raft_engine::raw::{RawStateMachine, Stager};
@@ -43,12 +43,12 @@ struct StagedFiles {
 
 impl SnapshotFiles for StagedFiles {
     fn create(&self, base: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StorageError> {
-        let (pieces, arriving) = sync_channel(CHUNKS_MAX);
+        let (chunks, arriving) = sync_channel(CHUNKS_MAX);
         let (stager, position) = (self.stager.clone(), base.position);
         let stage = move || {
             let stream = ChunkStream {
                 arriving,
-                piece: Bytes::new(),
+                chunk: Bytes::new(),
             };
             let (sessions, view) = read_with(stream, |_, state| stager.stage(position, state))?;
             let sessions = sessions.to_bytes();
@@ -59,7 +59,7 @@ impl SnapshotFiles for StagedFiles {
         Ok(Box::new(StagingSink {
             files: self.files.clone(),
             base: base.clone(),
-            running: Some((pieces, thread)),
+            running: Some((chunks, thread)),
         }))
     }
 
@@ -88,16 +88,16 @@ struct StagingSink {
 impl StagingSink {
     /// Ends the stream, and waits for the stager.
     fn end(&mut self) -> Staged {
-        let (pieces, thread) = self.running.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        drop(pieces);
+        let (chunks, thread) = self.running.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        drop(chunks);
         thread.join().unwrap_or_else(|panic| resume_unwind(panic))
     }
 }
 
 impl Write for StagingSink {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        let (pieces, _) = self.running.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
-        match pieces.send(Bytes::copy_from_slice(data)) {
+        let (chunks, _) = self.running.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
+        match chunks.send(Bytes::copy_from_slice(data)) {
             Ok(()) => Ok(data.len()),
             // The thread reads to the end unless it fails.
             Err(_) => self.end().and(Err(io::ErrorKind::BrokenPipe.into())),
@@ -120,8 +120,8 @@ impl Drop for StagingSink {
     /// Truncates the stream, which makes the stager delete its partial data, and waits for that so
     /// that the next snapshot cannot overlap with it.
     fn drop(&mut self) {
-        if let Some((pieces, thread)) = self.running.take() {
-            drop(pieces);
+        if let Some((chunks, thread)) = self.running.take() {
+            drop(chunks);
             drop(thread.join());
         }
     }
@@ -130,19 +130,19 @@ impl Drop for StagingSink {
 /// A reader over the incoming chunks, which reaches EOF when the sender is dropped.
 struct ChunkStream {
     arriving: Receiver<Bytes>,
-    piece: Bytes,
+    chunk: Bytes,
 }
 
 impl Read for ChunkStream {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
+        while self.chunk.is_empty() {
             match self.arriving.recv() {
-                Ok(piece) => self.piece = piece,
+                Ok(chunk) => self.chunk = chunk,
                 Err(_) => return Ok(0),
             }
         }
-        let count = out.len().min(self.piece.len());
-        out[..count].copy_from_slice(&self.piece.split_to(count));
+        let count = out.len().min(self.chunk.len());
+        out[..count].copy_from_slice(&self.chunk.split_to(count));
         Ok(count)
     }
 }

@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use little_raft_core::Input;
 
-use super::queue::Refused;
-use super::{Runtime, refuse};
+use super::queue::Rejected;
+use super::{Runtime, reject};
 use crate::clock;
 use little_raft_engine::EngineInput;
 use little_raft_engine::error::StopReason;
@@ -128,13 +128,13 @@ impl<M: RawStateMachine> Runtime<M> {
 
     pub(super) fn report_stop(&self, reason: StopReason) {
         // A panic in the listener must not interrupt the shutdown.
-        let tell = || self.observer.tell(&Event::Stopped(reason));
-        drop(catch_unwind(AssertUnwindSafe(tell)));
+        let emit = || self.observer.emit(&Event::Stopped(reason));
+        drop(catch_unwind(AssertUnwindSafe(emit)));
     }
 
-    pub(super) fn refuse_inputs(&self) {
+    pub(super) fn reject_inputs(&self) {
         for input in self.inbox.drain() {
-            refuse(Refused::Closed(input), &self.status);
+            reject(Rejected::Closed(input), &self.status);
         }
     }
 
@@ -144,7 +144,7 @@ impl<M: RawStateMachine> Runtime<M> {
         self.log.close();
         self.files.close();
         self.record.close();
-        self.mark.close();
+        self.member_file.close();
         self.scrub.close();
         self.apply.close();
         self.downloads.close();
@@ -164,7 +164,9 @@ impl<M: RawStateMachine> Runtime<M> {
         part: Option<T>,
         body: fn(&Self, T) -> Result<(), StopReason>,
     ) -> io::Result<()> {
-        part.map_or(Ok(()), |part| self.spawn(name, move |runtime| body(runtime, part)))
+        part.map_or(Ok(()), |part| {
+            self.spawn(name, move |runtime| body(runtime, part))
+        })
     }
 
     /// Starts a worker thread. An error or a panic in `body` stops the replica.

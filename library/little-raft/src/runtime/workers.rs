@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use little_raft_core::{SnapshotMeta, Input};
+use little_raft_core::{Input, SnapshotMeta};
 
 use super::pause::Backoff;
 use super::stop::panicked;
@@ -18,8 +18,8 @@ use little_raft_engine::event::Event;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::{self, SnapshotFiles};
 use little_raft_engine::{
-    APPLY_SLICE, Applier, ApplyWork, Done, EngineInput, FileWork, Files, FullSnapshot, Job,
-    LogWriter, Reading, Recording,
+    APPLY_SLICE, Applier, ApplyOutcome, ApplyWork, EngineInput, FileWork, FileWorker, FullSnapshot,
+    Job, LogWriter, SnapshotRead, RecordingChunk,
 };
 
 /// The delay before a write to a full disk is retried.
@@ -45,10 +45,10 @@ pub(super) fn write_log<M: RawStateMachine>(
             maintained = Instant::now();
         }
         let timeout = if is_full {
-RETRY_FULL
-} else {
-MAINTENANCE_INTERVAL.saturating_sub(maintained.elapsed())
-};
+            RETRY_FULL
+        } else {
+            MAINTENANCE_INTERVAL.saturating_sub(maintained.elapsed())
+        };
         let Some(writes) = runtime.log.take(timeout) else {
             break;
         };
@@ -66,11 +66,13 @@ MAINTENANCE_INTERVAL.saturating_sub(maintained.elapsed())
         }
         if outcome.flushed.is_some() {
             runtime.status.flushed(time);
-            runtime.observer.tell(&Event::Flushed(time));
+            runtime.observer.emit(&Event::Flushed(time));
         }
         is_full = outcome.retry;
-        outcome.tell(|input| match input {
-            Input::HasDiskSpace(has_space) => runtime.update_blocked(|blocked| blocked.log = !has_space),
+        outcome.for_each_input(|input| match input {
+            Input::HasDiskSpace(has_space) => {
+                runtime.update_blocked(|blocked| blocked.log = !has_space)
+            }
             input => runtime.inbox.push(EngineInput::Raft(input)),
         });
     }
@@ -81,22 +83,22 @@ MAINTENANCE_INTERVAL.saturating_sub(maintained.elapsed())
 /// Reads old entries for lagging followers, and stores incoming snapshots.
 pub(super) fn serve_files<M: RawStateMachine>(
     runtime: &Runtime<M>,
-    mut files: Files,
+    mut files: FileWorker,
 ) -> Result<(), StopReason> {
-    let mut last_piece: Option<Instant> = None;
+    let mut last_chunk: Option<Instant> = None;
     while let Some(works) = runtime
         .files
-        .take(last_piece.map_or(Duration::MAX, |_| ABANDONED))
+        .take(last_chunk.map_or(Duration::MAX, |_| ABANDONED))
     {
         for work in works {
-            let is_piece = matches!(work, FileWork::Piece(..));
+            let is_chunk = matches!(work, FileWork::Chunk(..));
             runtime.inbox.push(files.run(work));
-            last_piece = is_piece.then(Instant::now).or(last_piece);
+            last_chunk = is_chunk.then(Instant::now).or(last_chunk);
         }
-        if last_piece.take_if(|at| at.elapsed() >= ABANDONED).is_some() {
+        if last_chunk.take_if(|at| at.elapsed() >= ABANDONED).is_some() {
             files.pause_snapshot();
         }
-        if std::mem::take(&mut files.has_met_damage) {
+        if std::mem::take(&mut files.has_found_corruption) {
             // One pending request is enough.
             let _ = runtime.scrub.offer((), 0);
         }
@@ -110,11 +112,12 @@ pub(super) fn write_record<M: RawStateMachine>(
     mut keep: RecordWriter,
 ) -> Result<(), StopReason> {
     let mut has_failed = false;
-    let mut keep_all = |parts: VecDeque<Recording>| {
+    let mut keep_all = |parts: VecDeque<RecordingChunk>| {
         for part in parts {
             if let Err(error) = keep(part) {
                 if !std::mem::replace(&mut has_failed, true) {
-                    let text = format!("cannot write the flight recording, which will have gaps: {error}");
+                    let text =
+                        format!("cannot write the flight recording, which will have gaps: {error}");
                     runtime.observer.warn(text);
                 }
             }
@@ -133,18 +136,18 @@ pub(super) fn update_member_file<M: RawStateMachine>(
     mut keeper: MarkKeeper,
 ) -> Result<(), StopReason> {
     if let Some(repair) = keeper.last_repair().filter(|repair| repair.ended.is_none()) {
-        runtime.observer.tell(&Event::Healing(repair));
+        runtime.observer.emit(&Event::Healing(repair));
     }
     let mut look = || {
         let events = keeper.look(&runtime.status.get());
-        events.iter().for_each(|event| runtime.observer.tell(event));
+        events.iter().for_each(|event| runtime.observer.emit(event));
         runtime.status.set_repair(keeper.last_repair());
     };
     look();
-    while runtime.mark.take(Duration::MAX).is_some() {
+    while runtime.member_file.take(Duration::MAX).is_some() {
         look();
     }
-    if !runtime.mark.drain().is_empty() {
+    if !runtime.member_file.drain().is_empty() {
         look();
     }
     if runtime.status.stop_reason() == Some(StopReason::Removed) {
@@ -179,7 +182,7 @@ pub(super) fn apply<M: RawStateMachine>(
     };
     if matches!(
         reason,
-        StopReason::Diverged { .. } | StopReason::DamagedState(_)
+        StopReason::Diverged { .. } | StopReason::CorruptState(_)
     ) {
         runtime.transfer_leadership_and_wait();
     }
@@ -220,7 +223,7 @@ fn apply_all<M: RawStateMachine>(
 fn report<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     snapshots: &Arc<dyn SnapshotFiles>,
-    done: Done<M>,
+    done: ApplyOutcome<M>,
 ) {
     if let Some(versions) = done.versions {
         runtime.status.set_versions(&versions);
@@ -229,12 +232,12 @@ fn report<M: RawStateMachine>(
     if let Some(applied) = done.applied {
         runtime.inbox.push(EngineInput::Applied(applied));
     }
-    if let Some((question, answer)) = done.answered {
-        let input = Input::Answer(question, answer);
+    if let Some((query, answer)) = done.answered {
+        let input = Input::Answer(query, answer);
         runtime.inbox.push(EngineInput::Raft(input));
     }
     if let Some(to) = done.source_failed {
-        runtime.has_read(to, Reading::Failed);
+        runtime.has_read(to, SnapshotRead::Failed);
     }
     match done.job {
         None => {}
@@ -261,7 +264,9 @@ fn save<M: RawStateMachine>(
                 "cannot save a snapshot at {at}, so the log will keep growing: {error}"
             ));
         }
-        let base = saved.map(|()| base).map_err(|error| error.to_string().into());
+        let base = saved
+            .map(|()| base)
+            .map_err(|error| error.to_string().into());
         runtime.inbox.push(EngineInput::SnapshotSaved(base));
         Ok(())
     });

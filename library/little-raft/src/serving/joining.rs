@@ -20,7 +20,7 @@ pub(super) fn add<M: RawStateMachine>(
     let cluster_id = status.cluster_id;
     if let Some(wanted) = newcomer.cluster.filter(|&wanted| wanted != cluster_id) {
         let text = format!("replica belongs to cluster {cluster_id:016x}, not to {wanted:016x}");
-        return Some(Err(Failure::Refused(text)));
+        return Some(Err(Failure::Rejected(text)));
     }
     // A witness or a lagging replica may report an outdated version. The new replica is then added,
     // and stops when it reaches the newer version in the log.
@@ -40,12 +40,14 @@ pub(super) fn add<M: RawStateMachine>(
             let status = replica()?.runtime().status.clone();
             let checked = status.when(move |latest| check_expected(&latest.members, &member));
             match checked.wait_timeout(JOIN_TIMEOUT) {
-                Ok(Ok(checked)) => checked.map_err(Failure::Refused),
-                _ => Err(Failure::NotNow("the replica's membership is out of date".into())),
+                Ok(Ok(checked)) => checked.map_err(Failure::Rejected),
+                _ => Err(Failure::Transient(
+                    "the replica's membership is out of date".into(),
+                )),
             }
         }
-        Err(error @ MembersError::Refused(ChangeError::InProgress | ChangeError::NoQuorum(_))) => {
-            Err(Failure::NotNow(error.to_string()))
+        Err(error @ MembersError::Rejected(ChangeError::InProgress | ChangeError::NoQuorum(_))) => {
+            Err(Failure::Transient(error.to_string()))
         }
         Err(error) => Err(error.into()),
     };

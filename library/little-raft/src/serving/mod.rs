@@ -34,8 +34,12 @@ pub(crate) fn answer<M: RawStateMachine>(
         Ok((_, Request::Addresses)) => Ok(addresses(&replica()?)),
         Ok((_, Request::About)) => Ok(about(&replica()?)),
         Ok((_, Request::Join(newcomer))) => joining::add(replica, newcomer)?,
-        Ok(_) => Err(Failure::NotNow("replica is a witness; try another replica".into())),
-        Err(error) => Err(Failure::Refused(format!("cannot decode the request: {error}"))),
+        Ok(_) => Err(Failure::Transient(
+            "replica is a witness; try another replica".into(),
+        )),
+        Err(error) => Err(Failure::Rejected(format!(
+            "cannot decode the request: {error}"
+        ))),
     };
     Some(reply.to_bytes())
 }
@@ -55,7 +59,7 @@ fn serve<M: RawStateMachine>(
         Request::Propose { once, mut command } => {
             let Ok(decoded) = (M::COMMAND_ENCODING.decode)(&command.bytes) else {
                 let text = "the replicas cannot decode this command; upgrade them first";
-                return Some(Err(Failure::Refused(text.into())));
+                return Some(Err(Failure::Rejected(text.into())));
             };
             let options = ProposeOptions::new().once(once).within(time);
             let replica = replica()?;
@@ -65,21 +69,20 @@ fn serve<M: RawStateMachine>(
             let bytes_max = replica.command_bytes_max();
             drop(replica);
             proposed.wait().map_err(Failure::from).and_then(|response| {
-                let codec = M::RESPONSE_ENCODING.expect("session commands should require a response encoding");
+                let codec = M::RESPONSE_ENCODING
+                    .expect("session commands should require a response encoding");
                 let response = (codec.encode)(&response).map_err(|error| {
                     Failure::NoReply(format!("cannot encode the response: {error}"))
                 })?;
                 if response.len() > bytes_max {
-Err(Failure::NoReply(
-                        "the response is too large to send".into(),
-                    ))
-} else {
-Ok(response)
-}
+                    Err(Failure::NoReply("the response is too large to send".into()))
+                } else {
+                    Ok(response)
+                }
             })
         }
-        Request::Ask(question) => {
-            let asked = replica()?.ask_leader(question);
+        Request::Query(query) => {
+            let asked = replica()?.query_leader(query);
             let answer = asked.wait_timeout(time).unwrap_or(Err(ReadError::NoLeader));
             answer.map_err(Failure::from)
         }
@@ -91,10 +94,12 @@ Ok(response)
             let changed = changed.wait().map_err(Failure::from);
             changed.map(|_| Bytes::new())
         }
-        Request::Renew { cluster, .. } | Request::Piece { cluster, .. }
+        Request::Renew { cluster, .. } | Request::Chunk { cluster, .. }
             if cluster != replica()?.status().cluster_id =>
         {
-            Err(Failure::NotNow("replica belongs to another cluster".into()))
+            Err(Failure::Transient(
+                "replica belongs to another cluster".into(),
+            ))
         }
         Request::Renew {
             id,
@@ -113,13 +118,13 @@ Ok(response)
             let changed = replica()?.change_members(change.once_committed());
             // A retry may succeed, and re-admission is idempotent.
             let changed = changed.wait().map(|_| Bytes::new());
-            changed.map_err(|error| Failure::NotNow(error.to_string()))
+            changed.map_err(|error| Failure::Transient(error.to_string()))
         }
         Request::About => Ok(about(&replica()?)),
         Request::Join(newcomer) => joining::add(replica, newcomer)?,
-        Request::Piece { id, index_min, .. } => {
+        Request::Chunk { id, index_min, .. } => {
             let runtime = replica()?.runtime().into_owned();
-            piece(&runtime, id, index_min, time).map_err(|text| Failure::Refused(text.into()))
+            chunk(&runtime, id, index_min, time).map_err(|text| Failure::Rejected(text.into()))
         }
     })
 }
@@ -133,17 +138,17 @@ fn check_directory(
 ) -> Result<u64, Failure> {
     let bound_to = members.member(id).and_then(|member| member.directory_id);
     if bound_to.is_some_and(|bound| directory_ids.contains(&bound)) {
-Ok(members.version)
-} else {
-Err(Failure::Refused(format!(
+        Ok(members.version)
+    } else {
+        Err(Failure::Rejected(format!(
             "the cluster has no replica {id} with this data directory"
         )))
-}
+    }
 }
 
 /// Returns the next snapshot chunk. Only members may download, which bounds the number of
 /// downloads.
-fn piece<M: RawStateMachine>(
+fn chunk<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     id: ReplicaId,
     index_min: Option<u64>,
@@ -162,8 +167,10 @@ fn piece<M: RawStateMachine>(
         let begun = runtime.begin_download(id, status.applied, time);
         begun.ok_or("no snapshot is available")?;
     }
-    let piece = runtime.next_chunk(id, time);
-    Ok(piece.ok_or("the replica cannot read its snapshot")?.to_bytes())
+    let chunk = runtime.next_chunk(id, time);
+    Ok(chunk
+        .ok_or("the replica cannot read its snapshot")?
+        .to_bytes())
 }
 
 fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
@@ -179,7 +186,10 @@ fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
 
 fn addresses<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     let members = replica.status().members;
-    let addresses: Vec<String> = members.iter().map(|member| member.address.clone()).collect();
+    let addresses: Vec<String> = members
+        .iter()
+        .map(|member| member.address.clone())
+        .collect();
     addresses.to_bytes()
 }
 
@@ -207,7 +217,9 @@ fn members<M: RawStateMachine>(
             members: now.members.to_vec(),
             timing: now.cluster_timing,
         }),
-        None => Err(Failure::NotNow("a membership change is in progress".into())),
+        None => Err(Failure::Transient(
+            "a membership change is in progress".into(),
+        )),
     })
 }
 
@@ -224,8 +236,8 @@ impl From<ProposeError> for Failure {
             | ProposeError::InvalidCommand(_)
             | ProposeError::UpgradeRequired { .. }
             | ProposeError::Skipped
-            | ProposeError::NoSessions => Self::Refused(text),
-            _ => Self::NotNow(text),
+            | ProposeError::NoSessions => Self::Rejected(text),
+            _ => Self::Transient(text),
         }
     }
 }
@@ -233,20 +245,20 @@ impl From<ProposeError> for Failure {
 impl From<ReadError> for Failure {
     fn from(error: ReadError) -> Self {
         match error {
-            ReadError::TooLong { .. } => Self::Refused(error.to_string()),
-            _ => Self::NotNow(error.to_string()),
+            ReadError::TooLong { .. } => Self::Rejected(error.to_string()),
+            _ => Self::Transient(error.to_string()),
         }
     }
 }
 
 impl From<MembersError> for Failure {
     fn from(error: MembersError) -> Self {
-        use MembersError::{BadAddress, Empty, NotCaughtUp, Refused, Undone, Unknown, ZeroId};
+        use MembersError::{BadAddress, Empty, NotCaughtUp, Rejected, Undone, Unknown, ZeroId};
         let text = error.to_string();
         match error {
-            Empty | ZeroId | BadAddress { .. } | Refused(_) => Self::Refused(text),
+            Empty | ZeroId | BadAddress { .. } | Rejected(_) => Self::Rejected(text),
             NotCaughtUp { .. } | Undone { .. } | Unknown => Self::Unknown(text),
-            _ => Self::NotNow(text),
+            _ => Self::Transient(text),
         }
     }
 }

@@ -89,7 +89,11 @@ mod tests {
         for minute in 1..=2 {
             latency.flushed(begun + minute * PERIOD, 2 * MILLI);
         }
-        assert_eq!(latency.flush(), 2 * MILLI, "the slow fsync should have expired");
+        assert_eq!(
+            latency.flush(),
+            2 * MILLI,
+            "the slow fsync should have expired"
+        );
     }
 
     #[test]
@@ -103,7 +107,14 @@ mod tests {
         let told = "round trip to replica 3 takes 80ms; use at least 800ms";
         assert!(warning.contains(told), "{warning}");
         assert_eq!(latency.warning(begun + MILLI, Timing::default()), None);
-        assert!(latency.warning(begun + WARNING_INTERVAL, Timing::default()).is_some());
-        assert_eq!(latency.warning(begun + 2 * WARNING_INTERVAL, latency.recommended()), None);
+        assert!(
+            latency
+                .warning(begun + WARNING_INTERVAL, Timing::default())
+                .is_some()
+        );
+        assert_eq!(
+            latency.warning(begun + 2 * WARNING_INTERVAL, latency.recommended()),
+            None
+        );
     }
 }

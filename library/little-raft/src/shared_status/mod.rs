@@ -15,7 +15,7 @@ use self::latency::LatencyTracker;
 use crate::clock;
 use little_raft_engine::Versions;
 use little_raft_engine::context::from_unix_nanos;
-use little_raft_engine::error::{Refused, StopReason, TransferError};
+use little_raft_engine::error::{Rejected, StopReason, TransferError};
 use little_raft_engine::event::Repair;
 use little_raft_engine::pending::{Answer, Pending};
 
@@ -80,7 +80,7 @@ pub struct Status {
     pub recommended_timing: Timing,
     /// The latest rejection of this replica by a peer. It is set only while this replica has no
     /// leader.
-    pub refused: Option<Refused>,
+    pub rejected: Option<Rejected>,
     /// The last [repair](crate::Builder::healing), which may still be in progress.
     pub repair: Option<Repair>,
     /// The I/O error that has paused applying, until a retry succeeds.
@@ -151,7 +151,9 @@ impl Status {
         }
         let Some(id) = to else {
             let has_successor = self.has_successor();
-            return has_successor.then_some(()).ok_or(TransferError::NobodyElse);
+            return has_successor
+                .then_some(())
+                .ok_or(TransferError::NoOtherCandidate);
         };
         match self.members.iter().find(|member| member.id == id) {
             Some(member) if member.witness => Err(TransferError::Witness { id }),
@@ -230,7 +232,7 @@ impl SharedStatus {
             out_of_contact: Duration::MAX,
             flush: Duration::ZERO,
             recommended_timing: Timing::default(),
-            refused: None,
+            rejected: None,
             repair: None,
             apply_error: None,
             stopped: None,
@@ -348,12 +350,12 @@ impl SharedStatus {
 
     /// Publishes the algorithm's state and the latest rejection by a peer, and then evaluates the
     /// waiters' conditions.
-    pub(crate) fn update(&self, raft: &Raft, refused: Option<&Refused>, time_ahead: u64) {
-        self.publish(raft, refused, time_ahead);
+    pub(crate) fn update(&self, raft: &Raft, rejected: Option<&Rejected>, time_ahead: u64) {
+        self.publish(raft, rejected, time_ahead);
         self.evaluate_conditions();
     }
 
-    fn publish(&self, raft: &Raft, refused: Option<&Refused>, time_ahead: u64) {
+    fn publish(&self, raft: &Raft, rejected: Option<&Rejected>, time_ahead: u64) {
         let mut inner = self.lock();
         inner.contact = raft.last_contact();
         inner.time_ahead = time_ahead;
@@ -372,23 +374,25 @@ impl SharedStatus {
         status.applied_term = raft.term_at(raft.applied()).unwrap_or(0);
         status.followers.clear();
         let round_trips = &known.latency.round_trips;
-        status.followers.extend(raft.followers().map(|follower| Follower {
-            id: follower.id,
-            durable: follower.match_index,
-            needs_snapshot: follower.needs_snapshot.is_some(),
-            round_trip: round_trips.get(&follower.id).copied(),
-        }));
+        status
+            .followers
+            .extend(raft.followers().map(|follower| Follower {
+                id: follower.id,
+                durable: follower.match_index,
+                needs_snapshot: follower.needs_snapshot.is_some(),
+                round_trip: round_trips.get(&follower.id).copied(),
+            }));
         let leadership = (raft.state(), raft.term(), raft.leader());
         let timing = raft.config().timing;
         let has_new_members = status.members_version != membership.version;
         if (status.state, status.term, status.leader) == leadership
             && status.timing == timing
             && !has_new_members
-            && status.refused.as_ref() == refused
+            && status.rejected.as_ref() == rejected
         {
             return;
         }
-        status.refused = refused.cloned();
+        status.rejected = rejected.cloned();
         (status.state, status.term, status.leader) = leadership;
         status.timing = timing;
         if has_new_members {
@@ -419,10 +423,10 @@ impl SharedStatus {
 
     fn since(&self, contact: u64) -> Duration {
         if contact > self.began {
-Duration::from_nanos(clock::monotonic().saturating_sub(contact))
-} else {
-Duration::MAX
-}
+            Duration::from_nanos(clock::monotonic().saturating_sub(contact))
+        } else {
+            Duration::MAX
+        }
     }
 
     /// Publishes the reason why the runtime has ended, or the repair that follows. Only the first
@@ -487,7 +491,7 @@ mod tests {
             cluster: 1,
             replica: ReplicaId(1),
             directory_id: 1,
-            boot: 1,
+            incarnation: 1,
             initial_members: Vec::new(),
         };
         let raft = Raft::new(Config::new(&identity), Restored::default(), clock::now());
@@ -495,7 +499,11 @@ mod tests {
             applied: Arc::new(applied.into()),
             last_matching_digest: Arc::default(),
         };
-        Arc::new(SharedStatus::new(&raft.expect("config should be valid"), applier, 0))
+        Arc::new(SharedStatus::new(
+            &raft.expect("config should be valid"),
+            applier,
+            0,
+        ))
     }
 
     #[test]

@@ -9,9 +9,9 @@ use little_raft_core::message::{Body, Forward};
 use little_raft_core::{EntryKind, Member, Message, Proposal, ReplicaId};
 
 use super::requests::{self, Responder};
-use super::{Violation, violation, ensure};
+use super::{Violation, ensure, violation};
 use crate::transport::{Cluster, Deliver, Inbox};
-use little_raft_engine::error::Refused;
+use little_raft_engine::error::Rejected;
 use little_raft_engine::event::Event;
 
 const STARTS: &str = "`start` succeeds under normal conditions";
@@ -129,7 +129,7 @@ fn message(to: u64, number: u64, bytes: usize) -> Message {
         from_directory_id: from,
         bound_in: 1,
         to_directory_id: Some(to),
-        boot: 1,
+        incarnation: 1,
         term: 1,
         body: Body::Forward(Forward {
             process: 1,
@@ -172,9 +172,9 @@ impl Deliver for TestInbox {
         self.lock().push(*message);
     }
     fn unreachable(&self, _: ReplicaId) {}
-    fn refused(&self, _: Refused) {}
+    fn rejected(&self, _: Rejected) {}
     fn call(&self, request: Bytes) -> Option<Bytes> {
         Some(self.responder.respond(&request))
     }
-    fn tell(&self, _: &Event) {}
+    fn emit(&self, _: &Event) {}
 }

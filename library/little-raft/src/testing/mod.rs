@@ -41,10 +41,10 @@ fn ensure(
     found: impl FnOnce() -> String,
 ) -> Result<(), Violation> {
     if holds {
-Ok(())
-} else {
-Err(violation(requirement, found()))
-}
+        Ok(())
+    } else {
+        Err(violation(requirement, found()))
+    }
 }
 
 fn violation(requirement: &'static str, found: impl ToString) -> Violation {

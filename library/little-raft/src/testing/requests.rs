@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::{Violation, violation, ensure};
+use super::{Violation, ensure, violation};
 use crate::transport::Cluster;
 
 const RESPONDS: &str = "`request` returns the bytes of `Inbox::respond`, even before `start`";

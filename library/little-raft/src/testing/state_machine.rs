@@ -7,7 +7,7 @@ use bytes::Bytes;
 use little_raft_engine::Context;
 use little_raft_engine::raw::{RawStateMachine, Snapshot};
 
-use super::{Violation, violation, ensure};
+use super::{Violation, ensure, violation};
 
 const DETERMINISTIC: &str = "the same commands produce the same responses and the same state";
 const SNAPSHOT: &str = "a snapshot restores the complete state at the time it was taken";
@@ -128,7 +128,10 @@ impl Step {
     }
 
     pub(super) fn failed(&self, requirement: &'static str, error: std::io::Error) -> Violation {
-        violation(requirement, format!("command {} failed: {error}", self.number))
+        violation(
+            requirement,
+            format!("command {} failed: {error}", self.number),
+        )
     }
 
     pub(super) fn compare<T: PartialEq + Debug>(
@@ -144,7 +147,12 @@ impl Step {
         })
     }
 
-    fn compare_states<M>(&self, requirement: &'static str, one: &M, other: &M) -> Result<(), Violation>
+    fn compare_states<M>(
+        &self,
+        requirement: &'static str,
+        one: &M,
+        other: &M,
+    ) -> Result<(), Violation>
     where
         M: RawStateMachine + PartialEq + Debug,
     {
@@ -169,7 +177,8 @@ pub(super) fn restore<M: RawStateMachine>(
 ) -> Result<M, Violation> {
     let mut bytes = Vec::new();
     let written = snapshot.write_to(&mut bytes);
-    written.map_err(|error| violation(requirement, format!("writing a snapshot failed: {error}")))?;
+    written
+        .map_err(|error| violation(requirement, format!("writing a snapshot failed: {error}")))?;
     let read = machine.restore(&mut &bytes[..]);
     read.map_err(|error| violation(requirement, format!("restoring a snapshot failed: {error}")))?;
     Ok(machine)

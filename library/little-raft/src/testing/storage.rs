@@ -5,23 +5,25 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    SnapshotMeta, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Write,
+    Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, SnapshotMeta, Write,
 };
 
-use super::{Violation, violation, ensure};
+use super::{Violation, ensure, violation};
 use little_raft_engine::error::StorageError;
 use little_raft_engine::storage::{Identity, Opened, SnapshotFiles, Storage};
 
 const OPENS: &str = "a storage opens empty the first time, and with its data afterward";
 const BELONGS: &str = "a storage keeps its identity, and rejects other replicas and clusters";
-const COUNTS: &str = "`Identity::boot` increases durably with each start";
+const COUNTS: &str = "`Identity::incarnation` increases durably with each start";
 const DURABLE: &str = "writes survive a restart once `append` has returned";
 const ORDER: &str =
     "writes are applied in order, and new entries replace the log from their first index";
 const READS: &str = "`entries` returns as many entries from `first` as fit, and at least one";
-const BASE: &str = "the log starts after its base, and keeps later entries if it contained the base entry";
+const BASE: &str =
+    "the log starts after its base, and keeps later entries if it contained the base entry";
 const WHOLE: &str = "a snapshot is visible only once it is finished, and is intact";
-const KEEPS: &str = "only the two newest snapshots are kept, and `remove_to` removes those up to an index";
+const KEEPS: &str =
+    "only the two newest snapshots are kept, and `remove_to` removes those up to an index";
 
 /// Checks that a storage persists its data and rejects other identities.
 ///
@@ -43,7 +45,7 @@ const KEEPS: &str = "only the two newest snapshots are kept, and `remove_to` rem
 pub fn storage<S: Storage>(mut open: impl FnMut() -> S) -> Result<(), Violation> {
     let mut at = StorageCheck {
         open: Box::new(move || Box::new(open())),
-        boot: 0,
+        incarnation: 0,
         number: 0,
     };
     let (storage, opened) = at.start()?;
@@ -58,7 +60,7 @@ pub fn storage<S: Storage>(mut open: impl FnMut() -> S) -> Result<(), Violation>
 
 struct StorageCheck<'a> {
     open: Box<dyn FnMut() -> Box<dyn Storage> + 'a>,
-    boot: u64,
+    incarnation: u64,
     number: u64,
 }
 
@@ -68,7 +70,7 @@ fn bootstrap() -> Identity {
         replica: ReplicaId(1),
         directory_id: 9,
         initial_members: vec![Member::voter(1, "here")],
-        boot: 0,
+        incarnation: 0,
     }
 }
 
@@ -97,18 +99,20 @@ impl StorageCheck<'_> {
     fn start(&mut self) -> Result<(Box<dyn Storage>, Opened), Violation> {
         let mut storage = (self.open)();
         let bootstrap = Identity {
-            directory_id: 9 + self.boot,
+            directory_id: 9 + self.incarnation,
             ..bootstrap()
         };
-        let opened = storage.open(&bootstrap).map_err(|error| violation(OPENS, error))?;
+        let opened = storage
+            .open(&bootstrap)
+            .map_err(|error| violation(OPENS, error))?;
         let identity = &opened.identity;
         let is_ours = (identity.cluster, identity.replica, identity.directory_id);
         let found = || format!("the identity is {identity:?}");
         ensure(is_ours == (7, ReplicaId(1), 9), BELONGS, found)?;
-        let (before, boot) = (self.boot, identity.boot);
-        let found = || format!("the value was {before} and is now {boot}");
-        ensure(boot > before, COUNTS, found)?;
-        self.boot = boot;
+        let (before, incarnation) = (self.incarnation, identity.incarnation);
+        let found = || format!("the value was {before} and is now {incarnation}");
+        ensure(incarnation > before, COUNTS, found)?;
+        self.incarnation = incarnation;
         Ok((storage, opened))
     }
 
@@ -153,7 +157,9 @@ impl StorageCheck<'_> {
         append(&mut *storage, &[first])?;
         expect(&*storage, 1, &[1; 5], READS)?;
         let reader = storage.reader();
-        let few = reader.entries(2, 5, 0).map_err(|error| violation(READS, error))?;
+        let few = reader
+            .entries(2, 5, 0)
+            .map_err(|error| violation(READS, error))?;
         let found = || format!("a limit of 0 bytes returned {} entries", few.len());
         ensure(few == [entry(2, 1)], READS, found)?;
         // Both writes replace entries, and the second also replaces the end of the first.
@@ -180,7 +186,8 @@ impl StorageCheck<'_> {
         expect(&*storage, 4, &[2, 3], BASE)?;
         let gone = storage.reader().entries(3, 5, usize::MAX);
         let is_known = matches!(gone, Err(StorageError::Compacted(_)));
-        let found = || format!("reading a compacted entry returned {gone:?} instead of `Compacted`");
+        let found =
+            || format!("reading a compacted entry returned {gone:?} instead of `Compacted`");
         ensure(is_known, BASE, found)?;
         // The log never contained this base entry, so all entries are discarded.
         let other = self.write(4, Some(base(9, 4)), vec![entry(10, 4)]);
@@ -218,21 +225,33 @@ impl StorageCheck<'_> {
         };
         drop((files, storage));
         let (storage, opened) = self.start()?;
-        let found = || format!("after saving 12, 13 and 14, the snapshots are {:?}", kept(&opened));
+        let found = || {
+            format!(
+                "after saving 12, 13 and 14, the snapshots are {:?}",
+                kept(&opened)
+            )
+        };
         let is_right = [&[14][..], &[13, 14]].contains(&&kept(&opened)[..]);
         ensure(is_right, KEEPS, found)?;
         let removed = storage.snapshots().remove_to(13);
         removed.map_err(|error| violation(KEEPS, error))?;
         drop(storage);
         let (_, opened) = self.start()?;
-        let found = || format!("after `remove_to(13)`, the snapshots are {:?}", kept(&opened));
+        let found = || {
+            format!(
+                "after `remove_to(13)`, the snapshots are {:?}",
+                kept(&opened)
+            )
+        };
         ensure(kept(&opened) == [14], KEEPS, found)
     }
 }
 
 fn append(storage: &mut dyn Storage, writes: &[Write]) -> Result<(), Violation> {
     let appended = storage.append(writes);
-    appended.map(drop).map_err(|error| violation(DURABLE, error))
+    appended
+        .map(drop)
+        .map_err(|error| violation(DURABLE, error))
 }
 
 /// Checks that the log contains exactly the entries with these terms, starting at `first`.
@@ -256,7 +275,11 @@ fn expect(
             .collect();
         format!("entries {first} to {last} are {positions:?}, with wrong positions or contents")
     };
-    ensure(read.iter().eq(&entries.collect::<Vec<_>>()), requirement, found)?;
+    ensure(
+        read.iter().eq(&entries.collect::<Vec<_>>()),
+        requirement,
+        found,
+    )?;
     let beyond = reader.entries(last + 1, last + 1, usize::MAX);
     let found = || format!("unexpected entry {} after the end of the log", last + 1);
     ensure(beyond.unwrap_or_default().is_empty(), requirement, found)
@@ -272,8 +295,8 @@ fn save(files: &Arc<dyn SnapshotFiles>, index: u64, is_finished: bool) -> Result
     let written = sink.write_all(text(index).as_bytes());
     written.map_err(|error| violation(WHOLE, error))?;
     if is_finished {
-sink.finish().map_err(|error| violation(WHOLE, error))
-} else {
-Ok(())
-}
+        sink.finish().map_err(|error| violation(WHOLE, error))
+    } else {
+        Ok(())
+    }
 }

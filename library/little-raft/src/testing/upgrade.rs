@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use little_raft_engine::raw::RawStateMachine;
 
 use super::state_machine::{Step, restore, snapshot};
-use super::{Violation, violation, ensure};
+use super::{Violation, ensure, violation};
 
 const OLD_DECODES: &str = "a command that the old version cannot apply has a higher `min_version`";
 const NEW_DECODES: &str = "the new version can apply the commands of the old version";

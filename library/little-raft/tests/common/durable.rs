@@ -71,7 +71,8 @@ impl RawStateMachine for Counter {
 
 impl DurableStateMachine for Counter {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
-        *self.disk.0.lock().expect("lock should not be poisoned") = (self.count, upto, library.clone());
+        *self.disk.0.lock().expect("lock should not be poisoned") =
+            (self.count, upto, library.clone());
         Ok(())
     }
 
@@ -85,7 +86,10 @@ impl DurableStateMachine for Counter {
     }
 
     fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Vec<u8>> {
-        self.recipients.lock().expect("lock should not be poisoned").push(recipient);
+        self.recipients
+            .lock()
+            .expect("lock should not be poisoned")
+            .push(recipient);
         self.snapshot()
     }
 }

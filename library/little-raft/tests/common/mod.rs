@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use little_raft::cluster::{MemoryCluster, ReplicaId};
 use little_raft::config::Timing;
-use little_raft::raw::{Bytes, Encoding, InMemory, Question, RawStateMachine};
+use little_raft::raw::{Bytes, Encoding, InMemory, LeaderQuery, RawStateMachine};
 use little_raft::request::Committed;
 use little_raft::status::State;
 use little_raft::storage::MemoryStorage;
@@ -94,9 +94,9 @@ impl RawStateMachine for Journal {
         Ok(())
     }
 
-    fn answer(&self, question: &Question) -> Bytes {
-        let Question { from, term, .. } = question;
-        let text = String::from_utf8_lossy(&question.question);
+    fn answer(&self, query: &LeaderQuery) -> Bytes {
+        let LeaderQuery { from, term, .. } = query;
+        let text = String::from_utf8_lossy(&query.query);
         format!("{from} asks {text} in term {term}").into()
     }
 }
@@ -131,10 +131,7 @@ impl Watchdog {
         thread::spawn(move || {
             if ended.recv_timeout(LIMIT) == Err(RecvTimeoutError::Timeout) {
                 // `eprintln!` would be captured by the test harness.
-                let _ = writeln!(
-                    io::stderr(),
-                    "{test} is still running after {LIMIT:?}"
-                );
+                let _ = writeln!(io::stderr(), "{test} is still running after {LIMIT:?}");
                 std::process::exit(101);
             }
         });
@@ -157,16 +154,16 @@ impl TestCluster {
     }
 
     pub fn with(count: u64, adjust: impl Fn(Builder<Journal>) -> Builder<Journal>) -> Self {
-        let mut group = Self {
+        let mut cluster = Self {
             hub: MemoryCluster::new(),
             storages: (0..count).map(|_| MemoryStorage::new()).collect(),
             replicas: (0..count).map(|_| None).collect(),
             _watchdog: Watchdog::new(),
         };
         for id in 1..=count {
-            group.start_with(id, Journal::default(), &adjust);
+            cluster.start_with(id, Journal::default(), &adjust);
         }
-        group
+        cluster
     }
 
     pub fn builder(&self, id: u64) -> Builder<Journal> {
@@ -198,7 +195,9 @@ impl TestCluster {
     }
 
     pub fn at(&self, id: u64) -> &Replica<Journal> {
-        self.replicas[id as usize - 1].as_ref().expect("replica should be running")
+        self.replicas[id as usize - 1]
+            .as_ref()
+            .expect("replica should be running")
     }
 
     pub fn running(&self) -> impl Iterator<Item = &Replica<Journal>> {
@@ -284,6 +283,10 @@ pub fn members(count: u64) -> Vec<(u64, String)> {
     });
     let free = addresses.filter(|address| TcpListener::bind(address).is_ok());
     let members: Vec<(u64, String)> = (1..=count).zip(free).collect();
-    assert_eq!(members.len() as u64, count, "not enough free loopback ports");
+    assert_eq!(
+        members.len() as u64,
+        count,
+        "not enough free loopback ports"
+    );
     members
 }

@@ -107,7 +107,12 @@ impl Shared {
     }
 
     fn break_all(&self) {
-        for connection in self.open.lock().expect("lock should not be poisoned").drain(..) {
+        for connection in self
+            .open
+            .lock()
+            .expect("lock should not be poisoned")
+            .drain(..)
+        {
             let _it_may_be_broken = connection.shutdown(Shutdown::Both);
         }
     }

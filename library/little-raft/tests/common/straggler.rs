@@ -11,7 +11,7 @@ use little_raft::status::State;
 use little_raft::{Builder, Replica};
 
 use super::proxy::Proxy;
-use super::{Watchdog, Dir, Journal, members, outcome, timing, until};
+use super::{Dir, Journal, Watchdog, members, outcome, timing, until};
 
 /// The id of the lagging replica.
 pub const STRAGGLER: u64 = 3;
@@ -57,7 +57,9 @@ impl TestCluster {
             .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
             .timing(timing())
-            .options(|options| (options.snapshot_entries, options.retained_entries) = (20, Some(20)))
+            .options(|options| {
+                (options.snapshot_entries, options.retained_entries) = (20, Some(20))
+            })
             // Otherwise, a new leader would assume that the lagging replica is reachable and retain
             // the log for it.
             .held_log_max(0)
@@ -103,7 +105,10 @@ impl TestCluster {
         let passed = self.proxy.passed();
         assert!(passed > STATE_BYTES, "only {passed} bytes were transferred");
         let most = STATE_BYTES + STATE_BYTES / 4;
-        assert!(passed < most, "{passed} bytes were transferred for a snapshot of {STATE_BYTES}");
+        assert!(
+            passed < most,
+            "{passed} bytes were transferred for a snapshot of {STATE_BYTES}"
+        );
     }
 }
 
@@ -116,11 +121,14 @@ pub fn leader<M: RawStateMachine>(replicas: &[&Replica<M>]) -> usize {
 
 /// Returns two replicas that have applied the commands one at a time, so that their snapshots have
 /// the same positions. Their logs are compacted.
-pub fn filled(group: &TestCluster) -> [Replica<Journal>; 2] {
-    fill(group, [1, 2].map(|id| group.start(id, Journal::default())))
+pub fn filled(cluster: &TestCluster) -> [Replica<Journal>; 2] {
+    fill(
+        cluster,
+        [1, 2].map(|id| cluster.start(id, Journal::default())),
+    )
 }
 
-pub fn fill(group: &TestCluster, pair: [Replica<Journal>; 2]) -> [Replica<Journal>; 2] {
+pub fn fill(cluster: &TestCluster, pair: [Replica<Journal>; 2]) -> [Replica<Journal>; 2] {
     let filling = "x".repeat((STATE_BYTES / COMMANDS) as usize);
     let mut saved = [BTreeSet::new(), BTreeSet::new()];
     for count in 1..=COMMANDS as usize {
@@ -129,7 +137,7 @@ pub fn fill(group: &TestCluster, pair: [Replica<Journal>; 2]) -> [Replica<Journa
         for (replica, saved) in pair.iter().zip(&mut saved) {
             let seen = outcome(replica.read(|journal| journal.commands.len()));
             assert_eq!(seen, Ok(count));
-            group.await_saved(replica, saved);
+            cluster.await_saved(replica, saved);
         }
     }
     // The log is compacted once the second snapshot is saved, which precedes the third.
@@ -141,6 +149,9 @@ pub fn assert_caught_up(straggler: &Replica<Journal>, expected: &Replica<Journal
     let all = |journal: &Journal| (journal.commands.clone(), journal.restored > 0);
     let expected = outcome(expected.read(|journal| journal.commands.clone()));
     let (commands, is_restored) = outcome(straggler.read(all)).expect("read should succeed");
-    assert!(Ok(commands) == expected, "the replicas have different commands");
+    assert!(
+        Ok(commands) == expected,
+        "the replicas have different commands"
+    );
     assert!(is_restored, "the replica did not restore a snapshot");
 }

@@ -98,10 +98,10 @@ struct Verifier<V: ?Sized> {
 impl<V: ?Sized> Verifier<V> {
     fn check_condition(&self, certificate: &[u8]) -> Result<(), Error> {
         if self.condition.as_ref().is_none_or(|it| it(certificate)) {
-Ok(())
-} else {
-Err(CertificateError::ApplicationVerificationFailure.into())
-}
+            Ok(())
+        } else {
+            Err(CertificateError::ApplicationVerificationFailure.into())
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntries, Body, Content, InstallSnapshot, Stamp};
-use little_raft_core::{SnapshotMeta, Entry, EntryKind, Message, Position, ReplicaId};
+use little_raft_core::{Entry, EntryKind, Message, Position, ReplicaId, SnapshotMeta};
 use little_raft_net::{Handler, Hello, Listener, Options, Refusal, Tcp};
 
 pub const CLUSTER: u64 = 7;
@@ -173,7 +173,8 @@ pub fn message(from: u64, to: u64, body: Body) -> Message {
         from_directory_id: from * 100,
         bound_in: 0,
         to_directory_id: None,
-        boot: 1,
+        incarnation: 1,
+
         term: 1,
         body,
     }

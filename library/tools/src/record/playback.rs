@@ -7,7 +7,7 @@ use bytes::Bytes;
 use little_raft_core::{Now, Outputs, Raft};
 use little_raft_wal::RealDisk;
 
-use super::player::{ReplayDiverged, Player, Step};
+use super::player::{Player, ReplayDiverged, Step};
 use super::timeline::PlayError;
 use little_raft::internals::read_record;
 use little_raft_engine::Frame;
@@ -28,7 +28,7 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     /// Whether this is the first chunk of a recording file.
-    pub begins_piece: bool,
+    pub begins_chunk: bool,
     /// The encoded frames.
     pub bytes: Bytes,
     /// The offset of the wall clock from the monotonic clock, in nanoseconds.
@@ -64,7 +64,7 @@ impl Record {
     ///
     /// Fails if there is no recording, or if it was written by a different version.
     pub fn read(dir: &Path) -> Result<Self, PlayError> {
-        let pieces = read_record(&RealDisk, dir).map_err(|error| PlayError::Unreadable {
+        let chunks = read_record(&RealDisk, dir).map_err(|error| PlayError::Unreadable {
             dir: dir.into(),
             error,
         })?;
@@ -72,11 +72,11 @@ impl Record {
             dir: dir.into(),
             parts: Vec::new(),
         };
-        for piece in pieces {
+        for chunk in chunks {
             let mut last = Now::default();
-            for (at, bytes) in piece.into_iter().enumerate() {
+            for (at, bytes) in chunk.into_iter().enumerate() {
                 record.add(Part {
-                    begins_piece: at == 0,
+                    begins_chunk: at == 0,
                     ahead: ahead(bytes.clone(), &mut last),
                     bytes,
                 });
@@ -94,7 +94,7 @@ impl Record {
         let mut player = Player::default();
         for part in &self.parts {
             let mut see = |now, step: Step<'_>| see(part.time(now), step);
-            let played = player.play(part.bytes.clone(), part.begins_piece, &mut see);
+            let played = player.play(part.bytes.clone(), part.begins_chunk, &mut see);
             played.map_err(|error| differs(&self.dir, error))?;
         }
         Ok(())
@@ -133,7 +133,7 @@ impl Playback {
         let mut playback = Self {
             dir: record.dir.clone(),
             part: Part {
-                begins_piece: true,
+                begins_chunk: true,
                 bytes: Bytes::new(),
                 ahead: 0,
             },
@@ -179,7 +179,7 @@ impl Playback {
             let Some(part) = self.parts.pop() else {
                 return;
             };
-            if part.begins_piece {
+            if part.begins_chunk {
                 last = Now::default();
             }
             self.part = part;

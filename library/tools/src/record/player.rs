@@ -20,11 +20,11 @@ pub struct ReplayDiverged;
 #[derive(Debug)]
 pub enum Step<'a> {
     /// The state at which the recording starts, or resumes after a gap.
-    Begins(&'a Raft),
+    State(&'a Raft),
     /// An input to the Raft core.
-    Told(&'a Input),
+    Input(&'a Input),
     /// The outputs of the Raft core.
-    Did(&'a Outputs),
+    Outputs(&'a Outputs),
 }
 
 /// Feeds recorded inputs to the Raft core, and verifies that its outputs match the recording.
@@ -44,21 +44,21 @@ impl Player {
     pub fn play(
         &mut self,
         mut part: Bytes,
-        begins_piece: bool,
+        begins_chunk: bool,
         see: &mut dyn FnMut(Now, Step<'_>),
     ) -> Result<(), ReplayDiverged> {
-        if begins_piece {
+        if begins_chunk {
             self.now = Now::default();
         }
         while let Some((now, frame)) = Frame::take(&mut part, self.now) {
             self.now = now;
             match &frame {
-                Frame::State(raft) => see(now, Step::Begins(raft)),
-                Frame::Input(input) => see(now, Step::Told(input)),
+                Frame::State(raft) => see(now, Step::State(raft)),
+                Frame::Input(input) => see(now, Step::Input(input)),
                 Frame::Outputs(_) => {}
             }
             if let Some(outputs) = self.step(now, frame)? {
-                see(now, Step::Did(&outputs));
+                see(now, Step::Outputs(&outputs));
             }
         }
         Ok(())

@@ -25,7 +25,7 @@ type StoredPart = (bool, u64, Bytes);
 ///
 /// Fails if the file cannot be written.
 pub fn write(path: &Path, records: &[Record]) -> io::Result<()> {
-    let store = |part: &Part| (part.begins_piece, part.ahead as u64, part.bytes.clone());
+    let store = |part: &Part| (part.begins_chunk, part.ahead as u64, part.bytes.clone());
     let stored: Vec<Vec<StoredPart>> = records
         .iter()
         .map(|record| record.parts.iter().map(store).collect())
@@ -58,9 +58,9 @@ fn decode(file: Bytes, name: &str) -> Option<Vec<Record>> {
     let stored = Vec::<Vec<StoredPart>>::from_bytes(rest).ok()?;
     let restore = |parts: Vec<StoredPart>| {
         let mut record = Record::new(name);
-        for (begins_piece, ahead, bytes) in parts {
+        for (begins_chunk, ahead, bytes) in parts {
             record.add(Part {
-                begins_piece,
+                begins_chunk,
                 bytes,
                 ahead: ahead as i64,
             });

@@ -87,36 +87,36 @@ struct EventLog {
 impl EventLog {
     fn observe(&mut self, now: Now, step: &Step<'_>) {
         match step {
-            Step::Begins(raft) => {
+            Step::State(raft) => {
                 let config = raft.config();
                 self.replica = config.id;
                 self.slow = config.timing.election.as_nanos() as u64 / 2;
                 self.writing.clear();
             }
-            Step::Told(Input::Flushed(write)) => {
+            Step::Input(Input::Flushed(write)) => {
                 let later = self.writing.split_off(&(write + 1));
                 let flushed = std::mem::replace(&mut self.writing, later);
                 let begun = flushed.into_values().next();
                 let took = begun.map_or(0, |begun| now.monotonic.saturating_sub(begun));
                 if took >= self.slow {
-                    self.tell(now, Event::Flushed(Duration::from_nanos(took)));
+                    self.emit(now, Event::Flushed(Duration::from_nanos(took)));
                 }
             }
-            Step::Told(_) => {}
-            Step::Did(outputs) => {
+            Step::Input(_) => {}
+            Step::Outputs(outputs) => {
                 let write = outputs.write.as_ref();
                 self.writing
                     .extend(write.map(|write| (write.number, now.monotonic)));
                 for event in &outputs.events {
                     if !matches!(event, RaftEvent::Matches(_)) {
-                        self.tell(now, Event::Raft(event.clone()));
+                        self.emit(now, Event::Raft(event.clone()));
                     }
                 }
             }
         }
     }
 
-    fn tell(&mut self, now: Now, event: Event) {
+    fn emit(&mut self, now: Now, event: Event) {
         self.events.push(TimedEvent {
             time: now.wall,
             replica: self.replica,

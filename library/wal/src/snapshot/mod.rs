@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, BytesMut};
-use little_raft_core::{SnapshotMeta, Codec, Position};
+use little_raft_core::{Codec, Position, SnapshotMeta};
 
 pub use reader::SnapshotReader;
 
 use crate::FORMAT_VERSION;
 use crate::disk::{Disk, DiskFile, is_full};
-use crate::error::Damage;
+use crate::error::Corruption;
 
 const MAGIC: &[u8; 8] = b"LRSNAPS\n";
 const END_MAGIC: u32 = 0x444e_4552;
@@ -50,10 +50,10 @@ pub enum SnapshotError {
         given: u64,
     },
     /// The newest snapshot is corrupt, and no older one reaches the start of the log.
-    #[error("{damage}; no older snapshot reaches the log, which begins after {log_base}")]
+    #[error("{corruption}; no older snapshot reaches the log, which begins after {log_base}")]
     Unusable {
         /// The corruption in the newest snapshot.
-        damage: Damage,
+        corruption: Corruption,
         /// The position after which the log begins.
         log_base: Position,
     },
@@ -102,7 +102,7 @@ pub struct NewestSnapshot {
     /// compacted.
     pub snapshot: Option<SnapshotReader>,
     /// Newer snapshots that were skipped because they are corrupt. The caller should log them.
-    pub damaged: Vec<Damage>,
+    pub corrupt: Vec<Corruption>,
 }
 
 impl SnapshotStore {
@@ -166,7 +166,7 @@ impl SnapshotStore {
     /// Returns [`SnapshotError::Unusable`] or [`SnapshotError::Missing`] if there is no such
     /// snapshot, and another error if I/O fails.
     pub fn newest(&self, log_base: Position) -> Result<NewestSnapshot, SnapshotError> {
-        let mut damaged = Vec::new();
+        let mut corrupt = Vec::new();
         for position in self.list()?.into_iter().rev() {
             if position.index < log_base.index {
                 break;
@@ -174,17 +174,20 @@ impl SnapshotStore {
             match self.open_checked(position)? {
                 Ok(snapshot) => {
                     let snapshot = Some(snapshot);
-                    return Ok(NewestSnapshot { snapshot, damaged });
+                    return Ok(NewestSnapshot { snapshot, corrupt });
                 }
-                Err(damage) => damaged.push(damage),
+                Err(corruption) => corrupt.push(corruption),
             }
         }
         if log_base.index == 0 {
             let snapshot = None;
-            return Ok(NewestSnapshot { snapshot, damaged });
+            return Ok(NewestSnapshot { snapshot, corrupt });
         }
-        Err(match damaged.into_iter().next() {
-            Some(damage) => SnapshotError::Unusable { damage, log_base },
+        Err(match corrupt.into_iter().next() {
+            Some(corruption) => SnapshotError::Unusable {
+                corruption,
+                log_base,
+            },
             None => SnapshotError::Missing {
                 dir: self.dir.clone(),
                 log_base,
@@ -204,10 +207,16 @@ impl SnapshotStore {
             return Err(SnapshotError::Missing { dir, log_base });
         }
         let opened = self.read(position)?;
-        opened.map_err(|damage| SnapshotError::Unusable { damage, log_base })
+        opened.map_err(|corruption| SnapshotError::Unusable {
+            corruption,
+            log_base,
+        })
     }
 
-    fn read(&self, position: Position) -> Result<Result<SnapshotReader, Damage>, SnapshotError> {
+    fn read(
+        &self,
+        position: Position,
+    ) -> Result<Result<SnapshotReader, Corruption>, SnapshotError> {
         let path = self.dir.join(name(position));
         SnapshotReader::open(&*self.disk, &path, self.directory_id)
     }
@@ -215,14 +224,17 @@ impl SnapshotStore {
     fn open_checked(
         &self,
         position: Position,
-    ) -> Result<Result<SnapshotReader, Damage>, SnapshotError> {
+    ) -> Result<Result<SnapshotReader, Corruption>, SnapshotError> {
         let mut reader = match self.read(position)? {
             Ok(reader) => reader,
-            Err(damage) => return Ok(Err(damage)),
+            Err(corruption) => return Ok(Err(corruption)),
         };
         if reader.base.position != position {
-            let what = format!("the snapshot is at {}, expected {position}", reader.base.position);
-            return Ok(Err(Damage::new(reader.path, 0, what)));
+            let what = format!(
+                "the snapshot is at {}, expected {position}",
+                reader.base.position
+            );
+            return Ok(Err(Corruption::new(reader.path, 0, what)));
         }
         Ok(reader.check()?.map(|()| reader))
     }
@@ -241,7 +253,12 @@ impl SnapshotStore {
         Ok(self.writer(base, file, path))
     }
 
-    fn writer(&self, base: &SnapshotMeta, file: Arc<dyn DiskFile>, path: PathBuf) -> SnapshotWriter {
+    fn writer(
+        &self,
+        base: &SnapshotMeta,
+        file: Arc<dyn DiskFile>,
+        path: PathBuf,
+    ) -> SnapshotWriter {
         let mut encoded = BytesMut::new();
         self.directory_id.encode(&mut encoded);
         base.encode(&mut encoded);
@@ -376,7 +393,7 @@ impl SnapshotWriter {
     /// # Errors
     ///
     /// See [`SnapshotWriter::write`].
-    pub fn piece(&mut self, offset: u64, bytes: &[u8]) -> Result<u64, SnapshotError> {
+    pub fn chunk(&mut self, offset: u64, bytes: &[u8]) -> Result<u64, SnapshotError> {
         let known = self.length.checked_sub(offset);
         let new = known.and_then(|known| bytes.get(usize::try_from(known).ok()?..));
         if let Some(new) = new {

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use little_raft_core::{SnapshotMeta, Codec};
+use little_raft_core::{Codec, SnapshotMeta};
 
 use super::{
     BASE_BYTES_MAX, BUFFER_BYTES, END_MAGIC, HEADER_BYTES, MAGIC, SnapshotError, TRAILER_BYTES,
 };
 use crate::FORMAT_VERSION;
 use crate::disk::{Disk, DiskFile};
-use crate::error::Damage;
+use crate::error::Corruption;
 
 /// A reader that verifies a snapshot's content as it goes. If the content is corrupt, the read that
 /// reaches the end fails with [`io::ErrorKind::InvalidData`].
@@ -34,15 +34,15 @@ impl SnapshotReader {
         disk: &dyn Disk,
         path: &Path,
         directory_id: u64,
-    ) -> Result<Result<Self, Damage>, SnapshotError> {
+    ) -> Result<Result<Self, Corruption>, SnapshotError> {
         let failed = |error| SnapshotError::io(path, error);
-        let damaged = |offset, what: &str| Ok(Err(Damage::new(path, offset, what)));
+        let corrupt = |offset, what: &str| Ok(Err(Corruption::new(path, offset, what)));
         let file = disk.open(path).map_err(failed)?;
         let bytes = file.length().map_err(failed)?;
         let mut header = [0; HEADER_BYTES];
         let filled = file.read_at(&mut header, 0).map_err(failed)?;
         if filled < HEADER_BYTES || &header[..8] != MAGIC {
-            return damaged(0, "invalid magic number for a snapshot");
+            return corrupt(0, "invalid magic number for a snapshot");
         }
         let mut header = &header[8..];
         let (version, length, checksum) = (
@@ -52,23 +52,27 @@ impl SnapshotReader {
         );
         let frame = (HEADER_BYTES + TRAILER_BYTES) as u64;
         if length as usize > BASE_BYTES_MAX || u64::from(length) + frame > bytes {
-            return damaged(0, "invalid header length");
+            return corrupt(0, "invalid header length");
         }
         let mut label = vec![0; length as usize];
         let filled = file
             .read_at(&mut label, HEADER_BYTES as u64)
             .map_err(failed)?;
         if filled < label.len() || crc32c::crc32c(&label) != checksum {
-            return damaged(HEADER_BYTES as u64, "header checksum mismatch");
+            return corrupt(HEADER_BYTES as u64, "header checksum mismatch");
         }
         // No checksum covers the version, but it must match that of the identity file, which was
         // read first.
         if version != FORMAT_VERSION {
-            return damaged(8, "the format version differs from that of the data directory");
+            return corrupt(
+                8,
+                "the format version differs from that of the data directory",
+            );
         }
         let mut label = Bytes::from(label);
-        let (Ok(recorded), Ok(base)) = (u64::decode(&mut label), SnapshotMeta::from_bytes(label)) else {
-            return damaged(HEADER_BYTES as u64, "invalid header");
+        let (Ok(recorded), Ok(base)) = (u64::decode(&mut label), SnapshotMeta::from_bytes(label))
+        else {
+            return corrupt(HEADER_BYTES as u64, "invalid header");
         };
         if recorded != directory_id {
             let (file, given) = (path.to_path_buf(), directory_id);
@@ -88,7 +92,7 @@ impl SnapshotReader {
         let content = HEADER_BYTES as u64 + u64::from(length);
         let fits = content.checked_add(content_length) == Some(place);
         if magic != END_MAGIC || trailer.get_u32_le() != sum || !fits {
-            return damaged(place, "invalid snapshot trailer");
+            return corrupt(place, "invalid snapshot trailer");
         }
         Ok(Ok(Self {
             file,
@@ -120,7 +124,7 @@ impl SnapshotReader {
     /// # Errors
     ///
     /// Fails on an I/O error or a checksum mismatch.
-    pub fn piece(&mut self, offset: u64, bytes_max: usize) -> io::Result<Bytes> {
+    pub fn chunk(&mut self, offset: u64, bytes_max: usize) -> io::Result<Bytes> {
         let left = self.length.saturating_sub(offset);
         let mut bytes = vec![0; (bytes_max as u64).min(left) as usize];
         if offset == 0 {
@@ -141,14 +145,14 @@ impl SnapshotReader {
     }
 
     /// Verifies the whole content, and rewinds to its start.
-    pub(super) fn check(&mut self) -> Result<Result<(), Damage>, SnapshotError> {
+    pub(super) fn check(&mut self) -> Result<Result<(), Corruption>, SnapshotError> {
         let mut buffer = vec![0; BUFFER_BYTES];
         let checked = loop {
             match self.read(&mut buffer) {
                 Ok(0) => break Ok(()),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    break Err(Damage::new(
+                    break Err(Corruption::new(
                         &self.path,
                         self.content,
                         "checksum mismatch",
@@ -192,7 +196,10 @@ impl Seek for SnapshotReader {
         };
         let at = at.filter(|at| *at <= self.length);
         let at = at.ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidInput, "seek position is outside the snapshot")
+            io::Error::new(
+                io::ErrorKind::InvalidInput,
+                "seek position is outside the snapshot",
+            )
         })?;
         match at {
             0 => self.rewind(),

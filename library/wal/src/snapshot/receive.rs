@@ -3,7 +3,7 @@
 
 use std::io;
 
-use little_raft_core::{SnapshotMeta, Position};
+use little_raft_core::{Position, SnapshotMeta};
 
 use super::{BUFFER_BYTES, SnapshotError, SnapshotStore, SnapshotWriter};
 
@@ -20,7 +20,11 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// Fails on an I/O error.
-    pub fn receive(&self, base: &SnapshotMeta, content: &str) -> Result<SnapshotWriter, SnapshotError> {
+    pub fn receive(
+        &self,
+        base: &SnapshotMeta,
+        content: &str,
+    ) -> Result<SnapshotWriter, SnapshotError> {
         let Position { index, term } = base.position;
         let part = format!("{index:016x}-{term:016x}-{content}{PART}");
         self.remove_parts(|name| name != part)?;

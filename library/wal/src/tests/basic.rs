@@ -13,7 +13,7 @@ use crate::{Options, Wal};
 fn new_directory_is_empty_and_reopening_restores_writes() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, recovered) = open(&disk).expect("opens");
-    assert_eq!(recovered.identity.boot, 1);
+    assert_eq!(recovered.identity.incarnation, 1);
     assert_eq!(recovered.restored, Restored::default());
     let writes = [
         write(1, 3, 1),
@@ -26,7 +26,7 @@ fn new_directory_is_empty_and_reopening_restores_writes() {
     }
     drop(wal);
     let (_wal, recovered) = open(&disk).expect("opens");
-    assert_eq!(recovered.identity.boot, 2);
+    assert_eq!(recovered.identity.incarnation, 2);
     assert_eq!(recovered.restored, model(&writes));
     assert_eq!(recovered.torn, None);
 }

@@ -132,17 +132,17 @@ pub(super) fn files(disk: &TestDisk) -> Vec<PathBuf> {
 /// Returns how often opening the log failed.
 fn rot(
     disk: &Arc<TestDisk>,
-    (length, damage): (usize, fn(&mut u8)),
+    (length, corruption): (usize, fn(&mut u8)),
     expected: &Restored,
     may_lose_last: Option<&Restored>,
 ) -> usize {
-    let mut refused = 0;
+    let mut rejected = 0;
     for path in files(disk) {
         let sound = disk.bytes(&path);
         for at in (0..sound.len()).step_by(length) {
             let mut rotten = sound.clone();
             let end = (at + length).min(sound.len());
-            rotten[at..end].iter_mut().for_each(damage);
+            rotten[at..end].iter_mut().for_each(corruption);
             let image = disk.after_kill();
             image.set_bytes(&path, rotten);
             match open(&image) {
@@ -154,12 +154,12 @@ fn rot(
                         path.display()
                     );
                 }
-                Err(OpenError::Damaged(_) | OpenError::OtherFormat { .. }) => refused += 1,
+                Err(OpenError::Corrupt(_) | OpenError::OtherFormat { .. }) => rejected += 1,
                 Err(other) => panic!("byte {at} of {}: {other}", path.display()),
             }
         }
     }
-    refused
+    rejected
 }
 
 pub(super) fn finished(writes: &[Write]) -> (Arc<TestDisk>, Wal) {
@@ -180,23 +180,23 @@ fn p47_byte_corruption_is_detected_or_harmless_after_checkpoint() {
     let (disk, wal) = finished(&writes);
     wal.checkpoint().expect("checkpoints");
     drop(wal);
-    let refused = rot(&disk.after_power_cut(), BYTE, &model(&writes), None);
-    assert!(refused > 400, "only {refused} corruptions were detected");
+    let rejected = rot(&disk.after_power_cut(), BYTE, &model(&writes), None);
+    assert!(rejected > 400, "only {rejected} corruptions were detected");
 }
 
 /// This includes the sector of the newest append.
 #[test]
 fn p47_sector_loss_is_detected_or_harmless_after_checkpoint() {
     let garbage: fn(&mut u8) = |byte| *byte ^= 0x55;
-    for damage in [garbage, |byte| *byte = 0] {
+    for corruption in [garbage, |byte| *byte = 0] {
         for count in 1..=history().len() {
             let writes = &history()[..count];
             let (disk, wal) = finished(writes);
             wal.checkpoint().expect("checkpoints");
             drop(wal);
-            let sector = (SECTOR_BYTES, damage);
-            let refused = rot(&disk.after_power_cut(), sector, &model(writes), None);
-            assert!(refused > 1, "only {refused} corruptions were detected");
+            let sector = (SECTOR_BYTES, corruption);
+            let rejected = rot(&disk.after_power_cut(), sector, &model(writes), None);
+            assert!(rejected > 1, "only {rejected} corruptions were detected");
         }
     }
 }
@@ -244,8 +244,10 @@ fn missing_file_is_reported_as_corruption() {
         }
         let image = disk.after_kill();
         image.lose_file(&path);
-        let error = open(&image).map(|_| ()).expect_err("missing file should be detected");
-        assert!(matches!(error, OpenError::Damaged(_)), "{error}");
+        let error = open(&image)
+            .map(|_| ())
+            .expect_err("missing file should be detected");
+        assert!(matches!(error, OpenError::Corrupt(_)), "{error}");
         assert!(error.to_string().contains("missing"), "{error}");
     }
 }
@@ -260,7 +262,11 @@ fn p47_torn_tail_is_reported_and_never_overwritten() {
     drop(wal);
     let disk = disk.after_kill();
     let (mut wal, recovered) = open(&disk).expect("opens");
-    let torn = recovered.torn.as_ref().expect("torn write should be reported").to_string();
+    let torn = recovered
+        .torn
+        .as_ref()
+        .expect("torn write should be reported")
+        .to_string();
     assert!(torn.contains("never acknowledged"), "{torn}");
     assert_eq!(recovered.restored, model(&writes));
     disk.take_ops();
@@ -300,7 +306,9 @@ fn manifest_missing_a_used_segment_is_corruption() {
     let mut bytes = disk.bytes(&path);
     bytes[4096..].fill(0);
     disk.set_bytes(&path, bytes);
-    let error = open(&disk).map(|_| ()).expect_err("manifest should be rejected");
+    let error = open(&disk)
+        .map(|_| ())
+        .expect_err("manifest should be rejected");
     let text = error.to_string();
     assert!(text.contains("manifest is corrupt"), "{text}");
     assert!(text.contains("0000000000000002.log"), "{text}");

@@ -63,7 +63,8 @@ fn p46_startup_syncs_data_left_by_a_killed_process() {
     let (mut wal, _) = open(&disk).expect("opens");
     disk.take_ops();
     disk.fail_op(1, io::ErrorKind::Other);
-    wal.append(&[&write(1, 1, 1)]).expect_err("fsync should fail");
+    wal.append(&[&write(1, 1, 1)])
+        .expect_err("fsync should fail");
     drop(wal);
     // The write is still in the page cache, but never reached the disk.
     let (_wal, recovered) = open(&disk).expect("opens");
@@ -143,14 +144,20 @@ fn long_retained_log_uses_few_files() {
     }
     let files = disk.paths().len();
     let usual = bytes / small().segment_bytes as usize;
-    assert!(files < usual / 3, "{files} files should be far fewer than {usual}");
+    assert!(
+        files < usual / 3,
+        "{files} files should be far fewer than {usual}"
+    );
     drop(wal);
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
     assert_eq!(recovered.restored.last, 2_000);
 }
 
 fn has_recycled_files(disk: &TestDisk) -> bool {
-    let is_recycled = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "recycled");
+    let is_recycled = |path: &PathBuf| {
+        path.extension()
+            .is_some_and(|extension| extension == "recycled")
+    };
     disk.paths().iter().any(is_recycled)
 }
 
@@ -200,7 +207,7 @@ fn full_disk_rejects_appends_until_space_is_freed() {
     disk.set_room(Some(disk.used()));
     let mut writes: Vec<Write> = Vec::new();
     let mut warned = false;
-    let refused = loop {
+    let rejected = loop {
         let next = write(writes.len() as u64 + 1, 1, 1);
         match wal.append(&[&next]) {
             Ok(appended) => {
@@ -212,8 +219,14 @@ fn full_disk_rejects_appends_until_space_is_freed() {
         wal.maintenance()
             .expect("a full disk should not fail maintenance");
     };
-    assert!(matches!(refused, AppendError::NoSpace { .. }), "{refused}");
-    assert!(warned, "low space should be reported before an append is rejected");
+    assert!(
+        matches!(rejected, AppendError::NoSpace { .. }),
+        "{rejected}"
+    );
+    assert!(
+        warned,
+        "low space should be reported before an append is rejected"
+    );
     assert!(wal.maintenance().expect("upkeep").low_space);
     let next = write(writes.len() as u64 + 1, 1, 1);
     wal.append(&[&next]).expect_err("disk should still be full");
@@ -239,7 +252,7 @@ fn descriptor_exhaustion_rejects_appends_temporarily() {
         let mut writes: Vec<Write> = Vec::new();
         for _ in 0..3 {
             disk.set_openings(Some(openings));
-            let refused = loop {
+            let rejected = loop {
                 let next = write(writes.len() as u64 + 1, 1, 1);
                 match wal.append(&[&next]) {
                     Ok(_) => writes.push(next),
@@ -248,7 +261,10 @@ fn descriptor_exhaustion_rejects_appends_temporarily() {
                 let kept_up = wal.maintenance();
                 kept_up.expect("too many open files should not fail maintenance");
             };
-            assert!(matches!(refused, AppendError::NoSpace { .. }), "{refused}");
+            assert!(
+                matches!(rejected, AppendError::NoSpace { .. }),
+                "{rejected}"
+            );
             let (_, recovered) = open(&disk.after_power_cut()).expect("opens");
             assert_eq!(recovered.restored, model(&writes));
             disk.set_openings(None);
@@ -304,7 +320,9 @@ fn directory_lock_is_exclusive() {
     let disk = Arc::new(TestDisk::default());
     let (wal, _) = open(&disk).expect("opens");
     let reader = wal.reader();
-    let error = open(&disk).map(|_| ()).expect_err("directory should be locked");
+    let error = open(&disk)
+        .map(|_| ())
+        .expect_err("directory should be locked");
     assert!(matches!(error, OpenError::Locked { .. }), "{error}");
     drop(wal);
     open(&disk).expect("a reader should not hold the lock");
@@ -315,21 +333,21 @@ fn directory_lock_is_exclusive() {
 fn mismatched_identity_is_rejected() {
     let disk = Arc::new(TestDisk::default());
     open(&disk).expect("opens");
-    let refused = |bootstrap: &Bootstrap| {
+    let rejected = |bootstrap: &Bootstrap| {
         let opened = Wal::open(disk.clone(), Path::new(DIR), small(), bootstrap);
         opened.map(|_| ()).expect_err("identity should be rejected")
     };
     let mut other = bootstrap();
     other.cluster = 1;
-    let error = refused(&other);
+    let error = rejected(&other);
     assert!(matches!(error, OpenError::OtherCluster { .. }), "{error}");
     other = bootstrap();
     other.replica = ReplicaId(1);
-    let error = refused(&other);
+    let error = rejected(&other);
     assert!(matches!(error, OpenError::OtherReplica { .. }), "{error}");
     other = bootstrap();
     other.initial_members.push(Member::voter(3, "c:3"));
-    let error = refused(&other);
+    let error = rejected(&other);
     assert!(error.to_string().contains("1=a:1,2=b:2,3=c:3"), "{error}");
     other.initial_members.clear();
     Wal::open(disk.clone(), Path::new(DIR), small(), &other)
@@ -347,7 +365,8 @@ fn entry_with_a_bad_checksum_is_rejected() {
         matches!(error, AppendError::BadEntry { index: 2, .. }),
         "{error}"
     );
-    wal.append(&[&write(1, 2, 1)]).expect("next append should succeed");
+    wal.append(&[&write(1, 2, 1)])
+        .expect("next append should succeed");
 }
 
 #[test]
@@ -386,8 +405,10 @@ fn p48_reads_respect_limits_and_detect_corruption() {
             disk.set_bytes(&path, rotten);
         }
     }
-    let error = reader.read(3, 7, 10_000).expect_err("corruption should be detected");
-    assert!(matches!(error, ReadError::Damaged(_)), "{error}");
+    let error = reader
+        .read(3, 7, 10_000)
+        .expect_err("corruption should be detected");
+    assert!(matches!(error, ReadError::Corrupt(_)), "{error}");
 }
 
 /// The data that follows distinguishes either fault from a torn write. The same must hold when both
@@ -416,7 +437,7 @@ fn corrupt_first_batch_is_detected_despite_corrupt_next_header() {
         }
         let opened = open(&image).map(|(_, recovered)| recovered.restored);
         match opened {
-            Err(OpenError::Damaged(_)) => {}
+            Err(OpenError::Corrupt(_)) => {}
             // The last segment may be preallocated and unused.
             Ok(_) if pair[1] == segments[segments.len() - 1] => {}
             other => panic!("{pair:?}: {other:?}"),
@@ -443,7 +464,9 @@ fn spare_segment_proves_that_the_previous_first_batch_was_synced() {
     let mut rotten = disk.bytes(&active);
     rotten[70] ^= 1;
     disk.set_bytes(&active, rotten);
-    let error = open(&disk).map(|_| ()).expect_err("corruption should be detected");
+    let error = open(&disk)
+        .map(|_| ())
+        .expect_err("corruption should be detected");
     assert!(
         error.to_string().contains(&*active.to_string_lossy()),
         "{error}"
@@ -482,10 +505,13 @@ fn append_beyond_the_limit_is_rejected_without_writing() {
         ..write(1, 0, 1)
     };
     disk.take_ops();
-    let error = wal.append(&[&large]).expect_err("append should be rejected");
+    let error = wal
+        .append(&[&large])
+        .expect_err("append should be rejected");
     assert!(matches!(error, AppendError::TooLarge { .. }), "{error}");
     assert_eq!(disk.take_ops(), []);
-    wal.append(&[&write(1, 2, 1)]).expect("next append should succeed");
+    wal.append(&[&write(1, 2, 1)])
+        .expect("next append should succeed");
 }
 
 /// Appends entries until the disk is full, and returns the rejected write.
@@ -538,7 +564,11 @@ fn base_stored_early_changes_nothing_else() {
     let large = write(next, 10_000, 2);
     wal.append(&[&large, &write_with_base(next, 2)])
         .expect_err("disk should be full");
-    assert_eq!(restored(), before, "a base whose entry is not in the log should not be stored");
+    assert_eq!(
+        restored(),
+        before,
+        "a base whose entry is not in the log should not be stored"
+    );
     wal.append(&[&large, &write_with_base(50, 1)])
         .expect_err("disk should be full");
     let after = restored();

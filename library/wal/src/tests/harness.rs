@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    SnapshotMeta, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, Write,
+    Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, SnapshotMeta,
+    Write,
 };
 
 use super::disk::TestDisk;
-use crate::{Bootstrap, OpenError, Options, Recovered, Wal};
+use crate::{Bootstrap, OpenError, Options, RecoveredLog, Wal};
 
 pub(super) const DIR: &str = "data";
 
@@ -29,7 +30,7 @@ pub(super) fn small() -> Options {
     }
 }
 
-pub(super) fn open(disk: &Arc<TestDisk>) -> Result<(Wal, Recovered), OpenError> {
+pub(super) fn open(disk: &Arc<TestDisk>) -> Result<(Wal, RecoveredLog), OpenError> {
     Wal::open(disk.clone(), Path::new(DIR), small(), &bootstrap())
 }
 

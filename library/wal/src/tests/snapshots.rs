@@ -5,7 +5,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 use std::sync::Arc;
 
-use little_raft_core::{SnapshotMeta, Position};
+use little_raft_core::{Position, SnapshotMeta};
 
 use super::disk::TestDisk;
 use super::harness::write_with_base;
@@ -23,7 +23,9 @@ fn store(disk: &Arc<TestDisk>) -> SnapshotStore {
 }
 
 fn base(index: u64) -> SnapshotMeta {
-    *write_with_base(index, 1).base.expect("write should have a base")
+    *write_with_base(index, 1)
+        .base
+        .expect("write should have a base")
 }
 
 fn content(index: u64) -> Vec<u8> {
@@ -36,8 +38,8 @@ fn short(index: u64) -> Vec<u8> {
 
 fn save(store: &SnapshotStore, index: u64, content: &[u8]) -> Result<(), SnapshotError> {
     let mut writer = store.begin(&base(index))?;
-    for piece in content.chunks(50_001) {
-        writer.write(piece)?;
+    for chunk in content.chunks(50_001) {
+        writer.write(chunk)?;
     }
     writer.finish().map(|_| ())
 }
@@ -51,18 +53,20 @@ fn store_keeps_two_snapshots_and_reads_the_newest() {
     }
     let positions = [Position::new(20, 1), Position::new(30, 1)];
     assert_eq!(store.list().expect("lists"), positions);
-    let newest = store.newest(Position::new(20, 1)).expect("snapshot should be intact");
+    let newest = store
+        .newest(Position::new(20, 1))
+        .expect("snapshot should be intact");
     let mut snapshot = newest.snapshot.expect("snapshot should exist");
     assert_eq!(*snapshot.base(), base(30));
     let mut read = Vec::new();
     snapshot.read_to_end(&mut read).expect("reads");
     assert_eq!(read, content(30));
-    let mut pieces = Vec::new();
-    while (pieces.len() as u64) < snapshot.length() {
-        let piece = snapshot.piece(pieces.len() as u64, 65_536).expect("reads");
-        pieces.extend_from_slice(&piece);
+    let mut chunks = Vec::new();
+    while (chunks.len() as u64) < snapshot.length() {
+        let chunk = snapshot.chunk(chunks.len() as u64, 65_536).expect("reads");
+        chunks.extend_from_slice(&chunk);
     }
-    assert_eq!(pieces, content(30));
+    assert_eq!(chunks, content(30));
 }
 
 #[test]
@@ -77,7 +81,7 @@ fn p43_snapshot_is_atomic_under_power_loss_at_every_byte() {
             let newest = store(&image)
                 .newest(Position::new(10, 1))
                 .expect("snapshot should be intact");
-            assert!(newest.damaged.is_empty(), "power loss at {at}");
+            assert!(newest.corrupt.is_empty(), "power loss at {at}");
             let mut snapshot = newest.snapshot.expect("snapshot should exist");
             let index = snapshot.base().position.index;
             assert!(
@@ -115,13 +119,13 @@ fn corrupt_snapshot_falls_back_to_the_older_one() {
         let store = open(&disk, DIRECTORY_ID).unwrap_or_else(|error| panic!("byte {at}: {error}"));
         let newest = store.newest(Position::new(10, 1));
         let newest = newest.expect("older snapshot should be usable");
-        assert_eq!(newest.damaged.len(), 1, "byte {at}");
+        assert_eq!(newest.corrupt.len(), 1, "byte {at}");
         let snapshot = newest.snapshot.expect("snapshot should exist");
         assert_eq!(snapshot.base().position.index, 10);
         // Here the log starts after the older snapshot, so neither is usable.
         match store.newest(Position::new(11, 1)) {
             Err(SnapshotError::Unusable { .. }) => {}
-            other => panic!("byte {at}: {:?}", other.map(|newest| newest.damaged)),
+            other => panic!("byte {at}: {:?}", other.map(|newest| newest.corrupt)),
         }
     }
 }
@@ -131,10 +135,10 @@ fn duplicate_chunks_and_gaps_are_ignored() {
     let disk = Arc::new(TestDisk::default());
     let store = store(&disk);
     let mut writer = store.begin(&base(5)).expect("begins");
-    assert_eq!(writer.piece(0, b"abcd").expect("stores"), 4);
-    assert_eq!(writer.piece(0, b"abcd").expect("stores"), 4);
-    assert_eq!(writer.piece(9, b"xyz").expect("stores"), 4);
-    assert_eq!(writer.piece(2, b"cdef").expect("stores"), 6);
+    assert_eq!(writer.chunk(0, b"abcd").expect("stores"), 4);
+    assert_eq!(writer.chunk(0, b"abcd").expect("stores"), 4);
+    assert_eq!(writer.chunk(9, b"xyz").expect("stores"), 4);
+    assert_eq!(writer.chunk(2, b"cdef").expect("stores"), 6);
     let base = writer.finish().expect("finishes");
     let mut reader = store.at(base.position).expect("opens");
     let mut text = String::new();
@@ -188,12 +192,12 @@ fn arrived(disk: &Arc<TestDisk>, content: &str) -> (SnapshotWriter, u64) {
 fn partial_snapshot_is_resumed_by_the_next_writer() {
     let disk = Arc::new(TestDisk::default());
     let sound = content(20);
-    for (round, piece) in sound.chunks(300_000).enumerate() {
+    for (round, chunk) in sound.chunks(300_000).enumerate() {
         let (mut writer, length) = arrived(&disk, "a");
         assert_eq!(length, round as u64 * 300_000);
         let before = crc32c::crc32c(&sound[..length as usize]);
         assert_eq!(writer.checksum(), before);
-        writer.write(piece).expect("stores");
+        writer.write(chunk).expect("stores");
     }
     let (writer, _) = arrived(&disk, "a");
     writer.finish().expect("finishes");
@@ -222,12 +226,20 @@ fn different_content_or_base_restarts_the_transfer() {
         ..SnapshotMeta::default()
     };
     let writer = store(&disk).receive(&other, "b").expect("begins");
-    assert_eq!(writer.length(), 0, "a different membership should restart the transfer");
+    assert_eq!(
+        writer.length(),
+        0,
+        "a different membership should restart the transfer"
+    );
     drop(writer);
     let (writer, length) = arrived(&disk, "b");
     assert_eq!(length, 0);
     writer.discard();
-    assert_eq!(disk.paths(), [] as [&Path; 0], "a discarded snapshot should be removed");
+    assert_eq!(
+        disk.paths(),
+        [] as [&Path; 0],
+        "a discarded snapshot should be removed"
+    );
 }
 
 #[test]
@@ -253,17 +265,20 @@ fn snapshot_from_another_directory_is_rejected_and_kept() {
         let foreign = disk.paths().pop().expect("snapshot should exist");
         let store = SnapshotStore::existing(disk.clone(), Path::new(DIR), 0xa);
         save(&store, ours, &short(ours)).expect("saves");
-        let said = open(&disk, 0xa)
+        let message = open(&disk, 0xa)
             .map(drop)
             .expect_err("foreign snapshot should be rejected");
-        let said = said.to_string();
+        let message = message.to_string();
         for part in [foreign.to_str().expect("ASCII"), "000b,", "000a,"] {
-            assert!(said.contains(part), "{part}: {said}");
+            assert!(message.contains(part), "{part}: {message}");
         }
         assert_eq!(disk.paths().len(), 2, "no snapshot should be deleted");
         disk.remove(&foreign).expect("snapshot should exist");
         let newest = open(&disk, 0xa).expect("opens").newest(Position::default());
-        let snapshot = newest.expect("snapshot should be intact").snapshot.expect("snapshot should exist");
+        let snapshot = newest
+            .expect("snapshot should be intact")
+            .snapshot
+            .expect("snapshot should exist");
         assert_eq!(snapshot.base().position.index, ours);
     }
 }
@@ -286,7 +301,9 @@ fn snapshot_is_seekable_and_verified_on_a_full_read() {
     let open = || store(&disk).at(Position::new(10, 1)).expect("opens");
     let mut reader = open();
     for at in [89, 0, 40, 90] {
-        reader.seek(SeekFrom::Start(at)).expect("offset should be in range");
+        reader
+            .seek(SeekFrom::Start(at))
+            .expect("offset should be in range");
         let mut read = Vec::new();
         reader.read_to_end(&mut read).expect("reads");
         assert_eq!(read, short(10)[at as usize..]);
@@ -299,9 +316,15 @@ fn snapshot_is_seekable_and_verified_on_a_full_read() {
     rotten[place] ^= 1;
     disk.set_bytes(&path, rotten);
     let mut reader = open();
-    reader.seek(SeekFrom::Start(40)).expect("offset should be in range");
-    reader.seek(SeekFrom::Start(0)).expect("offset should be in range");
-    let error = reader.read_to_end(&mut Vec::new()).expect_err("corruption should be detected");
+    reader
+        .seek(SeekFrom::Start(40))
+        .expect("offset should be in range");
+    reader
+        .seek(SeekFrom::Start(0))
+        .expect("offset should be in range");
+    let error = reader
+        .read_to_end(&mut Vec::new())
+        .expect_err("corruption should be detected");
     assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
 }
 
@@ -312,6 +335,8 @@ fn removing_a_snapshot_twice_succeeds() {
     let store = store(&Arc::new(TestDisk::default()));
     save(&store, 10, &short(10)).expect("saves");
     for _ in 0..2 {
-        store.remove(Position::new(10, 1)).expect("removal should succeed");
+        store
+            .remove(Position::new(10, 1))
+            .expect("removal should succeed");
     }
 }

@@ -12,7 +12,7 @@ use little_raft_core::{
 use super::disk::TestDisk;
 use super::harness::*;
 use crate::recovery_plan::{FormerCluster, Plan};
-use crate::{Bootstrap, Disk, OpenError, Rewrite, Survivor, Wal};
+use crate::{Bootstrap, Disk, OfflineWal, OpenError, Rewrite, Wal};
 
 const NEW: u64 = 0xc2;
 
@@ -77,11 +77,11 @@ fn written() -> Arc<TestDisk> {
     disk.after_power_cut()
 }
 
-fn read(disk: &Arc<TestDisk>) -> Result<Option<Survivor>, OpenError> {
-    Survivor::read(disk.clone(), Path::new(DIR), small())
+fn read(disk: &Arc<TestDisk>) -> Result<Option<OfflineWal>, OpenError> {
+    OfflineWal::read(disk.clone(), Path::new(DIR), small())
 }
 
-fn survivor(disk: &Arc<TestDisk>) -> Survivor {
+fn survivor(disk: &Arc<TestDisk>) -> OfflineWal {
     let found = read(disk).expect("directory should be readable");
     found.expect("directory should contain a replica")
 }
@@ -165,7 +165,10 @@ fn p59_startup_completes_an_interrupted_recovery() {
     recover(&half).expect("recovery should succeed");
     let ops = half.take_ops();
     let is_named = |op: &super::disk::Op| matches!(op, super::disk::Op::Rename(_, to) if to.ends_with("recovered"));
-    let named = ops.iter().position(is_named).expect("plan should be renamed into place");
+    let named = ops
+        .iter()
+        .position(is_named)
+        .expect("plan should be renamed into place");
     let cut_short = || {
         let disk = written();
         disk.take_ops();
@@ -208,18 +211,26 @@ fn inspection_is_read_only_and_takes_the_lock() {
     assert_eq!(looked_at.identity().cluster, bootstrap().cluster);
     assert!(!looked_at.is_recovered() && !looked_at.is_unfinished());
     assert!(looked_at.snapshots().list().expect("none").is_empty());
-    let error = open(&disk).map(drop).expect_err("inspection should hold the lock");
+    let error = open(&disk)
+        .map(drop)
+        .expect_err("inspection should hold the lock");
     assert!(matches!(error, OpenError::Locked { .. }), "{error}");
     drop(looked_at);
     assert_eq!(disk.take_ops(), []);
     assert_eq!(files(&disk), found);
 
     let (_running, _) = open(&disk).expect("log should open");
-    let error = read(&disk).map(drop).expect_err("running replica should hold the lock");
+    let error = read(&disk)
+        .map(drop)
+        .expect_err("running replica should hold the lock");
     assert!(error.to_string().contains("in use by another"), "{error}");
 
     let empty = Arc::new(TestDisk::default());
-    assert!(read(&empty).expect("empty directory should be readable").is_none());
+    assert!(
+        read(&empty)
+            .expect("empty directory should be readable")
+            .is_none()
+    );
     assert!(empty.paths().is_empty());
 }
 
@@ -269,9 +280,11 @@ fn recovered_directory_accepts_only_old_and_new_settings() {
             "was bootstrapped by 2=b:2 when it was recovered, and by 1=a:1,2=b:2 before, but 2=b:2,3=c:3 was given",
         ),
     ];
-    for (other, said) in others {
-        let error = open_as(&other).map(drop).expect_err("settings should be rejected");
-        assert!(error.to_string().contains(said), "{error}");
+    for (other, message) in others {
+        let error = open_as(&other)
+            .map(drop)
+            .expect_err("settings should be rejected");
+        assert!(error.to_string().contains(message), "{error}");
     }
 }
 
@@ -291,7 +304,9 @@ fn recovered_replica_can_be_recovered_again() {
     entries[1].position = Position::new(19, 11);
     again.write.hard_state.term = 11;
     let expected = again.write.clone();
-    survivor(&disk).rewrite(again).expect("recovery should succeed");
+    survivor(&disk)
+        .rewrite(again)
+        .expect("recovery should succeed");
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
     assert_eq!(recovered.identity.cluster, 0xc3);
     let all = [&history()[..], &[alone(), write(15, 3, 10), expected]].concat();
@@ -311,12 +326,12 @@ fn corrupt_newer_or_foreign_plan_is_rejected() {
         image.set_bytes(&path, rotten);
         let error = open(&image).map(drop).expect_err("plan should be rejected");
         assert!(
-            matches!(error, OpenError::Damaged(_) | OpenError::OtherFormat { .. }),
+            matches!(error, OpenError::Corrupt(_) | OpenError::OtherFormat { .. }),
             "byte {at}: {error}"
         );
         let error = read(&image).map(drop).expect_err("plan should be rejected");
-        let said = error.to_string();
-        assert!(said.contains("recovered"), "byte {at}: {said}");
+        let message = error.to_string();
+        assert!(message.contains("recovered"), "byte {at}: {message}");
     }
     let mut anothers = sound;
     anothers[24] ^= 1;
@@ -345,7 +360,7 @@ fn plan_without_its_log_is_corruption() {
     let error = open(&disk)
         .map(drop)
         .expect_err("plan without its log should be rejected");
-    assert!(matches!(error, OpenError::Damaged(_)), "{error}");
+    assert!(matches!(error, OpenError::Corrupt(_)), "{error}");
     assert!(error.to_string().contains("recovered"), "{error}");
 }
 
@@ -370,10 +385,13 @@ fn p59_plan_without_entries_is_corruption() {
     };
     plan.store(&*disk, Path::new(DIR), &identity)
         .expect("plan should be stored");
-    let Err(OpenError::Damaged(damage)) = open(&disk) else {
+    let Err(OpenError::Corrupt(corruption)) = open(&disk) else {
         panic!("expected a corruption error");
     };
-    assert!(damage.to_string().contains("without entries"), "{damage}");
+    assert!(
+        corruption.to_string().contains("without entries"),
+        "{corruption}"
+    );
 }
 
 /// A recovery may depend on a snapshot that was received just before the process was killed.

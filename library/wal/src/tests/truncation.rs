@@ -9,7 +9,7 @@ use super::crash::{files, finished, history};
 use super::disk::{Op, TestDisk};
 use super::harness::*;
 use crate::segment::ALIGNMENT;
-use crate::{DamagedDirectory, OpenError, ReadError, Wal};
+use crate::{CorruptDirectory, OpenError, ReadError, Wal};
 
 type Fault = fn(&mut Vec<u8>, usize);
 
@@ -33,7 +33,7 @@ fn check_every_tail(disk: &TestDisk, fault: Fault, allowed: &[Restored]) {
             let place = || format!("{} from byte {at}", path.display());
             match open(&image) {
                 Ok((_, found)) => assert!(allowed.contains(&found.restored), "{}", place()),
-                Err(OpenError::Damaged(_)) => rejected += 1,
+                Err(OpenError::Corrupt(_)) => rejected += 1,
                 Err(other) => panic!("{}: {other}", place()),
             }
         }
@@ -116,7 +116,7 @@ fn open_log_detects_lost_files() {
         let (disk, wal) = finished(&[write(1, 1, 1)]);
         wal.check_files().expect("files should be intact");
         fault(&disk);
-        assert!(matches!(wal.check_files(), Err(ReadError::Damaged(_))));
+        assert!(matches!(wal.check_files(), Err(ReadError::Corrupt(_))));
     }
 }
 
@@ -125,7 +125,7 @@ fn open_log_detects_lost_files() {
 fn repair_sees_the_readable_entries_or_an_error() {
     let (disk, wal) = finished(&[write(1, 3, 1)]);
     drop(wal);
-    let read = |disk: &TestDisk| DamagedDirectory::read(disk, Path::new(DIR)).map(|dir| dir.last);
+    let read = |disk: &TestDisk| CorruptDirectory::read(disk, Path::new(DIR)).map(|dir| dir.last);
     for path in files(&disk) {
         let image = disk.after_kill();
         image.fail_reads(&path);

@@ -66,5 +66,5 @@ async fn enable(endpoints: &Endpoints) -> Result<(), ClientError> {
 }
 
 fn is(error: &ClientError, text: &str) -> bool {
-    matches!(error, ClientError::Refused(status) if status.message() == text)
+    matches!(error, ClientError::Rejected(status) if status.message() == text)
 }

@@ -21,19 +21,19 @@ pub fn receive_backup<E: From<ClientError>>(
         let endpoints = Endpoints::new(connection)?;
         let call = |channel| async move {
             let mut client = MaintenanceClient::new(channel);
-            let pieces = client.snapshot(SnapshotRequest {}).await;
-            pieces.map(Response::into_inner)
+            let chunks = client.snapshot(SnapshotRequest {}).await;
+            chunks.map(Response::into_inner)
         };
-        let mut pieces = endpoints.first(Kind::Read, call).await?;
+        let mut chunks = endpoints.first(Kind::Read, call).await?;
         let bar = progress::bytes("saving", 0);
         loop {
-            let piece = endpoints.timed(Kind::Read, pieces.message()).await;
-            let Some(piece) = piece.map_err(ClientError::from)? else {
+            let chunk = endpoints.timed(Kind::Read, chunks.message()).await;
+            let Some(chunk) = chunk.map_err(ClientError::from)? else {
                 return Ok(());
             };
-            bar.inc(piece.blob.len() as u64);
-            bar.set_length(bar.position() + piece.remaining_bytes);
-            take(piece.blob)?;
+            bar.inc(chunk.blob.len() as u64);
+            bar.set_length(bar.position() + chunk.remaining_bytes);
+            take(chunk.blob)?;
         }
     })
 }

@@ -107,9 +107,9 @@ pub fn split<T>(
         }
     }
     let all = if failed.is_empty() {
-Ok(())
-} else {
-Err(ClientError::Unreachable(failed.join("; ")))
-};
+        Ok(())
+    } else {
+        Err(ClientError::Unreachable(failed.join("; ")))
+    };
     (answered, all)
 }

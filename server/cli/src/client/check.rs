@@ -115,10 +115,10 @@ pub async fn perf(
     let verdicts = evaluate(&taken?, args.load.limits().0, args.duration);
     printer.verdicts(&verdicts)?;
     if verdicts.iter().all(|(is_good, _)| *is_good) {
-Ok(())
-} else {
-Err(ClientError::TooSlow)
-}
+        Ok(())
+    } else {
+        Err(ClientError::TooSlow)
+    }
 }
 
 /// Writes at the target rate, or as fast as the cluster allows, and returns the latency of each
@@ -160,7 +160,10 @@ fn evaluate(taken: &[Duration], rate: u32, duration: Duration) -> [(bool, String
     let seconds = || taken.iter().map(Duration::as_secs_f64);
     let count = taken.len().max(1) as f64;
     let mean = seconds().sum::<f64>() / count;
-    let variance = seconds().map(|latency| (latency - mean).powi(2)).sum::<f64>() / count;
+    let variance = seconds()
+        .map(|latency| (latency - mean).powi(2))
+        .sum::<f64>()
+        / count;
     let (slowest, deviation) = (slowest.as_secs_f64(), variance.sqrt());
     [
         (

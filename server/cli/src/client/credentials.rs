@@ -50,7 +50,7 @@ impl fmt::Debug for Credentials {
 
 impl Credentials {
     /// Returns the credential to use, prompting for the password if none was given.
-    pub(super) fn proof(&self) -> Result<Option<Credential>, ClientError> {
+    pub(super) fn credential(&self) -> Result<Option<Credential>, ClientError> {
         if let Some(token) = &self.token {
             let token = token
                 .parse()
@@ -87,9 +87,14 @@ impl Interceptor for Token {
 }
 
 /// Obtains a token if necessary, and returns a channel that sends it with each request.
-pub async fn authenticated_channel(channel: Channel, proof: Option<&Credential>) -> Result<Connected, Status> {
-    let token = match proof {
-        Some(Credential::Password(request)) => Token(token(channel.clone(), request.clone()).await?),
+pub async fn authenticated_channel(
+    channel: Channel,
+    credential: Option<&Credential>,
+) -> Result<Connected, Status> {
+    let token = match credential {
+        Some(Credential::Password(request)) => {
+            Token(token(channel.clone(), request.clone()).await?)
+        }
         Some(Credential::Token(token)) => token.clone(),
         None => Token(None),
     };
@@ -98,12 +103,13 @@ pub async fn authenticated_channel(channel: Channel, proof: Option<&Credential>)
 
 async fn token(
     channel: Channel,
-    proof: AuthenticateRequest,
+    credential: AuthenticateRequest,
 ) -> Result<Option<MetadataValue<Ascii>>, Status> {
-    match AuthClient::new(channel).authenticate(proof).await {
+    match AuthClient::new(channel).authenticate(credential).await {
         Ok(answer) => {
             let token = answer.into_inner().token.parse();
-            let unusable = |_| Status::internal("the server returned an auth token that is not valid ASCII");
+            let unusable =
+                |_| Status::internal("the server returned an auth token that is not valid ASCII");
             token.map(Some).map_err(unusable)
         }
         // No token is needed while authentication is disabled.

@@ -63,11 +63,11 @@ async fn lead(
     request: CampaignRequest,
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
-    let patient = endpoints.patient();
+    let without_timeout = endpoints.without_timeout();
     // Retrying with the same lease keeps the client's position in the queue.
     let wait = async || {
         ask!(
-            patient,
+            without_timeout,
             Kind::Read,
             ElectionClient.campaign(request.clone())
         )
@@ -89,7 +89,7 @@ async fn observe(
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
     // etcd does not respond until the election has a leader.
-    let patient = endpoints.patient();
+    let without_timeout = endpoints.without_timeout();
     let call = |channel: Connected| {
         let mut request = Request::new(LeaderRequest { name: name.clone() });
         // A member without a leader would send no events, so have it reject the request instead.
@@ -100,7 +100,7 @@ async fn observe(
             answers.map(Response::into_inner)
         }
     };
-    let open = async || patient.first(Kind::Read, call).await;
+    let open = async || without_timeout.first(Kind::Read, call).await;
     let (mut leaders, mut shown) = (open().await?, 0);
     loop {
         match leaders.message().await {

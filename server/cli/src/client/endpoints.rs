@@ -11,7 +11,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
 use super::credentials::{Connected, Credential, authenticated_channel};
-use super::{ClientError, Connection, tls_hint, tls};
+use super::{ClientError, Connection, tls, tls_hint};
 
 /// The status message for a write that timed out.
 pub const WRITE_TIMED_OUT: &str = "request timed out; the outcome is unknown";
@@ -30,7 +30,7 @@ pub struct Endpoints {
     /// The TLS configuration, if any endpoint uses `https://`.
     tls: Option<Arc<ClientConfig>>,
     /// The user's credential, if any.
-    proof: Option<Credential>,
+    credential: Option<Credential>,
     dial_timeout: Duration,
     command_timeout: Duration,
 }
@@ -48,10 +48,10 @@ impl Endpoints {
     pub fn new(connection: &Connection) -> Result<Self, ClientError> {
         let endpoint = |text: &String| {
             let url = if text.contains("://") {
-text.clone()
-} else {
-format!("{}://{text}", connection.tls.scheme())
-};
+                text.clone()
+            } else {
+                format!("{}://{text}", connection.tls.scheme())
+            };
             let bad = |error| ClientError::Usage(format!("--endpoints: {text:?}: {error}"));
             let endpoint = Endpoint::from_shared(url).map_err(bad)?;
             let endpoint = endpoint
@@ -66,7 +66,7 @@ format!("{}://{text}", connection.tls.scheme())
         Ok(Self {
             endpoints,
             tls: config.map(Arc::new),
-            proof: connection.credentials.proof()?,
+            credential: connection.credentials.credential()?,
             dial_timeout: connection.dial_timeout,
             command_timeout: connection.command_timeout,
         })
@@ -82,7 +82,7 @@ format!("{}://{text}", connection.tls.scheme())
     }
 
     /// Returns a copy without a command timeout.
-    pub fn patient(&self) -> Self {
+    pub fn without_timeout(&self) -> Self {
         Self {
             command_timeout: Duration::MAX,
             ..self.clone()
@@ -113,10 +113,10 @@ format!("{}://{text}", connection.tls.scheme())
         }
         let failures = failures.join("; ");
         Err(if has_answer {
-ClientError::Unable(failures)
-} else {
-ClientError::Unreachable(failures)
-})
+            ClientError::Unable(failures)
+        } else {
+            ClientError::Unreachable(failures)
+        })
     }
 
     /// Connects to the first reachable endpoint and returns a reusable channel.
@@ -124,7 +124,9 @@ ClientError::Unreachable(failures)
         let mut failures = Vec::new();
         for (name, endpoint) in &self.endpoints {
             match self.connect(endpoint).await {
-                Ok(channel) => return Ok(authenticated_channel(channel, self.proof.as_ref()).await?),
+                Ok(channel) => {
+                    return Ok(authenticated_channel(channel, self.credential.as_ref()).await?);
+                }
                 Err(error) => failures.push(format!("{name}: {}", innermost(&error))),
             }
         }
@@ -136,7 +138,7 @@ ClientError::Unreachable(failures)
     where
         F: Future<Output = Result<T, Status>>,
     {
-        call(authenticated_channel(channel, self.proof.as_ref()).await?).await
+        call(authenticated_channel(channel, self.credential.as_ref()).await?).await
     }
 
     async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
@@ -149,7 +151,10 @@ ClientError::Unreachable(failures)
 
     /// Returns a copy that contains only the endpoint called `name`.
     pub fn only(&self, name: &str) -> Self {
-        let named = self.endpoints.iter().filter(|(candidate, _)| candidate == name);
+        let named = self
+            .endpoints
+            .iter()
+            .filter(|(candidate, _)| candidate == name);
         Self {
             endpoints: named.cloned().collect(),
             ..self.clone()
@@ -201,7 +206,8 @@ fn is_tls(endpoint: &Endpoint) -> bool {
 fn may_fail_over(kind: Kind, status: &Status) -> bool {
     match kind {
         Kind::Read => {
-            is_transport_error(status) || matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
+            is_transport_error(status)
+                || matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
         }
         Kind::Write => {
             let text = status.message();
@@ -234,14 +240,14 @@ pub async fn until_answered<T>(
 
 fn text_of(status: &Status) -> String {
     if is_transport_error(status) {
-format!(
+        format!(
             "the endpoint is not serving client requests: {}{}",
             innermost(status),
             tls_hint(status)
         )
-} else {
-status.message().to_owned()
-}
+    } else {
+        status.message().to_owned()
+    }
 }
 
 /// Returns the message of the root cause, followed by a hint if there is one. tonic's own message

@@ -53,9 +53,15 @@ async fn hold(
         name: args.name.into_vec().into(),
         lease: session.lease,
     };
-    let patient = endpoints.patient();
+    let without_timeout = endpoints.without_timeout();
     // Retrying with the same lease keeps the client's position in the queue.
-    let wait = async || ask!(patient, Kind::Read, LockClient.lock(request.clone()));
+    let wait = async || {
+        ask!(
+            without_timeout,
+            Kind::Read,
+            LockClient.lock(request.clone())
+        )
+    };
     let lock = session.turn(until_answered(wait)).await?;
     if !args.command.is_empty() {
         return run(session, &args.command, &lock).await;
@@ -93,7 +99,9 @@ async fn run(
             }
             // The terminal also sends SIGINT to the child.
             Err(Interruption::Signal(signal)) if signal == SignalKind::interrupt() => {}
-            Err(Interruption::Signal(_)) => kill_process(id, Signal::TERM).map_err(io::Error::from)?,
+            Err(Interruption::Signal(_)) => {
+                kill_process(id, Signal::TERM).map_err(io::Error::from)?
+            }
             Err(Interruption::Lost(error)) => {
                 eprintln!("little-raft: {error}; terminating the command");
                 kill_process(id, Signal::TERM).map_err(io::Error::from)?;

@@ -158,10 +158,10 @@ fn positive(text: &str) -> Result<Duration, String> {
     }
     let time = seconds(text)?;
     if time.is_zero() {
-Err("must be greater than zero".into())
-} else {
-Ok(time)
-}
+        Err("must be greater than zero".into())
+    } else {
+        Ok(time)
+    }
 }
 
 fn id(text: &str) -> Result<u64, ClientError> {

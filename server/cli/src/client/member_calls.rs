@@ -59,18 +59,18 @@ async fn add(
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
     let answer = if args.witness {
-ask!(
+        ask!(
             endpoints,
             Kind::Write,
             WitnessesClient.add(args.witness_request())
         )?
-} else {
-ask!(
+    } else {
+        ask!(
             endpoints,
             Kind::Write,
             ClusterClient.member_add(args.request())
         )?
-};
+    };
     printer.member_added(&args.name, &answer)
 }
 
@@ -104,7 +104,8 @@ async fn leader(endpoints: &Endpoints) -> Result<(String, u64), ClientError> {
         let answer = client.status(StatusRequest {}).await;
         answer.map(Response::into_inner)
     };
-    let own_id = |answer: &StatusResponse| answer.header.as_ref().map_or(0, |header| header.member_id);
+    let own_id =
+        |answer: &StatusResponse| answer.header.as_ref().map_or(0, |header| header.member_id);
     let mut failures = Vec::new();
     for (endpoint, answer) in endpoints.each(call).await {
         match answer {

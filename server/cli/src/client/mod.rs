@@ -61,8 +61,10 @@ pub enum ClientError {
     #[error("{0}")]
     Usage(String),
     /// No endpoint responded.
-    #[error("no endpoint responded: {0}; check that the server is running and that --endpoints is \
-         correct")]
+    #[error(
+        "no endpoint responded: {0}; check that the server is running and that --endpoints is \
+         correct"
+    )]
     Unreachable(String),
     /// Some endpoints responded, but none can currently serve the request.
     #[error("no endpoint can serve the request: {0}")]
@@ -72,10 +74,10 @@ pub enum ClientError {
     NoLeaderGiven(String),
     /// The server rejected the request.
     #[error("{}{}", .0.message(), tls_hint(.0))]
-    Refused(#[from] tonic::Status),
+    Rejected(#[from] tonic::Status),
     /// The server rejected a request with these arguments.
     #[error("{}: {arguments}{}", status.message(), hint_for(status))]
-    RefusedArguments {
+    RejectedArguments {
         /// The rejected arguments.
         arguments: String,
         /// The status returned by the server.
@@ -116,7 +118,7 @@ impl ClientError {
     /// Attaches the arguments to an error returned by the server.
     fn about(self, arguments: String) -> Self {
         match self {
-            Self::Refused(status) => Self::RefusedArguments { arguments, status },
+            Self::Rejected(status) => Self::RejectedArguments { arguments, status },
             other => other,
         }
     }
@@ -125,7 +127,7 @@ impl ClientError {
     fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable(_) | Self::Unable(_) => true,
-            Self::Refused(status) => endpoints::is_lost(status),
+            Self::Rejected(status) => endpoints::is_lost(status),
             _ => false,
         }
     }
@@ -134,10 +136,10 @@ impl ClientError {
 /// Returns a hint about TLS if the connection failed, or else an empty string.
 fn tls_hint(status: &tonic::Status) -> &'static str {
     if endpoints::is_transport_error(status) {
-"; if the server uses TLS, the endpoint must start with https://"
-} else {
-""
-}
+        "; if the server uses TLS, the endpoint must start with https://"
+    } else {
+        ""
+    }
 }
 
 const UNKNOWN_OUTCOME_HINT: &str = "; the outcome is unknown; check with `member list`";
@@ -156,7 +158,9 @@ fn hint_for(status: &tonic::Status) -> &'static str {
             "; expected a single URL such as http://10.0.0.4:2380 (https:// if the members use \
              TLS)"
         }
-        "etcdserver: can only promote a learner member" => "; run `member list` to see the learners",
+        "etcdserver: can only promote a learner member" => {
+            "; run `member list` to see the learners"
+        }
         "etcdserver: bad leader transferee" => "; the target must be a voter that is not a witness",
         _ => "",
     }

@@ -118,13 +118,21 @@ pub async fn role(
             let request = AuthRoleAddRequest { name: role.clone() };
             let added = ask!(endpoints, Kind::Write, AuthClient.role_add(request));
             let done = format!("Role {role} created");
-            (role, done.into_bytes(), added.map(|response| response.header))
+            (
+                role,
+                done.into_bytes(),
+                added.map(|response| response.header),
+            )
         }
         RoleCommand::Delete { role } => {
             let request = AuthRoleDeleteRequest { role: role.clone() };
             let deleted = ask!(endpoints, Kind::Write, AuthClient.role_delete(request));
             let done = format!("Role {role} deleted");
-            (role, done.into_bytes(), deleted.map(|response| response.header))
+            (
+                role,
+                done.into_bytes(),
+                deleted.map(|response| response.header),
+            )
         }
         RoleCommand::GrantPermission {
             role,
@@ -151,7 +159,11 @@ pub async fn role(
                 AuthClient.role_grant_permission(request)
             );
             let done = format!("Role {role} updated");
-            (role, done.into_bytes(), granted.map(|response| response.header))
+            (
+                role,
+                done.into_bytes(),
+                granted.map(|response| response.header),
+            )
         }
         RoleCommand::RevokePermission { role, keys } => {
             let (key, range_end) = keys.range()?;

@@ -102,7 +102,7 @@ impl Session {
             Kind::Read,
             LeaseClient.lease_revoke(request)
         ) {
-            Err(ClientError::Refused(status)) if status.code() == Code::NotFound => Ok(()),
+            Err(ClientError::Rejected(status)) if status.code() == Code::NotFound => Ok(()),
             revoked => revoked.map(drop),
         }
     }

@@ -7,9 +7,9 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr
 use super::ClientError;
 
 /// Prompts for a password.
-pub fn password(question: &str) -> Result<String, ClientError> {
+pub fn password(prompt: &str) -> Result<String, ClientError> {
     let _hidden = EchoGuard::begin();
-    eprint!("{question}");
+    eprint!("{prompt}");
     line()
 }
 
@@ -21,10 +21,10 @@ pub fn new_password(user: &str) -> Result<String, ClientError> {
     }
     let again = format!("Type password of {user} again for confirmation: ");
     if password(&again)? == first {
-Ok(first)
-} else {
-Err(ClientError::Usage("given passwords are different".into()))
-}
+        Ok(first)
+    } else {
+        Err(ClientError::Usage("given passwords are different".into()))
+    }
 }
 
 /// Reads a line of standard input.

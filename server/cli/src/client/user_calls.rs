@@ -89,10 +89,10 @@ pub struct PasswordSource {
 impl PasswordSource {
     fn read(self, user: &str) -> Result<String, ClientError> {
         if self.interactive {
-terminal::new_password(user)
-} else {
-terminal::line()
-}
+            terminal::new_password(user)
+        } else {
+            terminal::line()
+        }
     }
 }
 
@@ -163,7 +163,11 @@ pub async fn user(
                 Kind::Write,
                 AuthClient.user_change_password(request)
             );
-            (name, "Password updated".into(), changed.map(|response| response.header))
+            (
+                name,
+                "Password updated".into(),
+                changed.map(|response| response.header),
+            )
         }
         UserCommand::GrantRole { name, role } => {
             let done = format!("Role {role} is granted to user {name}");

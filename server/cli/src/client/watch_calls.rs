@@ -264,7 +264,7 @@ impl Session<'_> {
         self.watches.remove(&answer.watch_id);
         match self.lines {
             Some(_) => Ok(()),
-            None => Err(ClientError::Refused(Status::cancelled(
+            None => Err(ClientError::Rejected(Status::cancelled(
                 "watch is canceled by the server",
             ))),
         }
@@ -285,7 +285,9 @@ async fn open(channel: Connected, first: Vec<WatchRequest>) -> Result<Stream, St
 fn channel_for(first: Vec<WatchRequest>) -> (Sender<WatchRequest>, ReceiverStream<WatchRequest>) {
     let (requests, receiver) = channel(first.len() + 1);
     for request in first {
-        requests.try_send(request).expect("channel should have capacity");
+        requests
+            .try_send(request)
+            .expect("channel should have capacity");
     }
     (requests, ReceiverStream::new(receiver))
 }

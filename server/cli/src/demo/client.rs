@@ -32,7 +32,7 @@ pub enum Outcome {
         revision: i64,
     },
     /// The write was rejected and will never be applied.
-    Refused,
+    Rejected,
     /// The write was never sent, because no connection could be established.
     Unsent,
     /// The write may or may not have been applied, because the replica failed or timed out before
@@ -47,7 +47,7 @@ impl Outcome {
     /// Returns the outcome of a write that failed with `status`.
     pub fn of_failed(status: &Status) -> Self {
         if is_definite(status) {
-            Self::Refused
+            Self::Rejected
         } else if never_connected(status) {
             Self::Unsent
         } else {

@@ -41,14 +41,14 @@ impl DemoState {
         match deed {
             Action::Kill if replicas.pid(which).is_some() => {
                 replicas.kill(which);
-                said(
+                localized(
                     format!("Replica {number} was killed (SIGKILL)."),
                     format!("副本 {number} 已被杀死（SIGKILL）。"),
                 )
             }
             Action::Pause if runs => {
                 replicas.pause(which);
-                said(
+                localized(
                     format!(
                         "Replica {number} was paused (SIGSTOP): its connections stay open, but it \
                          does not respond."
@@ -58,7 +58,7 @@ impl DemoState {
             }
             Action::Resume if state == State::Paused => {
                 replicas.resume(which);
-                said(
+                localized(
                     format!("Replica {number} was resumed (SIGCONT)."),
                     format!("副本 {number} 继续运行（SIGCONT）。"),
                 )
@@ -66,29 +66,29 @@ impl DemoState {
             Action::Start => {
                 replicas.kill(which);
                 match replicas.start(which) {
-                    Ok(()) => said(
+                    Ok(()) => localized(
                         format!("Replica {number} was restarted."),
                         format!("副本 {number} 已重新启动。"),
                     ),
-                    Err(error) => refused(
+                    Err(error) => rejected(
                         format!("Replica {number} failed to start: {error}."),
                         format!("副本 {number} 无法启动：{error}。"),
                     ),
                 }
             }
-            Action::CutOff if runs && replicas.set_cut_off(which, true) => said(
+            Action::CutOff if runs && replicas.set_partitioned(which, true) => localized(
                 format!("Replica {number} was partitioned: all its peer messages are dropped."),
                 format!("副本 {number} 已断网：消息进不去，也出不来。"),
             ),
-            Action::Mend if runs && replicas.set_cut_off(which, false) => said(
+            Action::Mend if runs && replicas.set_partitioned(which, false) => localized(
                 format!("Replica {number} was reconnected."),
                 format!("副本 {number} 已恢复联网。"),
             ),
-            Action::Resume => refused(
+            Action::Resume => rejected(
                 format!("Replica {number} is not paused."),
                 format!("副本 {number} 没有暂停。"),
             ),
-            _ => refused(
+            _ => rejected(
                 format!("Replica {number} is not running."),
                 format!("副本 {number} 没有运行。"),
             ),
@@ -104,26 +104,28 @@ impl DemoState {
         // A killed member still occupies its slot and keeps its data.
         let is_free = |seat: &usize| {
             let url = format!("http://{}", replicas.peer_address(*seat));
-            let is_member = members.iter().any(|member| member.peer_ur_ls.contains(&url));
+            let is_member = members
+                .iter()
+                .any(|member| member.peer_ur_ls.contains(&url));
             !is_member && replicas.pid(*seat).is_none()
         };
         let Some(seat) = (COUNT..SEATS).find(is_free) else {
-            return refused(
+            return rejected(
                 format!("The demo supports at most {SEATS} replicas."),
                 format!("最多 {SEATS} 个副本。"),
             );
         };
         let number = seat + 1;
-        let started = replicas.let_join(seat, asked);
+        let started = replicas.prepare_join(seat, asked);
         match started.and_then(|()| replicas.start(seat)) {
-            Ok(()) => said(
+            Ok(()) => localized(
                 format!(
                     "Replica {number} is starting with an empty disk. It becomes a voter once it \
                      has caught up."
                 ),
                 format!("副本 {number} 以空磁盘启动，追上日志后获得投票权。"),
             ),
-            Err(error) => refused(
+            Err(error) => rejected(
                 format!("Replica {number} failed to start: {error}."),
                 format!("副本 {number} 无法启动：{error}。"),
             ),
@@ -144,7 +146,7 @@ impl DemoState {
             }
         };
         if let Err(status) = removed.await {
-            return not_now(&status);
+            return retry_later(&status);
         }
         self.replicas().kill(which);
         let number = which + 1;
@@ -170,21 +172,21 @@ impl DemoState {
     }
 }
 
-fn said(en: String, zh: String) -> ActionResult {
+fn localized(en: String, zh: String) -> ActionResult {
     Ok(Text { en, zh })
 }
 
-fn refused(en: String, zh: String) -> ActionResult {
+fn rejected(en: String, zh: String) -> ActionResult {
     Err(Text { en, zh })
 }
 
 fn no_response() -> ActionResult {
-    refused("No replica is responding.".into(), "没有副本应答。".into())
+    rejected("No replica is responding.".into(), "没有副本应答。".into())
 }
 
-fn not_now(status: &Status) -> ActionResult {
+fn retry_later(status: &Status) -> ActionResult {
     let reason = status.message();
-    refused(
+    rejected(
         format!("The cluster cannot serve this request right now: {reason}."),
         format!("组现在无法做到：{reason}。"),
     )

@@ -25,8 +25,10 @@ pub enum DemoError {
         source: io::Error,
     },
     /// A replica exited unexpectedly.
-    #[error("replica {replica} exited unexpectedly ({status}): {last_log_line}; see {log} for the \
-         full log")]
+    #[error(
+        "replica {replica} exited unexpectedly ({status}): {last_log_line}; see {log} for the \
+         full log"
+    )]
     Ended {
         /// The number of the replica.
         replica: usize,

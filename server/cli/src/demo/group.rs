@@ -46,7 +46,9 @@ impl Client {
     pub async fn member_at(&self, peer_address: &str) -> Result<Option<Member>, Status> {
         let url = format!("http://{peer_address}");
         let members = self.members().await?;
-        Ok(members.into_iter().find(|member| member.peer_ur_ls.contains(&url)))
+        Ok(members
+            .into_iter()
+            .find(|member| member.peer_ur_ls.contains(&url)))
     }
 
     /// Adds a voter that has not been started yet.

@@ -27,7 +27,10 @@ impl Keys {
     /// Starts reading key presses. If standard input is not a terminal, no keys are ever reported.
     pub fn listen() -> Self {
         let (sender, pressed) = mpsc::unbounded_channel();
-        let before = io::stdin().is_terminal().then(disable_line_buffering).flatten();
+        let before = io::stdin()
+            .is_terminal()
+            .then(disable_line_buffering)
+            .flatten();
         if before.is_some() {
             thread::spawn(move || {
                 let mut key = [0];
@@ -48,14 +51,14 @@ impl Keys {
 
     /// Waits for the next command, which is `q` or a letter followed by a replica number. Never
     /// completes without a terminal.
-    pub async fn wish(&mut self) -> KeyCommand {
+    pub async fn next_command(&mut self) -> KeyCommand {
         let mut letter = ' ';
         loop {
             let Some(key) = self.pressed.recv().await else {
                 return std::future::pending().await;
             };
-            if let Some(wish) = wish(letter, key) {
-                return wish;
+            if let Some(next_command) = next_command(letter, key) {
+                return next_command;
             }
             letter = key;
         }
@@ -79,7 +82,7 @@ fn disable_line_buffering() -> Option<Termios> {
     Some(before)
 }
 
-fn wish(letter: char, key: char) -> Option<KeyCommand> {
+fn next_command(letter: char, key: char) -> Option<KeyCommand> {
     let which = match key {
         'q' => return Some(KeyCommand::Quit),
         '1'..='3' => key as usize - '1' as usize,
@@ -100,10 +103,16 @@ mod tests {
 
     #[test]
     fn letter_and_digit_form_a_command() {
-        assert_eq!(wish('k', '1'), Some(KeyCommand::Act(Action::Kill, 0)));
-        assert_eq!(wish('r', '3'), Some(KeyCommand::Act(Action::Start, 2)));
-        assert_eq!(wish('k', '4'), None);
-        assert_eq!(wish('x', '1'), None);
-        assert_eq!(wish('k', 'q'), Some(KeyCommand::Quit));
+        assert_eq!(
+            next_command('k', '1'),
+            Some(KeyCommand::Act(Action::Kill, 0))
+        );
+        assert_eq!(
+            next_command('r', '3'),
+            Some(KeyCommand::Act(Action::Start, 2))
+        );
+        assert_eq!(next_command('k', '4'), None);
+        assert_eq!(next_command('x', '1'), None);
+        assert_eq!(next_command('k', 'q'), Some(KeyCommand::Quit));
     }
 }

@@ -12,7 +12,7 @@ use super::client::Outcome;
 pub struct Ledger {
     /// The revision of each acknowledged key.
     acknowledged: BTreeMap<String, i64>,
-    refused: BTreeSet<String>,
+    rejected: BTreeSet<String>,
     unknown: BTreeSet<String>,
 }
 
@@ -45,8 +45,8 @@ impl Ledger {
             Outcome::Acknowledged { revision } => {
                 self.acknowledged.insert(key, revision);
             }
-            Outcome::Refused => {
-                self.refused.insert(key);
+            Outcome::Rejected => {
+                self.rejected.insert(key);
             }
             Outcome::Unknown { .. } => {
                 self.unknown.insert(key);
@@ -57,7 +57,7 @@ impl Ledger {
 
     /// Returns the total number of writes.
     pub fn writes(&self) -> usize {
-        self.acknowledged.len() + self.refused.len() + self.unknown.len()
+        self.acknowledged.len() + self.rejected.len() + self.unknown.len()
     }
 
     /// Returns the number of acknowledged writes.
@@ -108,7 +108,7 @@ impl Ledger {
             if kv.version != 1 || kv.mod_revision != kv.create_revision {
                 verdict.twice.insert(key.clone());
             }
-            if self.refused.contains(key) {
+            if self.rejected.contains(key) {
                 verdict.unwanted.insert(key.clone());
             } else if !self.acknowledged.contains_key(key) && !self.unknown.contains(key) {
                 verdict.strange.insert(key.clone());
@@ -155,7 +155,7 @@ mod tests {
         let mut ledger = Ledger::default();
         ledger.note("a".into(), Outcome::Acknowledged { revision: 2 });
         ledger.note("b".into(), Outcome::Unknown { timed_out: false });
-        ledger.note("c".into(), Outcome::Refused);
+        ledger.note("c".into(), Outcome::Rejected);
         ledger
     }
 

@@ -3,6 +3,7 @@
 pub mod client;
 mod controls;
 mod error;
+mod formatting;
 pub mod group;
 mod keys;
 pub mod ledger;
@@ -12,7 +13,6 @@ pub mod replicas;
 mod screen;
 mod tour;
 mod watch;
-mod words;
 pub mod writer;
 
 use std::fs;
@@ -26,7 +26,7 @@ use clap::Args;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 pub use error::DemoError;
-use keys::{Keys, KeyCommand};
+use keys::{KeyCommand, Keys};
 use page::Page;
 use replicas::{COUNT, Replicas};
 use screen::{Screen, bold, dim};
@@ -126,7 +126,7 @@ fn introduce(stage: &DemoState, program: &Path, page: &str) {
     let all: Vec<String> = (0..COUNT)
         .map(|which| replicas.client_address(which))
         .collect();
-    let (all, program) = (all.join(","), words::shortest(program));
+    let (all, program) = (all.join(","), formatting::shortest(program));
     text += &format!("\nOpen the dashboard:\n  {}", bold(page));
     text += "\nTry it from another terminal:";
     text += &format!("\n  ETCDCTL_API=3 etcdctl --endpoints={all} put greeting hello");
@@ -135,7 +135,7 @@ fn introduce(stage: &DemoState, program: &Path, page: &str) {
 }
 
 async fn ends(signals: &mut Signals, keys: &mut Keys) {
-    let quits = async { while keys.wish().await != KeyCommand::Quit {} };
+    let quits = async { while keys.next_command().await != KeyCommand::Quit {} };
     tokio::select! {
         () = signals.any() => {}
         () = quits => {}
@@ -146,10 +146,10 @@ async fn ends(signals: &mut Signals, keys: &mut Keys) {
 async fn stay(stage: &DemoState, keys: &mut Keys, is_quiet: bool) {
     stage.screen.say(&bold("\nYour turn"));
     if is_quiet {
-        stage
-            .screen
-            .say("Write a key in the dashboard, then kill or pause a replica and watch the \
-                 leader change.");
+        stage.screen.say(
+            "Write a key in the dashboard, then kill or pause a replica and watch the \
+                 leader change.",
+        );
     } else {
         stage.screen.say(
             "Clients keep writing at 200 writes/s. Kill or pause replicas to see failover in \
@@ -162,7 +162,7 @@ async fn stay(stage: &DemoState, keys: &mut Keys, is_quiet: bool) {
         "\n  k1 kills replica 1, p1 pauses it, c1 resumes it, r1 restarts it; q quits\n",
     ));
     loop {
-        match keys.wish().await {
+        match keys.next_command().await {
             KeyCommand::Quit => return,
             KeyCommand::Act(deed, which) => {
                 let (Ok(text) | Err(text)) = stage.act(deed, which);

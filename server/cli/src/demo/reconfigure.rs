@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use super::error::DemoError;
+use super::formatting::ms;
 use super::replicas::{COUNT, State};
 use super::screen::bold;
 use super::tour::{StepResult, Tour};
-use super::words::ms;
 
 /// The slot of the member that joins.
 const FOURTH: usize = COUNT;
@@ -17,22 +17,22 @@ const ELECTION: Duration = Duration::from_millis(600);
 
 impl Tour {
     /// Runs the reconfiguration steps.
-    pub(super) async fn regroup(&mut self) -> StepResult {
-        self.add_a_fourth().await?;
-        self.replace_a_dead_one().await?;
+    pub(super) async fn reconfigure_cluster(&mut self) -> StepResult {
+        self.add_fourth_replica().await?;
+        self.replace_failed_replica().await?;
         self.transfer_leadership().await?;
         self.change_timing().await?;
-        self.remove_it_again().await
+        self.remove_fourth_replica().await
     }
 
-    async fn add_a_fourth(&mut self) -> StepResult {
+    async fn add_fourth_replica(&mut self) -> StepResult {
         self.heading("Add a fourth replica");
         let begun = Instant::now();
         self.join(FOURTH, 0).await?;
         let joined = begun.elapsed();
         self.figures.join = Some(joined);
         self.write_through(FOURTH, true);
-        self.tell(&format!(
+        self.narrate(&format!(
             "Replica 4 joined under load with an empty disk, caught up, and became a voter after \
              {}.\nThe quorum is now three of four. It was a learner until it had caught up, so it \
              never delayed a write.",
@@ -42,7 +42,7 @@ impl Tour {
         Ok(())
     }
 
-    async fn replace_a_dead_one(&mut self) -> StepResult {
+    async fn replace_failed_replica(&mut self) -> StepResult {
         self.heading("Replace a failed replica");
         self.write_through(FOURTH, false);
         self.stage.replicas().kill(FOURTH);
@@ -53,7 +53,7 @@ impl Tour {
         let replaced = begun.elapsed();
         self.figures.replace = Some(replaced);
         self.write_through(FIFTH, true);
-        self.tell(&format!(
+        self.narrate(&format!(
             "Replica 4 was killed and removed. Its replacement, replica 5, became a voter after \
              {}. Writes continued.",
             bold(&ms(replaced)),
@@ -65,10 +65,12 @@ impl Tour {
     async fn transfer_leadership(&mut self) -> StepResult {
         self.heading("Transfer leadership");
         let (from, to, pause) = self
-            .until("the leadership transfer", async || self.try_transfer_leadership().await)
+            .until("the leadership transfer", async || {
+                self.try_transfer_leadership().await
+            })
             .await?;
         self.figures.transfer = Some(pause);
-        self.tell(&format!(
+        self.narrate(&format!(
             "Replica {} transferred leadership to replica {} in {}, without waiting for an \
              election timeout.",
             from + 1,
@@ -107,7 +109,7 @@ impl Tour {
             })
             .await?;
         }
-        self.tell(&format!(
+        self.narrate(&format!(
             "All four replicas now use a heartbeat interval of {} and an election timeout of \
              {}.\nThe change is replicated through the log, so it also reaches replicas that are \
              offline or join later.",
@@ -118,10 +120,10 @@ impl Tour {
         Ok(())
     }
 
-    async fn remove_it_again(&mut self) -> StepResult {
+    async fn remove_fourth_replica(&mut self) -> StepResult {
         self.heading("Remove a replica");
         self.write_through(FIFTH, false);
-        self.stage.replicas().let_leave(FIFTH);
+        self.stage.replicas().expect_removal(FIFTH);
         self.remove(FIFTH, 0).await?;
         self.until("the removed replica to exit", async || {
             (self.stage.replicas().state(FIFTH) == State::Down).then_some(())
@@ -129,7 +131,7 @@ impl Tour {
         .await?;
         self.forget(FIFTH)?;
         self.all_follow().await?;
-        self.tell("Replica 5 was notified of its removal and shut itself down.")
+        self.narrate("Replica 5 was notified of its removal and shut itself down.")
             .await;
         Ok(())
     }
@@ -137,7 +139,7 @@ impl Tour {
     /// Starts a replica that joins through `member`, and waits until it is a voter.
     async fn join(&self, which: usize, member: usize) -> StepResult {
         let asked = &self.stage.clients[member];
-        let wiped = self.stage.replicas().let_join(which, member);
+        let wiped = self.stage.replicas().prepare_join(which, member);
         wiped.map_err(emptying)?;
         let peer = self.stage.replicas().peer_address(which);
         self.start(which)?;

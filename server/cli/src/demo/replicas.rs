@@ -84,7 +84,10 @@ impl Replicas {
     /// # Errors
     /// Returns an error if the process cannot be spawned.
     pub fn start(&mut self, which: usize) -> io::Result<()> {
-        assert!(self.pid(which).is_none(), "replica {which} is already running");
+        assert!(
+            self.pid(which).is_none(),
+            "replica {which} is already running"
+        );
         let log = File::options()
             .create(true)
             .append(true)
@@ -150,7 +153,7 @@ impl Replicas {
 
     /// Starts or stops dropping all messages between a running replica and its peers. Returns
     /// `true` if the command was sent to the replica.
-    pub fn set_cut_off(&mut self, which: usize, is_cut_off: bool) -> bool {
+    pub fn set_partitioned(&mut self, which: usize, is_cut_off: bool) -> bool {
         let Slot::Running(child) = &mut self.children[which] else {
             return false;
         };
@@ -194,7 +197,7 @@ impl Replicas {
     }
 
     /// Marks a replica as expected to exit because it is being removed from the cluster.
-    pub fn let_leave(&mut self, which: usize) {
+    pub fn expect_removal(&mut self, which: usize) {
         self.leaving[which] = true;
     }
 
@@ -236,7 +239,7 @@ impl Replicas {
     ///
     /// # Errors
     /// Returns an error if the old data cannot be removed.
-    pub fn let_join(&mut self, which: usize, member: usize) -> io::Result<()> {
+    pub fn prepare_join(&mut self, which: usize, member: usize) -> io::Result<()> {
         let url = format!("http://{}", self.peer_address(member));
         self.reset_with_flags(which, &format!("--join={url}"))
     }
@@ -246,7 +249,7 @@ impl Replicas {
     ///
     /// # Errors
     /// Returns an error if the old data cannot be removed.
-    pub fn let_join_once_added(&mut self, which: usize, members: &[usize]) -> io::Result<()> {
+    pub fn prepare_join_after_add(&mut self, which: usize, members: &[usize]) -> io::Result<()> {
         let cluster = self.cluster(&[members, &[which]].concat());
         let flags = format!("--initial-cluster-state=existing\n--initial-cluster={cluster}");
         self.reset_with_flags(which, &flags)
@@ -264,7 +267,10 @@ impl Replicas {
     /// # Errors
     /// Returns an error if the data cannot be removed.
     pub fn forget(&mut self, which: usize) -> io::Result<()> {
-        assert!(self.pid(which).is_none(), "replica {which} is still running");
+        assert!(
+            self.pid(which).is_none(),
+            "replica {which} is still running"
+        );
         match fs::remove_dir_all(self.data_dir(which)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),

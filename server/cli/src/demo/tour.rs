@@ -7,11 +7,11 @@ use little_raft_api::mvccpb::KeyValue;
 
 use super::client::Outcome;
 use super::error::DemoError;
+use super::formatting::{count, last_log_line, ms};
 use super::ledger::{Ledger, value_of};
 use super::replicas::{COUNT, SEATS, State};
 use super::screen::{bold, dim};
 use super::watch::DemoState;
-use super::words::{count, last_log_line, ms};
 use super::writer::{Pace, SHORT_TIMEOUT, Writer};
 
 /// The timeout for a step, which is generous enough for slow hosts.
@@ -67,13 +67,13 @@ impl Tour {
         }
     }
 
-    /// Runs all steps if `is_whole` is set, and otherwise only the initial election.
+    /// Runs all steps if `is_full_tour` is set, and otherwise only the initial election.
     ///
     /// # Errors
     /// Returns an error if a step fails or a guarantee is violated.
-    pub async fn play(&mut self, is_whole: bool) -> StepResult {
+    pub async fn play(&mut self, is_full_tour: bool) -> StepResult {
         self.elect().await?;
-        if !is_whole {
+        if !is_full_tour {
             return Ok(());
         }
         self.write().await?;
@@ -82,7 +82,7 @@ impl Tour {
         self.write_with_two(victim).await?;
         self.restart(victim).await?;
         self.kill_all().await?;
-        self.regroup().await?;
+        self.reconfigure_cluster().await?;
         self.prove().await
     }
 
@@ -93,7 +93,7 @@ impl Tour {
             self.start(which)?;
         }
         let (leader, term) = self.all_follow().await?;
-        self.tell(&format!(
+        self.narrate(&format!(
             "Replica {} was elected leader for term {term} by a majority (two of three), {} after \
              startup.\nEach replica votes once per term and syncs its vote to disk first, so a \
              term never has two leaders.",
@@ -115,7 +115,7 @@ impl Tour {
         *self.stage.writer() = Some(writer);
         let written = self.write_for(WRITING).await?;
         let median = self.stage.writer().as_ref().map(Writer::median_latency);
-        self.tell(&format!(
+        self.narrate(&format!(
             "{LANES} clients wrote through all three replicas: {} writes acknowledged in {} s, \
              median latency {}.\nA write is acknowledged once it is synced to disk on two \
              replicas. Writes continue in the background.",
@@ -140,7 +140,7 @@ impl Tour {
         }
         self.figures.linearizable_reads = latencies.len();
         latencies.sort_unstable();
-        self.tell(&format!(
+        self.narrate(&format!(
             "After each of {READ_ROUNDS} writes, all three replicas were queried. All {} reads \
              saw the write, median latency {}.\nReads are linearizable: a replica first confirms \
              with the leader that it has every acknowledged write.",
@@ -165,7 +165,7 @@ impl Tour {
                 leader.filter(|(which, term)| *which != victim && *term > old_term)
             })
             .await?;
-        self.tell(&format!(
+        self.narrate(&format!(
             "The leader, replica {}, was killed under load (SIGKILL). The next write was \
              acknowledged {} later.\nReplica {} is the leader for term {term}. Only a replica \
              with every acknowledged write can be elected.",
@@ -180,7 +180,7 @@ impl Tour {
     async fn write_with_two(&mut self, victim: usize) -> StepResult {
         self.heading("Continue with two replicas");
         let written = self.write_for(DEGRADED_WRITING).await?;
-        self.tell(&format!(
+        self.narrate(&format!(
             "Two of three replicas still form a quorum: {} more writes in {} s without replica {}.",
             count(written),
             DEGRADED_WRITING.as_secs(),
@@ -200,7 +200,7 @@ impl Tour {
         .await?;
         let catch_up = begun.elapsed();
         self.figures.catch_up = Some(catch_up);
-        self.tell(&format!(
+        self.narrate(&format!(
             "Replica {} replayed its log, received the missing entries from the leader, and \
              caught up {} after\nstartup. Writes continued throughout.",
             victim + 1,
@@ -219,7 +219,7 @@ impl Tour {
         }
         let acknowledged = self.acknowledged_since(begun).await?;
         let (leader, term) = self.all_follow().await?;
-        self.tell(&format!(
+        self.narrate(&format!(
             "All replicas were killed under load (SIGKILL), leaving only the data on disk.\nAfter \
              a restart, they elected replica {} in term {term}. The next write was acknowledged \
              after {}.",
@@ -233,10 +233,7 @@ impl Tour {
     async fn prove(&mut self) -> StepResult {
         self.heading("Verify that no write was lost");
         let writer = self.stage.writer().take();
-        let ledger = writer
-            .expect("writer should be running")
-            .stop()
-            .await;
+        let ledger = writer.expect("writer should be running").stop().await;
         self.figures.writes = ledger.writes();
         self.figures.acknowledged = ledger.acknowledged();
         let replicas = self.read_all().await?;
@@ -247,7 +244,7 @@ impl Tour {
                 "the replicas do not match the recorded writes: {verdict:?}"
             )));
         }
-        self.tell(&self.proof(&ledger, ledger.unknown_found(&replicas[0])))
+        self.narrate(&self.proof(&ledger, ledger.unknown_found(&replicas[0])))
             .await;
         Ok(())
     }
@@ -454,7 +451,7 @@ impl Tour {
     }
 
     /// Prints the text of a step, followed by the status table if the output is not a terminal.
-    pub(super) async fn tell(&self, text: &str) {
+    pub(super) async fn narrate(&self, text: &str) {
         self.stage.screen.say(text);
         if !self.stage.screen.is_live() {
             let table = self.stage.table().await;

@@ -58,12 +58,12 @@ struct Record {
     ledger: Ledger,
     acknowledged_by: [u64; SEATS],
     latencies: Vec<Duration>,
-    waiting: Vec<Waiting>,
+    waiting: Vec<WriteWaiter>,
 }
 
 /// A caller waiting for the first acknowledged write that started at or after `since`.
 #[derive(Debug)]
-struct Waiting {
+struct WriteWaiter {
     since: Instant,
     sender: oneshot::Sender<Instant>,
 }
@@ -91,17 +91,20 @@ impl Writer {
     pub fn set_enabled(&self, which: usize, used: bool) {
         let bit = 1 << which;
         if used {
-self.shared.used.fetch_or(bit, Ordering::Relaxed)
-} else {
-self.shared.used.fetch_and(!bit, Ordering::Relaxed)
-};
+            self.shared.used.fetch_or(bit, Ordering::Relaxed)
+        } else {
+            self.shared.used.fetch_and(!bit, Ordering::Relaxed)
+        };
     }
 
     /// Returns a receiver for the acknowledgment time of the first write that started at or after
     /// `since`. Writes acknowledged before this call are ignored, so `since` should be recent.
     pub fn acknowledged_since(&self, since: Instant) -> oneshot::Receiver<Instant> {
         let (sender, receiver) = oneshot::channel();
-        self.shared.record().waiting.push(Waiting { since, sender });
+        self.shared
+            .record()
+            .waiting
+            .push(WriteWaiter { since, sender });
         receiver
     }
 

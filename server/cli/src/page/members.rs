@@ -58,9 +58,9 @@ pub struct Members {
 impl Members {
     /// Subscribes to all members of the cluster that `endpoints` belong to.
     pub fn ask(endpoints: Vec<String>, connect: Connect) -> Self {
-        let (tell, news) = channel(UNREAD_MAX);
+        let (sender, news) = channel(UNREAD_MAX);
         let mut asking = JoinSet::new();
-        asking.spawn(follow(endpoints, connect, tell));
+        asking.spawn(follow(endpoints, connect, sender));
         Self {
             news,
             _asking: asking,
@@ -75,7 +75,7 @@ impl Members {
 }
 
 /// Polls the member list and keeps one report stream open to each member.
-async fn follow(mut endpoints: Vec<String>, connect: Connect, tell: Sender<Update>) {
+async fn follow(mut endpoints: Vec<String>, connect: Connect, sender: Sender<Update>) {
     let mut listening = JoinSet::new();
     let mut known = BTreeMap::<u64, (Vec<String>, AbortHandle)>::new();
     let mut asked = None;
@@ -84,7 +84,7 @@ async fn follow(mut endpoints: Vec<String>, connect: Connect, tell: Sender<Updat
         // without a leader may be out of date.
         let must_be_new = !known.is_empty();
         if asked.is_none() {
-            asked = ask_first(&endpoints, &connect).await.ok();
+            asked = connect_first(&endpoints, &connect).await.ok();
         }
         let members = match &asked {
             Some(asked) => list(asked, must_be_new).await.ok(),
@@ -104,14 +104,22 @@ async fn follow(mut endpoints: Vec<String>, connect: Connect, tell: Sender<Updat
             }
             stays
         });
-        for member in members.iter().filter(|member| !member.client_ur_ls.is_empty()) {
+        for member in members
+            .iter()
+            .filter(|member| !member.client_ur_ls.is_empty())
+        {
             known.entry(member.id).or_insert_with(|| {
                 let urls = member.client_ur_ls.clone();
-                let listen = listen(member.id, urls.clone(), Arc::clone(&connect), tell.clone());
+                let listen = listen(
+                    member.id,
+                    urls.clone(),
+                    Arc::clone(&connect),
+                    sender.clone(),
+                );
                 (urls, listening.spawn(listen))
             });
         }
-        if tell.send(Update::Members(members)).await.is_err() {
+        if sender.send(Update::Members(members)).await.is_err() {
             return;
         }
         tokio::time::sleep(LIST_INTERVAL).await;
@@ -119,7 +127,7 @@ async fn follow(mut endpoints: Vec<String>, connect: Connect, tell: Sender<Updat
 }
 
 /// Connects to the first of `endpoints`.
-async fn ask_first(
+async fn connect_first(
     endpoints: &[String],
     connect: &Connect,
 ) -> Result<(Endpoints, Connected), ClientError> {
@@ -141,11 +149,11 @@ async fn list(
 }
 
 /// Streams reports from one member, reconnecting as needed.
-async fn listen(id: u64, urls: Vec<String>, connect: Connect, tell: Sender<Update>) {
-    while !tell.is_closed() {
+async fn listen(id: u64, urls: Vec<String>, connect: Connect, sender: Sender<Update>) {
+    while !sender.is_closed() {
         // On failure, report the member as unreachable and retry.
-        let _ = listen_once(id, &connect(urls.clone()), &tell).await;
-        let _ = tell.send(Update::Lost(id)).await;
+        let _ = listen_once(id, &connect(urls.clone()), &sender).await;
+        let _ = sender.send(Update::Lost(id)).await;
         tokio::time::sleep(PAUSE).await;
     }
 }
@@ -153,17 +161,17 @@ async fn listen(id: u64, urls: Vec<String>, connect: Connect, tell: Sender<Updat
 async fn listen_once(
     id: u64,
     connection: &Connection,
-    tell: &Sender<Update>,
+    sender: &Sender<Update>,
 ) -> Result<(), ClientError> {
     let endpoints = Endpoints::new(connection)?.with_timeout_cap(TIMEOUT);
     let server = endpoints.connect_to_any().await?;
     let mut views = ViewsClient::new(server).max_decoding_message_size(PAST_BYTES_MAX);
     let mut views = views.watch(WatchViewsRequest {}).await?.into_inner();
     while let Some(view) = views.message().await? {
-        let said = read(&view);
-        let said =
-            said.map_err(|error| Status::internal(format!("cannot decode view: {error}")))?;
-        if tell.send(Update::Report(id, said)).await.is_err() {
+        let report = read(&view);
+        let report =
+            report.map_err(|error| Status::internal(format!("cannot decode view: {error}")))?;
+        if sender.send(Update::Report(id, report)).await.is_err() {
             break;
         }
     }

@@ -1,22 +1,22 @@
 //! Collects the state of a running cluster from its members, for display in the dashboard.
 
-mod state;
 mod members;
+mod state;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
+use little_raft_page::feed::{FrameFeed, now};
 use little_raft_page::frame::Frame;
-use little_raft_page::moments::{Moments, now};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::client::Connection;
+use members::{Members, Report, Update};
 use state::ClusterState;
-use members::{Members, Update, Report};
 
 /// The interval between frames.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -27,13 +27,13 @@ const PAST_TIMEOUT: Duration = Duration::from_secs(3);
 const PAST_MAX: usize = 5000;
 
 /// A subscription to a cluster's state, which ends on drop.
-pub struct Followed {
-    moments: Arc<Moments>,
+pub struct ClusterSubscription {
+    feed: Arc<FrameFeed>,
     has_past: watch::Receiver<bool>,
     task: AbortHandle,
 }
 
-impl Drop for Followed {
+impl Drop for ClusterSubscription {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -47,57 +47,62 @@ pub fn follow(
     endpoints: Vec<String>,
     connect: impl Fn(Vec<String>) -> Connection + Send + Sync + 'static,
     adjust: impl FnMut(&mut Frame) + Send + 'static,
-) -> Followed {
-    let moments = Arc::new(Moments::keeping(PAST_MAX));
+) -> ClusterSubscription {
+    let feed = Arc::new(FrameFeed::with_history(PAST_MAX));
     let members = Members::ask(endpoints, Arc::new(connect));
-    let (told_past, has_past) = watch::channel(false);
-    let task = tokio::spawn(tell(members, adjust, Arc::clone(&moments), told_past));
-    Followed {
-        moments,
+    let (past_sent, has_past) = watch::channel(false);
+    let task = tokio::spawn(publish_frames(
+        members,
+        adjust,
+        Arc::clone(&feed),
+        past_sent,
+    ));
+    ClusterSubscription {
+        feed,
         has_past,
         task: task.abort_handle(),
     }
 }
 
-impl Followed {
+impl ClusterSubscription {
     /// Returns a stream of the retained frames followed by live frames.
     pub async fn watch(&self) -> impl Stream<Item = Arc<Frame>> + Send + use<> {
         // Wait until the history is loaded, because it arrives in one burst that would overflow a
         // subscriber's buffer.
         drop(self.has_past.clone().wait_for(|loaded| *loaded).await);
-        let (past, now) = self.moments.watch();
+        let (past, now) = self.feed.watch();
         stream::iter(past).chain(now)
     }
 }
 
-async fn tell(
+async fn publish_frames(
     mut members: Members,
     mut adjust: impl FnMut(&mut Frame),
-    moments: Arc<Moments>,
-    told_past: watch::Sender<bool>,
+    feed: Arc<FrameFeed>,
+    past_sent: watch::Sender<bool>,
 ) {
     let mut known = ClusterState::default();
-    let mut tell = |known: &mut ClusterState, time| {
+    let mut publish_frames = |known: &mut ClusterState, time| {
         let mut frame = known.frame(time);
         adjust(&mut frame);
         frame
             .events
             .sort_by(|one, other| one.time.total_cmp(&other.time));
-        moments.tell(frame);
+        feed.publish(frame);
     };
-    for said in past(&mut members, &mut known).await {
+    for report in past(&mut members, &mut known).await {
         // Member clocks may be ahead, so cap the time to keep later frames in order.
-        let time = said.frame.time.min(now());
-        known.record(said);
-        tell(&mut known, time);
+        let time = report.frame.time.min(now());
+        known.record(report);
+        publish_frames(&mut known, time);
     }
-    told_past.send_replace(true);
+    past_sent.send_replace(true);
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             news = members.next() => known.learn(news),
-            _ = ticks.tick() => tell(&mut known, now()),
+            _ = ticks.tick() => publish_frames(&mut known, now()),
         }
     }
 }
@@ -112,13 +117,15 @@ async fn past(members: &mut Members, known: &mut ClusterState) -> Vec<Report> {
     {
         match &news {
             Update::Members(members) => {
-                let reachable = members.iter().filter(|member| !member.client_ur_ls.is_empty());
+                let reachable = members
+                    .iter()
+                    .filter(|member| !member.client_ur_ls.is_empty());
                 awaited = Some(reachable.map(|member| member.id).collect());
             }
             Update::Report(id, _) | Update::Lost(id) => drop(answered.insert(*id)),
         }
         match news {
-            Update::Report(_, said) => past.extend(said),
+            Update::Report(_, report) => past.extend(report),
             news => known.learn(news),
         }
     }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::Member;
-use little_raft_page::frame::{Condition, Frame, PageEvent, Part, Replica, State};
+use little_raft_page::frame::{Condition, Frame, MemberRole, PageEvent, Replica, State};
 
-use super::members::{Update, Report};
+use super::members::{Report, Update};
 
 /// The time without a report after which a member is considered unresponsive. Members report ten
 /// times per second.
@@ -23,7 +23,7 @@ pub struct ClusterState {
 #[derive(Default)]
 struct LatestReport {
     replica: Replica,
-    heard: Option<Instant>,
+    last_contact: Option<Instant>,
     /// The incarnation number and timestamp of the report, used to skip reports that are resent
     /// after a reconnect.
     said: (u64, f64),
@@ -36,7 +36,7 @@ impl ClusterState {
             Update::Report(_, said) => said.into_iter().for_each(|said| self.record(said)),
             Update::Lost(member) => {
                 if let Some(last) = self.replicas.get_mut(&id(member)) {
-                    last.heard = None;
+                    last.last_contact = None;
                 }
             }
             Update::Members(members) => self.list(&members),
@@ -47,7 +47,7 @@ impl ClusterState {
     pub fn record(&mut self, Report { frame, start }: Report) {
         for replica in frame.replicas {
             let last = self.replicas.entry(replica.id.clone()).or_default();
-            last.heard = Some(Instant::now());
+            last.last_contact = Some(Instant::now());
             if last.said.0 == start && frame.time <= last.said.1 {
                 continue;
             }
@@ -65,14 +65,14 @@ impl ClusterState {
             let replica = &mut self.replicas.entry(id.clone()).or_default().replica;
             replica.id = id.clone();
             replica.name = if member.name.is_empty() {
-id
-} else {
-member.name.clone()
-};
+                id
+            } else {
+                member.name.clone()
+            };
             replica.part = match (member.is_witness, member.is_learner) {
-                (true, _) => Part::Witness,
-                (false, true) => Part::Learner,
-                (false, false) => Part::Voter,
+                (true, _) => MemberRole::Witness,
+                (false, true) => MemberRole::Learner,
+                (false, false) => MemberRole::Voter,
             };
         }
         let is_member = |known: &String| members.iter().any(|member| id(member.id) == *known);
@@ -80,7 +80,7 @@ member.name.clone()
             .retain(|known, last| is_member(known) || last.is_heard());
         for (known, last) in &mut self.replicas {
             if !is_member(known) {
-                last.replica.part = Part::None;
+                last.replica.part = MemberRole::None;
             }
         }
     }
@@ -103,7 +103,7 @@ member.name.clone()
         if !last.is_heard() {
             replica.condition = Condition::Silent;
             // A witness has no client URL, so its state is taken from the leader's report.
-            if replica.part == Part::Witness
+            if replica.part == MemberRole::Witness
                 && let Some(flushed) = self.flushed_at(&replica.id)
             {
                 replica.condition = Condition::Runs;
@@ -119,13 +119,16 @@ member.name.clone()
         let leaders = self.replicas.values().filter(|last| last.is_heard());
         let leaders = leaders.filter(|last| last.replica.state == State::Leader);
         let mut followers = leaders.flat_map(|last| &last.replica.followers);
-        followers.find(|follower| follower.id == id).map(|follower| follower.flushed)
+        followers
+            .find(|follower| follower.id == id)
+            .map(|follower| follower.flushed)
     }
 }
 
 impl LatestReport {
     fn is_heard(&self) -> bool {
-        self.heard.is_some_and(|heard| heard.elapsed() < SILENCE)
+        self.last_contact
+            .is_some_and(|last_contact| last_contact.elapsed() < SILENCE)
     }
 }
 
@@ -190,9 +193,15 @@ mod tests {
             member(2, true, false),
             member(3, false, true),
         ]);
-        let parts = |frame: Frame| frame.replicas.into_iter().map(|replica| (replica.part, replica.condition));
+        let parts = |frame: Frame| {
+            frame
+                .replicas
+                .into_iter()
+                .map(|replica| (replica.part, replica.condition))
+        };
         let shown: Vec<_> = parts(known.frame(0.0)).collect();
-        let silent = [Part::Voter, Part::Learner, Part::Witness].map(|role| (role, Condition::Silent));
+        let silent = [MemberRole::Voter, MemberRole::Learner, MemberRole::Witness]
+            .map(|role| (role, Condition::Silent));
         assert_eq!(shown, silent);
 
         let mut leader = said("1", 1.0, 1, 7);

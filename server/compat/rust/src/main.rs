@@ -11,7 +11,7 @@ use tokio::time::sleep;
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let endpoints: Vec<String> = std::env::args().skip(1).collect();
-    let story = async {
+    let scenario = async {
         let client = Client::connect(&endpoints, None).await?;
         keys_and_transactions(client.clone()).await?;
         watch_through_killed_leader(client, &endpoints).await?;
@@ -20,7 +20,7 @@ async fn main() -> Result<(), Error> {
         next_candidate_leads(client.clone()).await?;
         lease_keeps_key(client).await
     };
-    tokio::time::timeout(Duration::from_secs(100), story)
+    tokio::time::timeout(Duration::from_secs(100), scenario)
         .await
         .expect("test should finish within 100 s")?;
     println!("etcd-client: all checks passed");
@@ -42,7 +42,10 @@ async fn connect_to_living(endpoints: &[String]) -> Result<Client, Error> {
 
 async fn keys_and_transactions(mut client: Client) -> Result<(), Error> {
     let first = client.put("fruit/apple", "red", None).await?;
-    let first = first.header().expect("response should have a header").revision();
+    let first = first
+        .header()
+        .expect("response should have a header")
+        .revision();
     client.put("fruit/banana", "yellow", None).await?;
     client.put("fruit/apple", "green", None).await?;
 
@@ -90,7 +93,10 @@ async fn watch_through_killed_leader(
     endpoints: &[String],
 ) -> Result<(), Error> {
     let before = client.delete("rust/counter", None).await?;
-    let before = before.header().expect("response should have a header").clone();
+    let before = before
+        .header()
+        .expect("response should have a header")
+        .clone();
     let (versions, mut seen) = tokio::sync::mpsc::unbounded_channel();
     let watching = tokio::spawn(send_versions(
         client.clone(),
@@ -102,7 +108,11 @@ async fn watch_through_killed_leader(
     while further < 20 {
         // A failed put may still have been applied, in which case it also produces an event.
         if let Ok(put) = client.put("rust/counter", further.to_string(), None).await
-            && put.header().expect("response should have a header").raft_term() > before.raft_term()
+            && put
+                .header()
+                .expect("response should have a header")
+                .raft_term()
+                > before.raft_term()
         {
             further += 1;
         }
@@ -136,7 +146,9 @@ async fn send_versions(
         };
         while let Ok(Some(answer)) = stream.message().await {
             for counter in answer.events().iter().filter_map(|event| event.kv()) {
-                versions.send(counter.version()).expect("receiver should be alive");
+                versions
+                    .send(counter.version())
+                    .expect("receiver should be alive");
                 revision = counter.mod_revision() + 1;
             }
         }
@@ -188,14 +200,29 @@ async fn next_candidate_leads(mut client: Client) -> Result<(), Error> {
     let second =
         tokio::spawn(async move { other.campaign("rust/election", "second", next_lease).await });
     let leader = client.leader("rust/election").await?;
-    assert_eq!(leader.kv().expect("election should have a leader").value_str()?, "first");
-    let first = first.leader().expect("campaign should return a leader key").clone();
+    assert_eq!(
+        leader
+            .kv()
+            .expect("election should have a leader")
+            .value_str()?,
+        "first"
+    );
+    let first = first
+        .leader()
+        .expect("campaign should return a leader key")
+        .clone();
     client
         .resign(Some(ResignOptions::new().with_leader(first)))
         .await?;
     second.await.expect("task should not panic")?;
     let leader = client.leader("rust/election").await?;
-    assert_eq!(leader.kv().expect("election should have a leader").value_str()?, "second");
+    assert_eq!(
+        leader
+            .kv()
+            .expect("election should have a leader")
+            .value_str()?,
+        "second"
+    );
     client.lease_revoke(next_lease).await?;
     println!("ok the next candidate is elected");
     Ok(())
@@ -214,7 +241,11 @@ async fn lease_keeps_key(mut client: Client) -> Result<(), Error> {
     for _ in 0..8 {
         keeper.keep_alive().await?;
         assert_eq!(
-            answers.message().await?.expect("keep-alive should get a response").ttl(),
+            answers
+                .message()
+                .await?
+                .expect("keep-alive should get a response")
+                .ttl(),
             lease.ttl()
         );
         sleep(Duration::from_secs(1)).await;

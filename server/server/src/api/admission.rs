@@ -18,7 +18,7 @@ impl Api {
     /// Returns an error if there is no leader or the caller is not authorized to use the method.
     pub(super) async fn authorize(&self, request: &Parts) -> Result<Caller, Status> {
         self.update_login(request);
-        if !is_about_replica(request.uri.path()) {
+        if !is_health_method(request.uri.path()) {
             self.check_leader(&request.headers)?;
             self.node.catch_up().await?;
             self.update_login(request);
@@ -36,6 +36,6 @@ impl Api {
 
 /// Returns whether a method reports this member's health. Such methods must work even when the
 /// cluster is unavailable.
-fn is_about_replica(path: &str) -> bool {
+fn is_health_method(path: &str) -> bool {
     path == "/etcdserverpb.Maintenance/Status" || path.starts_with("/grpc.health.v1.Health/")
 }

@@ -24,8 +24,8 @@ use super::callers::caller;
 use crate::command::command::Kind;
 use crate::command::{Auth as Users, EnableAuth};
 use crate::port::connections::Connection;
-use crate::status::refused;
-use crate::store::{AuthRefusal, ROOT};
+use crate::status::rejected;
+use crate::store::{AuthRejection, ROOT};
 use crate::work::Origin;
 
 #[tonic::async_trait]
@@ -58,19 +58,20 @@ impl Auth for Api {
         request: Request<AuthenticateRequest>,
     ) -> Result<Response<AuthenticateResponse>, Status> {
         let connection = Connection::of(request.extensions()).clone();
-        let (header, AuthenticateRequest { name, password }) = self.sync_auth_state(request).await?;
+        let (header, AuthenticateRequest { name, password }) =
+            self.sync_auth_state(request).await?;
         let auth = self.reader.auth();
         if !auth.enabled {
-            return Err(refused(AuthRefusal::NotEnabled.into()));
+            return Err(rejected(AuthRejection::NotEnabled.into()));
         }
         if self.log_in(&connection, &auth, &name, password).await? {
-Ok(Response::new(AuthenticateResponse {
+            Ok(Response::new(AuthenticateResponse {
                 header,
                 token: self.token(&auth, &name).await?,
             }))
-} else {
-Err(refused(AuthRefusal::Failed.into()))
-}
+        } else {
+            Err(rejected(AuthRejection::Failed.into()))
+        }
     }
 
     async fn user_add(
@@ -96,10 +97,10 @@ Err(refused(AuthRefusal::Failed.into()))
         let changed = request.get_mut();
         let password = std::mem::take(&mut changed.password);
         changed.hashed_password = if password.is_empty() {
-given_hash(&changed.hashed_password)?
-} else {
-self.hashed(origin, password).await?
-};
+            given_hash(&changed.hashed_password)?
+        } else {
+            self.hashed(origin, password).await?
+        };
         let header = self.manage(request, Kind::ChangePassword).await?;
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
     }
@@ -115,8 +116,11 @@ self.hashed(origin, password).await?
         if caller.user != name {
             self.check_root(&caller)?;
         }
-        let user = auth.user(&name).ok_or(AuthRefusal::UserNotFound);
-        let roles = user.map_err(|refusal| refused(refusal.into()))?.roles.clone();
+        let user = auth.user(&name).ok_or(AuthRejection::UserNotFound);
+        let roles = user
+            .map_err(|rejection| rejected(rejection.into()))?
+            .roles
+            .clone();
         Ok(Response::new(AuthUserGetResponse { header, roles }))
     }
 
@@ -142,8 +146,11 @@ self.hashed(origin, password).await?
         if !own.unwrap_or_default().contains(&role) {
             self.check_root(&caller)?;
         }
-        let found = auth.role(&role).ok_or(AuthRefusal::RoleNotFound);
-        let mut perm = found.map_err(|refusal| refused(refusal.into()))?.permissions.clone();
+        let found = auth.role(&role).ok_or(AuthRejection::RoleNotFound);
+        let mut perm = found
+            .map_err(|rejection| rejected(rejection.into()))?
+            .permissions
+            .clone();
         if role == ROOT {
             perm = vec![everything()];
         }
@@ -270,7 +277,10 @@ impl Api {
 
     /// Waits until this member's auth state is up to date, then returns a header and the request
     /// message.
-    async fn sync_auth_state<T>(&self, request: Request<T>) -> Result<(Option<ResponseHeader>, T), Status> {
+    async fn sync_auth_state<T>(
+        &self,
+        request: Request<T>,
+    ) -> Result<(Option<ResponseHeader>, T), Status> {
         let message = self.admit(request)?;
         self.node.barrier().await?;
         Ok((Some(self.header(self.reader.revision())), message))
@@ -292,7 +302,9 @@ impl Api {
 fn given_hash(encoded: &str) -> Result<String, Status> {
     let hash = BASE64_STANDARD.decode(encoded).ok();
     let hash = hash.and_then(|hash| String::from_utf8(hash).ok());
-    hash.ok_or_else(|| Status::invalid_argument("etcdserver: the hashed password is not valid base64"))
+    hash.ok_or_else(|| {
+        Status::invalid_argument("etcdserver: the hashed password is not valid base64")
+    })
 }
 
 fn everything() -> Permission {

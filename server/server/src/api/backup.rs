@@ -30,21 +30,21 @@ const CHUNK_BYTES: usize = 64 << 10;
 const CHUNKS_AHEAD: usize = 4;
 
 /// Generates a backup on a blocking thread. The thread ends when the client has received the
-/// backup, disconnects, or reads nothing for `patience`. `place` is one of the [`BACKUPS_MAX`]
+/// backup, disconnects, or reads nothing for `stall_timeout`. `place` is one of the [`BACKUPS_MAX`]
 /// permits.
-pub fn pieces(
+pub fn chunks(
     mut view: StoreView,
     header: ResponseHeader,
     place: OwnedSemaphorePermit,
-    patience: Duration,
+    stall_timeout: Duration,
 ) -> Chunks {
-    let (pieces, receiver) = channel(CHUNKS_AHEAD + 1);
+    let (chunks, receiver) = channel(CHUNKS_AHEAD + 1);
     // Reserve a slot for an error, so that the client cannot mistake a partial backup for a
     // complete one.
-    let last = pieces.clone().try_reserve_owned();
+    let last = chunks.clone().try_reserve_owned();
     let last = last.expect("new channel should have capacity");
     tokio::task::spawn_blocking(move || {
-        if let Err(error) = send(&mut view, header, &pieces, patience) {
+        if let Err(error) = send(&mut view, header, &chunks, stall_timeout) {
             last.send(Err(unreadable(error)));
         }
         drop(place);
@@ -58,19 +58,19 @@ pub fn unreadable(error: io::Error) -> Status {
     Status::internal(format!("cannot back up the store: {error}"))
 }
 
-type Piece = Result<SnapshotResponse, Status>;
+type Chunk = Result<SnapshotResponse, Status>;
 
 fn send(
     view: &mut StoreView,
     header: ResponseHeader,
-    pieces: &Sender<Piece>,
-    patience: Duration,
+    chunks: &Sender<Chunk>,
+    stall_timeout: Duration,
 ) -> io::Result<()> {
     let mut out = ChunkWriter {
         left: view.bytes(),
         header,
-        pieces,
-        patience,
+        chunks,
+        stall_timeout,
         buffer: BytesMut::with_capacity(CHUNK_BYTES),
     };
     file::write(view, &mut out)?;
@@ -84,8 +84,8 @@ struct ChunkWriter<'a> {
     /// clients stop at zero.
     left: u64,
     header: ResponseHeader,
-    pieces: &'a Sender<Piece>,
-    patience: Duration,
+    chunks: &'a Sender<Chunk>,
+    stall_timeout: Duration,
     buffer: BytesMut,
 }
 
@@ -93,15 +93,15 @@ impl ChunkWriter<'_> {
     fn send(&mut self, remaining_bytes: u64) -> io::Result<()> {
         let blob = self.buffer.split().freeze();
         self.buffer.reserve(CHUNK_BYTES);
-        let piece = SnapshotResponse {
+        let chunk = SnapshotResponse {
             header: Some(self.header),
             remaining_bytes,
             blob,
             version: ETCD_VERSION.to_owned(),
         };
-        let sent = timeout(self.patience, self.pieces.send(Ok(piece)));
+        let sent = timeout(self.stall_timeout, self.chunks.send(Ok(chunk)));
         let sent = Handle::current().block_on(sent).map_err(|_| {
-            let text = format!("the client has read nothing for {:?}", self.patience);
+            let text = format!("the client has read nothing for {:?}", self.stall_timeout);
             io::Error::new(io::ErrorKind::TimedOut, text)
         })?;
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
@@ -150,18 +150,28 @@ mod tests {
         stored.expect("put should succeed");
         let committed = store.commit(position, &LibraryState::default());
         committed.expect("in-memory store should not fail");
-        let view = store.reader().view().expect("in-memory store should not fail");
+        let view = store
+            .reader()
+            .view()
+            .expect("in-memory store should not fail");
         let places = Arc::new(Semaphore::new(1));
-        let place = places.clone().acquire_owned().await.expect("semaphore should be open");
-        let unread = pieces(
+        let place = places
+            .clone()
+            .acquire_owned()
+            .await
+            .expect("semaphore should be open");
+        let unread = chunks(
             view,
             ResponseHeader::default(),
             place,
             Duration::from_millis(10),
         );
         let free = timeout(Duration::from_secs(20), places.acquire()).await;
-        drop(free.expect("backup should release its permit").expect("semaphore should be open"));
-        let read: Vec<Piece> = unread.collect().await;
+        drop(
+            free.expect("backup should release its permit")
+                .expect("semaphore should be open"),
+        );
+        let read: Vec<Chunk> = unread.collect().await;
         assert!(read.last().is_some_and(Result::is_err), "{}", read.len());
     }
 }

@@ -12,12 +12,12 @@ use super::Api;
 use super::tokens::Claims;
 use crate::command::{Auth, Caller};
 use crate::port::connections::Connection;
-use crate::status::refused;
-use crate::store::{AuthRefusal, EventFilter};
+use crate::status::rejected;
+use crate::store::{AuthRejection, EventFilter};
 
 /// The callers that may use a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OpenTo {
+enum AccessLevel {
     /// Any client, including unauthenticated ones.
     All,
     /// Any authenticated user. The store checks key permissions.
@@ -26,33 +26,33 @@ enum OpenTo {
     Root,
 }
 
-fn open(path: &str) -> OpenTo {
+fn open(path: &str) -> AccessLevel {
     let Some((service, method)) = path.trim_start_matches('/').split_once('/') else {
-        return OpenTo::Root;
+        return AccessLevel::Root;
     };
     match (service, method) {
         ("etcdserverpb.Auth", "Authenticate" | "AuthStatus") | ("grpc.health.v1.Health", _) => {
-            OpenTo::All
+            AccessLevel::All
         }
         // Permissions are checked when each watch is created, because the stream may have been open
         // for days.
-        ("etcdserverpb.Watch", _) => OpenTo::All,
-        ("etcdserverpb.KV", "Compact") => OpenTo::Root,
+        ("etcdserverpb.Watch", _) => AccessLevel::All,
+        ("etcdserverpb.KV", "Compact") => AccessLevel::Root,
         ("etcdserverpb.KV" | "etcdserverpb.Lease", _)
         | ("v3lockpb.Lock" | "v3electionpb.Election", _)
         | ("etcdserverpb.Auth", "UserGet" | "RoleGet")
         | ("etcdserverpb.Cluster", "MemberList")
         | ("etcdserverpb.Maintenance", "Status" | "Alarm")
         | ("little_raft_group.Timing", "Get")
-        | ("little_raft_group.Views", _) => OpenTo::Users,
-        _ => OpenTo::Root,
+        | ("little_raft_group.Views", _) => AccessLevel::Users,
+        _ => AccessLevel::Root,
     }
 }
 
 /// Returns whether a method requires the root role and a leader. `Maintenance` methods are
 /// excluded, because they concern a single member and work without a quorum.
 pub(super) fn manages_cluster(path: &str) -> bool {
-    open(path) == OpenTo::Root && !path.starts_with("/etcdserverpb.Maintenance/")
+    open(path) == AccessLevel::Root && !path.starts_with("/etcdserverpb.Maintenance/")
 }
 
 /// Returns the caller of a request. The user name is empty while authentication is disabled.
@@ -93,8 +93,10 @@ impl Api {
     /// Returns an error if the caller lacks the role.
     pub(super) fn check_root(&self, caller: &Caller) -> Result<(), Status> {
         let auth = self.reader.auth();
-        let rights = auth.rights(caller);
-        rights.and_then(|granted| granted.root()).map_err(refused)
+        let effective_permissions = auth.effective_permissions(caller);
+        effective_permissions
+            .and_then(|granted| granted.root())
+            .map_err(rejected)
     }
 
     /// Authenticates the caller of a request.
@@ -106,14 +108,14 @@ impl Api {
         let auth = self.reader.auth();
         let open = open(request.uri.path());
         // A client that is logging in again may still send its old token.
-        if !auth.enabled || open == OpenTo::All {
+        if !auth.enabled || open == AccessLevel::All {
             return Ok(Caller::default());
         }
         let credentials = Credentials::of(&request.headers, &request.extensions);
         let caller = self.caller(&auth, &credentials)?;
-        let rights = auth.rights(&caller).map_err(refused)?;
-        if open == OpenTo::Root {
-            rights.root().map_err(refused)?;
+        let effective_permissions = auth.effective_permissions(&caller).map_err(rejected)?;
+        if open == AccessLevel::Root {
+            effective_permissions.root().map_err(rejected)?;
         }
         Ok(caller)
     }
@@ -153,7 +155,7 @@ impl Api {
                     Some(credentials.claims.get_or_init(|| claims))
                 };
                 let caller = known.or_else(read).and_then(|claims| claims.caller(auth));
-                caller.ok_or_else(|| refused(AuthRefusal::BadToken.into()))
+                caller.ok_or_else(|| rejected(AuthRejection::BadToken.into()))
             }
         }
     }
@@ -164,14 +166,18 @@ impl Api {
     ///
     /// Returns an error if the credentials are no longer valid or the user may not read the entire
     /// range.
-    pub fn permit_watch(&self, credentials: &Credentials, wanted: &EventFilter) -> Result<(), Status> {
+    pub fn permit_watch(
+        &self,
+        credentials: &Credentials,
+        wanted: &EventFilter,
+    ) -> Result<(), Status> {
         let auth = self.reader.auth();
         if !auth.enabled {
             return Ok(());
         }
         let caller = self.caller(&auth, credentials)?;
-        let rights = auth.rights(&caller).map_err(refused)?;
-        let permitted = rights.read(&wanted.key, &wanted.range_end);
-        permitted.map_err(refused)
+        let effective_permissions = auth.effective_permissions(&caller).map_err(rejected)?;
+        let permitted = effective_permissions.read(&wanted.key, &wanted.range_end);
+        permitted.map_err(rejected)
     }
 }

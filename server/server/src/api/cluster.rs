@@ -1,6 +1,6 @@
 //! The Cluster service, which lists and changes the membership.
 
-use little_raft::cluster::{Member as GroupMember, MemberChange, ReplicaId, Role};
+use little_raft::cluster::{Member as ClusterMember, MemberChange, ReplicaId, Role};
 use little_raft::status::Status as ReplicaStatus;
 use little_raft_api::etcdserverpb::cluster_server::Cluster;
 use little_raft_api::etcdserverpb::{
@@ -28,10 +28,10 @@ impl Cluster for Api {
     ) -> Result<Response<MemberAddResponse>, Status> {
         let request = self.admit(request)?;
         let part = if request.is_learner {
-NewMemberRole::Learner
-} else {
-NewMemberRole::Voter
-};
+            NewMemberRole::Learner
+        } else {
+            NewMemberRole::Voter
+        };
         let added = self.add(&request.peer_ur_ls, part).await?;
         Ok(Response::new(added))
     }
@@ -66,7 +66,7 @@ NewMemberRole::Voter
         let before = self.fresh_status().await?;
         find(&before, id)?;
         let peer = self.peer_url(&request.peer_ur_ls)?;
-        refuse_used(&before, &peer.address, Some(id))?;
+        reject_used(&before, &peer.address, Some(id))?;
         let change = MemberChange::new().set_address(id, peer.address);
         self.node.change_members(change).await?;
         Ok(Response::new(MemberUpdateResponse {
@@ -124,17 +124,23 @@ impl Api {
         let peer = self.peer_url(peer_urls)?;
         let id = config::replica_id(&peer.url);
         let before = self.fresh_status().await?;
-        refuse_used(&before, &peer.address, None)?;
+        reject_used(&before, &peer.address, None)?;
         if before.members.iter().any(|member| member.id == id) {
             return Err(status::member_exists());
         }
-        let learners = before.members.iter().filter(|member| only_learns(member)).count();
+        let learners = before
+            .members
+            .iter()
+            .filter(|member| is_permanent_learner(member))
+            .count();
         match part {
             NewMemberRole::Learner if learners >= self.access.learners_max => {
                 return Err(status::too_many_learners());
             }
             NewMemberRole::Learner => {}
-            NewMemberRole::Voter | NewMemberRole::Witness(_) => self.check_addition(&before).await?,
+            NewMemberRole::Voter | NewMemberRole::Witness(_) => {
+                self.check_addition(&before).await?
+            }
         }
         let change = MemberChange::new();
         let (name, change) = match &part {
@@ -142,7 +148,7 @@ impl Api {
             NewMemberRole::Learner => ("", change.add_learner(id, peer.address)),
             NewMemberRole::Witness(name) => (&name[..], change.add_witness(id, peer.address)),
         };
-        self.begin_as(id, name).await?;
+        self.reset_attributes(id, name).await?;
         self.node.change_members(change.once_committed()).await?;
         tracing::info!(%id, peer = peer.url, "added member");
         let members = self.members();
@@ -186,7 +192,7 @@ impl Api {
 
     /// Resets the attributes of a new member. It may reuse the ID of a former member, whose
     /// attributes must not make it appear started.
-    async fn begin_as(&self, id: ReplicaId, name: &str) -> Result<(), Status> {
+    async fn reset_attributes(&self, id: ReplicaId, name: &str) -> Result<(), Status> {
         if name.is_empty() && !self.is_started(id.0) {
             return Ok(());
         }
@@ -200,12 +206,12 @@ impl Api {
     }
 }
 
-fn find(status: &ReplicaStatus, id: ReplicaId) -> Result<&GroupMember, Status> {
+fn find(status: &ReplicaStatus, id: ReplicaId) -> Result<&ClusterMember, Status> {
     let member = status.members.iter().find(|member| member.id == id);
     member.ok_or_else(status::member_not_found)
 }
 
-fn refuse_used(
+fn reject_used(
     status: &ReplicaStatus,
     address: &str,
     by_others_than: Option<ReplicaId>,
@@ -215,13 +221,13 @@ fn refuse_used(
         .iter()
         .filter(|member| Some(member.id) != by_others_than);
     if others.any(|member| config::is_same(&member.address, address)) {
-Err(status::peer_urls_exist())
-} else {
-Ok(())
-}
+        Err(status::peer_urls_exist())
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns whether a member is a learner that will not be promoted automatically.
-fn only_learns(member: &GroupMember) -> bool {
+fn is_permanent_learner(member: &ClusterMember) -> bool {
     member.role == Some(Role::Learner) && !member.promote_when_caught_up
 }

@@ -15,7 +15,7 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use tonic::codegen::Service;
 
-use crate::config::{Access, Config, Content};
+use crate::config::{Access, Config, PortServices};
 use crate::port::connections::Connection;
 use crate::port::http::is_grpc;
 
@@ -33,7 +33,7 @@ pub struct Routers {
 
 /// The routers and access restrictions of one port.
 struct Dispatcher {
-    content: Content,
+    content: PortServices,
     grpc: Router,
     http: Router,
     access: Access,
@@ -43,15 +43,15 @@ struct Dispatcher {
 
 impl Routers {
     /// Returns the router for a port that serves `content`.
-    pub fn at(&self, content: Content, config: &Config) -> Router {
+    pub fn at(&self, content: PortServices, config: &Config) -> Router {
         let pages = self.pages.clone();
         let http = match content {
-            Content::All | Content::Http if config.access.has_gateway => {
+            PortServices::All | PortServices::Http if config.access.has_gateway => {
                 pages.merge(self.gateway.clone())
             }
-            Content::All | Content::Http | Content::Metrics => pages,
-            Content::Page => self.dashboard.clone(),
-            Content::Grpc => Router::new().fallback(only_grpc),
+            PortServices::All | PortServices::Http | PortServices::Metrics => pages,
+            PortServices::Page => self.dashboard.clone(),
+            PortServices::Grpc => Router::new().fallback(only_grpc),
         };
         let listened = config.client_ports.iter();
         let listened = listened.filter_map(|port| port.host.clone());
@@ -75,15 +75,17 @@ async fn only_grpc() -> Response {
 
 async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
-    let page = origin.as_ref().map(|value| value.to_str().unwrap_or_default());
-    if matches!(dispatcher.content, Content::All | Content::Grpc) && is_grpc(&request) {
+    let page = origin
+        .as_ref()
+        .map(|value| value.to_str().unwrap_or_default());
+    if matches!(dispatcher.content, PortServices::All | PortServices::Grpc) && is_grpc(&request) {
         // `*` is not sufficient here, because a browser's client certificate may authenticate a
         // user.
         return if page.is_none_or(|page| dispatcher.access.origins.names(page)) {
-call(&dispatcher.grpc, request).await
-} else {
-foreign_page()
-};
+            call(&dispatcher.grpc, request).await
+        } else {
+            foreign_page()
+        };
     }
     if !dispatcher.allows_host(&request) {
         let text =
@@ -114,10 +116,12 @@ impl Dispatcher {
         let (host, listed) = (host.trim_matches(['[', ']']), &self.access.hosts);
         match self.content {
             // As in etcd, probes and scrapers may use any address.
-            Content::Metrics => true,
+            PortServices::Metrics => true,
             _ if listed.is_given() => listed.allows(host),
             // Browsers always send a `Host` header.
-            Content::Page => !request.headers().contains_key(header::HOST) || self.is_own(host),
+            PortServices::Page => {
+                !request.headers().contains_key(header::HOST) || self.is_own(host)
+            }
             _ => true,
         }
     }
@@ -133,7 +137,7 @@ impl Dispatcher {
     /// so on any other port a same-origin request must be the result of DNS rebinding.
     fn allows_page(&self, origin: &str, request: &Request) -> bool {
         let is_same = |own: Authority| origin.split_once("://").is_some_and(|parts| own == parts.1);
-        let is_own = self.content == Content::Page && authority(request).is_some_and(is_same);
+        let is_own = self.content == PortServices::Page && authority(request).is_some_and(is_same);
         is_own || self.access.origins.allows(origin)
     }
 
@@ -141,7 +145,7 @@ impl Dispatcher {
     fn share(&self, response: &mut Response, origin: Option<HeaderValue>) {
         let all = HeaderValue::from_static("*");
         let all = self.access.origins.names("*").then_some(all);
-        let has_api = matches!(self.content, Content::All | Content::Http);
+        let has_api = matches!(self.content, PortServices::All | PortServices::Http);
         let Some(origin) = all.or(origin).filter(|_| has_api) else {
             return;
         };

@@ -19,9 +19,9 @@ use super::kv::connection;
 use super::wait_queue::{QueueTicket, created_at, oldest, op};
 use super::{Api, requires_leader};
 use crate::command::Caller;
-use crate::status::refused;
+use crate::status::rejected;
 use crate::store::EventFilter;
-use crate::watch::Follow;
+use crate::watch::EventFollower;
 
 /// The Election service. Its streams outlive the requests that open them, and clients may cancel
 /// while waiting.
@@ -35,7 +35,8 @@ impl Election for Elections {
     ) -> Result<Response<CampaignResponse>, Status> {
         let caller = caller(&request);
         let CampaignRequest { name, lease, value } = self.0.admit(request)?;
-        let place = QueueTicket::enter(&self.0, caller.clone(), &name, lease, value.clone()).await?;
+        let place =
+            QueueTicket::enter(&self.0, caller.clone(), &name, lease, value.clone()).await?;
         let leader = LeaderKey {
             name: name.clone(),
             key: place.key.clone(),
@@ -43,7 +44,11 @@ impl Election for Elections {
             lease: place.lease,
         };
         // A client that campaigns again may have a new value.
-        if place.before.as_ref().is_some_and(|previous| previous.value != value) {
+        if place
+            .before
+            .as_ref()
+            .is_some_and(|previous| previous.value != value)
+        {
             self.0.proclaim(&caller, &leader, value).await?;
         }
         place.wait(&name).await?;
@@ -73,7 +78,10 @@ impl Election for Elections {
         let (connection, caller) = (connection(&request), caller(&request));
         let name = self.0.admit(request)?.name;
         self.0.node.barrier().await?;
-        self.0.hub.permit(&caller, &queue(&name)).map_err(refused)?;
+        self.0
+            .hub
+            .permit(&caller, &queue(&name))
+            .map_err(rejected)?;
         let (leader, revision) = self.0.find(oldest(&name)).await?;
         let kv = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
         let permit = connection
@@ -98,7 +106,10 @@ impl Election for Elections {
         let caller = caller(&request);
         let name = self.0.admit(request)?.name;
         self.0.node.barrier().await?;
-        self.0.hub.permit(&caller, &queue(&name)).map_err(refused)?;
+        self.0
+            .hub
+            .permit(&caller, &queue(&name))
+            .map_err(rejected)?;
         let (answers, receiver) = channel(1);
         let api = Arc::clone(&self.0);
         tokio::spawn(async move {
@@ -147,10 +158,10 @@ impl Api {
         };
         let proclaimed = self.run(caller, proclaim).await?;
         if proclaimed.succeeded {
-Ok(proclaimed.header)
-} else {
-Err(Status::unknown("election: not leader"))
-}
+            Ok(proclaimed.header)
+        } else {
+            Err(Status::unknown("election: not leader"))
+        }
     }
 
     /// Streams every change of the leader or its value.
@@ -166,10 +177,16 @@ Err(Status::unknown("election: not leader"))
                     deletions: false,
                     ..queue(name)
                 };
-                Follow::new(&self.hub, anybody, revision + 1).next().await?;
+                EventFollower::new(&self.hub, anybody, revision + 1)
+                    .next()
+                    .await?;
                 continue;
             };
-            let mut follow = Follow::new(&self.hub, EventFilter::key(leader.key.clone()), revision + 1);
+            let mut follow = EventFollower::new(
+                &self.hub,
+                EventFilter::key(leader.key.clone()),
+                revision + 1,
+            );
             self.show(leader, revision, answers).await;
             // Follow the leader's key until it is deleted. If the next event has been compacted,
             // look up the leader again.

@@ -74,7 +74,7 @@ impl Check {
                     ..RangeRequest::default()
                 };
                 let read = api.reader.range(&request);
-                read.err().map(|refusal| refusal.to_string())
+                read.err().map(|rejection| rejection.to_string())
             }
             Self::LinearizableRead => read_failure(api).await,
             Self::NonLearner => {
@@ -105,7 +105,7 @@ async fn run(api: &Api, checks: &[Check], uri: &Uri) -> Response {
     let (mut lines, mut is_well) = (String::new(), true);
     for check in checks {
         let name = check.name();
-        if asks(uri, &format!("exclude={name}")) {
+        if has_query_pair(uri, &format!("exclude={name}")) {
             continue;
         }
         let written = match check.failure(api).await {
@@ -127,7 +127,7 @@ async fn run(api: &Api, checks: &[Check], uri: &Uri) -> Response {
 /// Returns the health endpoints of a witness, which is healthy if it has a leader.
 pub fn witness_pages() -> Router<Arc<Witness>> {
     let health = |State(witness): State<Arc<Witness>>, uri: Uri| async move {
-        let is_well = asks(&uri, LOCALLY) || witness.status().leader.is_some();
+        let is_well = has_query_pair(&uri, LOCALLY) || witness.status().leader.is_some();
         health_page(if is_well { "" } else { NO_LEADER })
     };
     let ready = |State(witness): State<Arc<Witness>>| async move {
@@ -147,7 +147,7 @@ pub fn witness_pages() -> Router<Arc<Witness>> {
 }
 
 /// Returns whether the query contains the pair `asked`.
-fn asks(uri: &Uri, asked: &str) -> bool {
+fn has_query_pair(uri: &Uri, asked: &str) -> bool {
     let query = uri.query().unwrap_or_default();
     query.split('&').any(|part| part == asked)
 }
@@ -160,9 +160,9 @@ fn has_parameter(uri: &Uri, asked: &str) -> bool {
 }
 
 async fn health(State(api): State<Arc<Api>>, uri: Uri) -> Response {
-    let reason = if api.is_out_of_space() && !asks(&uri, EVEN_IF_FULL) {
+    let reason = if api.is_out_of_space() && !has_query_pair(&uri, EVEN_IF_FULL) {
         NO_SPACE.to_owned()
-    } else if asks(&uri, LOCALLY) {
+    } else if has_query_pair(&uri, LOCALLY) {
         String::new()
     } else if api.node.status().leader.is_none() {
         NO_LEADER.to_owned()
@@ -184,10 +184,10 @@ async fn read_failure(api: &Api) -> Option<String> {
 fn health_page(reason: &str) -> Response {
     let healthy = reason.is_empty();
     let code = if healthy {
-StatusCode::OK
-} else {
-StatusCode::SERVICE_UNAVAILABLE
-};
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
     let page = json!({"health": healthy.to_string(), "reason": reason});
     json_page(code, &page)
 }
@@ -200,10 +200,10 @@ pub struct Serving(pub Arc<Api>);
 impl Serving {
     fn status(api: &Api) -> ServingStatus {
         if api.node.has_caught_up() {
-ServingStatus::Serving
-} else {
-ServingStatus::NotServing
-}
+            ServingStatus::Serving
+        } else {
+            ServingStatus::NotServing
+        }
     }
 }
 
@@ -237,10 +237,10 @@ impl Health for Serving {
         let changes = stream::unfold(begin, move |(api, told)| async move {
             loop {
                 let now = if is_known {
-Self::status(&api)
-} else {
-ServingStatus::ServiceUnknown
-};
+                    Self::status(&api)
+                } else {
+                    ServingStatus::ServiceUnknown
+                };
                 if told != Some(now) {
                     return Some((Ok(answer(now)), (api, Some(now))));
                 }

@@ -13,7 +13,7 @@ use serde_json::json;
 use tonic::Status;
 
 use super::dispatch::Routers;
-use super::request_metrics::Calls;
+use super::request_metrics::MethodCounters;
 use super::witness::Witness;
 use super::{Api, gateway, health, large_txn, vars};
 use crate::metrics::Metrics;
@@ -24,7 +24,7 @@ use crate::work::Queue;
 /// Adds the monitoring endpoints, the JSON gateway and the fallbacks to the gRPC router.
 pub fn add(router: Router, api: Arc<Api>) -> Routers {
     let pages = watched_pages(Arc::clone(&api));
-    let calls = Calls::new(&api.metrics.calls, api.traces.clone());
+    let calls = MethodCounters::new(&api.metrics.calls, api.traces.clone());
     let services = router.fallback(missing);
     let way = MiddlewareState {
         api: Arc::clone(&api),
@@ -47,7 +47,7 @@ pub fn add(router: Router, api: Arc<Api>) -> Routers {
 #[derive(Clone)]
 struct MiddlewareState {
     api: Arc<Api>,
-    calls: Arc<Calls>,
+    calls: Arc<MethodCounters>,
 }
 
 /// Middleware that measures and authorizes a request. It is a single layer, because each layer

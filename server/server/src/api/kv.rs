@@ -15,8 +15,8 @@ use super::{Api, range_stream};
 use crate::command::command::Kind;
 use crate::port::connections::Connection;
 use crate::port::response_memory::{self, MemoryPermit, SMALL_BYTES_MAX};
-use crate::status::{self, refused};
-use crate::store::{self, Answer, Page, Reader, Refusal};
+use crate::status::{self, rejected};
+use crate::store::{self, Answer, Page, Reader, Rejection};
 
 #[tonic::async_trait]
 impl Kv for Api {
@@ -26,27 +26,30 @@ impl Kv for Api {
     ) -> Result<Response<RangeResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
         let request = self.admit(request)?;
-        store::check_range(&request).map_err(refused)?;
+        store::check_range(&request).map_err(rejected)?;
         if !request.serializable {
             self.node.barrier().await?;
         }
         let is_small =
-            request.range_end.is_empty() && self.reader.weigh(&request) <= SMALL_BYTES_MAX;
+            request.range_end.is_empty() && self.reader.estimate_size(&request) <= SMALL_BYTES_MAX;
         let (permit, (page, revision)) = if is_small {
-            let permit = connection.unread.take_for_keys(response_memory::key_kib(true)).await;
+            let permit = connection
+                .unread
+                .take_for_keys(response_memory::key_kib(true))
+                .await;
             let read = self.reader.range_for(&caller, &request);
-            (permit, read.map_err(refused)?)
+            (permit, read.map_err(rejected)?)
         } else {
             let auth = self.reader.auth();
-            let rights = auth.rights(&caller).map_err(refused)?;
-            rights
+            let effective_permissions = auth.effective_permissions(&caller).map_err(rejected)?;
+            effective_permissions
                 .read(&request.key, &request.range_end)
-                .map_err(refused)?;
+                .map_err(rejected)?;
             let is_long = self.reader.is_long_range(&request);
             let weighed = request.clone();
-            let weigh = move |reader: &Reader| reader.weigh(&weighed);
+            let estimate_size = move |reader: &Reader| reader.estimate_size(&weighed);
             let read = move |reader: &Reader| reader.range_for(&caller, &request);
-            self.read(&connection, is_long, weigh, read).await?
+            self.read(&connection, is_long, estimate_size, read).await?
         };
         let Page { kvs, more, count } = page;
         Ok(permit.until_read(RangeResponse {
@@ -66,32 +69,32 @@ impl Kv for Api {
         let is_by_key = request.get_ref().sort_target == SortTarget::Key as i32;
         if !is_by_key && store::check_range_stream(request.get_ref()).is_ok() {
             // The first key is known only after all keys have been sorted.
-            return Ok(self.range(request).await?.map(range_stream::whole));
+            return Ok(self.range(request).await?.map(range_stream::single_chunk));
         }
         let (connection, caller) = (connection(&request), caller(&request));
         let request = self.admit(request)?;
-        store::check_range_stream(&request).map_err(refused)?;
+        store::check_range_stream(&request).map_err(rejected)?;
         if !request.serializable {
             self.node.barrier().await?;
         }
         // Only one chunk is in memory at a time, but its last key can be as large as a message.
-        let piece_bytes = store::CHUNK_BYTES + self.message_bytes_max;
+        let chunk_bytes = store::CHUNK_BYTES + self.message_bytes_max;
         let permit = connection
             .unread
-            .take(piece_bytes as u64)
+            .take(chunk_bytes as u64)
             .await?
             .for_stream();
         let range = self.reader.range_stream(&caller, request);
-        let range = range.map_err(refused)?;
+        let range = range.map_err(rejected)?;
         let header = self.header(range.revision());
-        let pieces = range_stream::pieces(range, header, Arc::clone(&self.work), connection.origin);
-        Ok(permit.until_read(pieces))
+        let chunks = range_stream::chunks(range, header, Arc::clone(&self.work), connection.origin);
+        Ok(permit.until_read(chunks))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
         let request = self.admit(request)?;
-        store::check_put(&request).map_err(refused)?;
+        store::check_put(&request).map_err(rejected)?;
         let kib = response_memory::key_kib(request.prev_kv);
         match self
             .write(&connection, caller, Kind::Put(request), Some(kib))
@@ -111,7 +114,7 @@ impl Kv for Api {
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
         let request = self.admit(request)?;
-        store::check_delete_range(&request).map_err(refused)?;
+        store::check_delete_range(&request).map_err(rejected)?;
         let kib = response_memory::range_kib(request.prev_kv, &request.range_end);
         let command = Kind::DeleteRange(request);
         match self.write(&connection, caller, command, kib).await? {
@@ -126,17 +129,19 @@ impl Kv for Api {
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
         let request = self.admit(request)?;
-        store::check_txn(&request, self.txn_ops_max).map_err(refused)?;
+        store::check_txn(&request, self.txn_ops_max).map_err(rejected)?;
         let (permit, response) = if store::reads_only(&request) {
             if !store::serializable(&request) {
                 self.node.barrier().await?;
             }
-            self.reader.permit_txn(&caller, &request).map_err(refused)?;
+            self.reader
+                .permit_txn(&caller, &request)
+                .map_err(rejected)?;
             let is_long = self.reader.is_long_txn(&request);
             let weighed = request.clone();
-            let weigh = move |reader: &Reader| reader.estimate_txn_bytes(&weighed);
+            let estimate_size = move |reader: &Reader| reader.estimate_txn_bytes(&weighed);
             let read = move |reader: &Reader| reader.txn(&caller, &request);
-            self.read(&connection, is_long, weigh, read).await?
+            self.read(&connection, is_long, estimate_size, read).await?
         } else {
             let kib = response_memory::txn_kib(&request);
             match self
@@ -171,24 +176,24 @@ impl Kv for Api {
 }
 
 impl Api {
-    /// Reserves the number of bytes that `weigh` estimates, waiting if necessary, and then runs
+    /// Reserves the number of bytes that `estimate_size` estimates, waiting if necessary, and then runs
     /// `read`.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         connection: &Connection,
         is_long: bool,
-        weigh: impl Fn(&Reader) -> u64 + Send + Sync + 'static,
-        read: impl Fn(&Reader) -> Result<T, Refusal> + Send + Sync + 'static,
+        estimate_size: impl Fn(&Reader) -> u64 + Send + Sync + 'static,
+        read: impl Fn(&Reader) -> Result<T, Rejection> + Send + Sync + 'static,
     ) -> Result<(MemoryPermit, T), Status> {
         let budget = &connection.unread;
-        let (work, mut permit) = (Arc::new((weigh, read)), None::<MemoryPermit>);
+        let (work, mut permit) = (Arc::new((estimate_size, read)), None::<MemoryPermit>);
         loop {
             let (reader, budget_now, work) =
                 (self.reader.clone(), budget.clone(), Arc::clone(&work));
             let done = self.work.read(connection.origin, is_long, move || {
-                let (weigh, read) = &*work;
+                let (estimate_size, read) = &*work;
                 // The store may have grown while this request waited for memory.
-                let bytes = weigh(&reader);
+                let bytes = estimate_size(&reader);
                 let suffices = permit.filter(|permit| permit.suffices(bytes));
                 match suffices.or_else(|| budget_now.try_take(bytes)) {
                     // The permit is held until the read finishes, even if the client has canceled

@@ -15,10 +15,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::callers::caller;
 use super::kv::connection;
-use super::{Api, requires_leader, random};
+use super::{Api, random, requires_leader};
 use crate::command::Caller;
 use crate::command::command::Kind;
-use crate::status::refused;
+use crate::status::rejected;
 use crate::store::{Answer, LeaseTime, Reader};
 
 /// The maximum number of leases renewed in one leader query.
@@ -84,7 +84,7 @@ impl Lease for Leases {
         let LeaseTimeToLiveRequest { id, keys } = self.0.admit(request)?;
         self.0.node.barrier().await?;
         if keys {
-            self.0.reader.permit_keys(&caller, id).map_err(refused)?;
+            self.0.reader.permit_keys(&caller, id).map_err(rejected)?;
         }
         let header = Some(self.0.header(self.0.reader.revision()));
         let times = self.0.node.lease_times(vec![id], false).await?;
@@ -121,9 +121,12 @@ impl Lease for Leases {
             Ok(reader.leases())
         };
         let is_long = self.0.reader.has_many_leases();
-        let listed = self
-            .0
-            .read(&connection, is_long, Reader::estimate_lease_list_bytes, list);
+        let listed = self.0.read(
+            &connection,
+            is_long,
+            Reader::estimate_lease_list_bytes,
+            list,
+        );
         let (permit, ids) = listed.await?;
         let ids = ids.into_iter();
         Ok(permit.until_read(LeaseLeasesResponse {
@@ -145,8 +148,8 @@ async fn keep_alive(
     loop {
         let waiting = requests.next().await?.into_iter().map_while(Result::ok);
         let ids: Vec<_> = waiting.map(|request| request.id).collect();
-        if let Err(refusal) = api.reader.permit_renewals(&caller, &ids) {
-            return answers.send(Err(refused(refusal))).await.ok();
+        if let Err(rejection) = api.reader.permit_renewals(&caller, &ids) {
+            return answers.send(Err(rejected(rejection))).await.ok();
         }
         // As in etcd, the header reflects the state before the renewal.
         let header = Some(api.header(api.reader.revision()));

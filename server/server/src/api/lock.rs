@@ -12,7 +12,7 @@ use super::Api;
 use super::callers::caller;
 use super::wait_queue::QueueTicket;
 use crate::command::command::Kind;
-use crate::status::refused;
+use crate::status::rejected;
 use crate::store::{self, Answer};
 
 /// The Lock service. Clients may cancel while waiting.
@@ -51,7 +51,7 @@ impl Lock for Locks {
             key: self.0.admit(request)?.key,
             ..DeleteRangeRequest::default()
         };
-        store::check_delete_range(&delete).map_err(refused)?;
+        store::check_delete_range(&delete).map_err(rejected)?;
         let delete = Kind::DeleteRange(delete);
         self.0.permit(&caller, &delete).await?;
         match self.0.node.propose_for(caller, delete).await? {

@@ -22,7 +22,7 @@ use super::callers::caller;
 use super::{Api, backup};
 use crate::metrics::is_learner;
 use crate::status;
-use crate::store::{Reader, Refusal};
+use crate::store::{Reader, Rejection};
 use crate::work::offload;
 
 #[tonic::async_trait]
@@ -75,7 +75,7 @@ impl Maintenance for Api {
         let is_shown = match request.action() {
             AlarmAction::Get => before,
             AlarmAction::Deactivate => {
-                self.refused_bytes.store(0, Ordering::Relaxed);
+                self.rejected_bytes.store(0, Ordering::Relaxed);
                 before && !self.is_out_of_space()
             }
             AlarmAction::Activate => return Err(status::alarm_without_cause()),
@@ -101,7 +101,7 @@ impl Maintenance for Api {
         }
         match self.reader.shrink().await {
             Some(Ok(())) => Ok(Response::new(DefragmentResponse::default())),
-            Some(Err(error)) => Err(status::not_shrunk(&error)),
+            Some(Err(error)) => Err(status::shrink_error_status(&error)),
             None => Err(status::stopped()),
         }
     }
@@ -117,7 +117,9 @@ impl Maintenance for Api {
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
         let revision = request.into_inner().revision;
-        let hash = self.checksum(move |reader| reader.hash_at(revision)).await?;
+        let hash = self
+            .checksum(move |reader| reader.hash_at(revision))
+            .await?;
         Ok(Response::new(HashKvResponse {
             header: Some(self.header(self.reader.revision())),
             hash: hash.hash,
@@ -159,8 +161,8 @@ impl Maintenance for Api {
         let place = place.expect("semaphore should never be closed");
         let view = self.reader.view().map_err(backup::unreadable)?;
         let header = self.header(view.revision());
-        let pieces = backup::pieces(view, header, place, backup::CHUNK_TIMEOUT);
-        Ok(Response::new(pieces))
+        let chunks = backup::chunks(view, header, place, backup::CHUNK_TIMEOUT);
+        Ok(Response::new(chunks))
     }
 
     /// Transfers leadership. As in etcd, the request must be sent to the leader.
@@ -190,7 +192,7 @@ impl Api {
     /// backups.
     async fn checksum<T: Send + 'static>(
         &self,
-        sum: impl FnOnce(&Reader) -> Result<T, Refusal> + Send + 'static,
+        sum: impl FnOnce(&Reader) -> Result<T, Rejection> + Send + 'static,
     ) -> Result<T, Status> {
         let place = Arc::clone(&self.backups).acquire_owned().await;
         let place = place.expect("semaphore should never be closed");
@@ -215,10 +217,10 @@ fn check_downgrade(version: &str) -> Result<(), Status> {
     let wanted = wanted.ok_or_else(status::bad_downgrade_format)?;
     let ours = numbers(ETCD_VERSION).expect("ETCD_VERSION should be numeric");
     if wanted[0] == ours[0] && wanted[1] + 1 == ours[1] {
-Ok(())
-} else {
-Err(status::bad_downgrade_version())
-}
+        Ok(())
+    } else {
+        Err(status::bad_downgrade_version())
+    }
 }
 
 /// Returns the status fields that full members and witnesses have in common.

@@ -1,12 +1,12 @@
 //! The etcd v3 API, served over gRPC and HTTP on the same port.
 
+mod admission;
 mod auth;
 mod backup;
 mod callers;
 mod cluster;
 pub mod dispatch;
 mod election;
-mod termination;
 mod gateway;
 mod health;
 mod http;
@@ -15,18 +15,18 @@ mod large_txn;
 mod lease;
 mod lock;
 mod maintenance;
-mod request_metrics;
 mod members;
-mod admission;
-mod wait_queue;
 mod quota;
 mod random;
 mod range_stream;
 mod reconfiguration;
+mod request_metrics;
+mod termination;
 mod timing;
 mod tokens;
 mod vars;
 pub mod views;
+mod wait_queue;
 mod watch;
 pub mod witness;
 mod witnesses;
@@ -71,7 +71,7 @@ use crate::store::{Reader, Store};
 use crate::traces::Traces;
 use crate::views::Views;
 use crate::watch::Hub;
-use crate::work::Work;
+use crate::work::WorkQueues;
 
 const AUTH_METHODS: [&str; 17] = [
     "AuthEnable",
@@ -124,7 +124,7 @@ pub struct Api {
     /// The store size in bytes at which writes are rejected.
     pub quota_bytes: u64,
     /// The size of the last write if it exceeded the quota, otherwise 0.
-    pub refused_bytes: AtomicU64,
+    pub rejected_bytes: AtomicU64,
     /// The maximum message size in bytes.
     pub message_bytes_max: usize,
     /// The maximum number of operations in a transaction.
@@ -138,7 +138,7 @@ pub struct Api {
     /// The bcrypt cost factor.
     pub bcrypt_cost: u32,
     /// The queues for expensive work.
-    pub work: Arc<Work>,
+    pub work: Arc<WorkQueues>,
     /// The permits for concurrent backups.
     pub backups: Arc<Semaphore>,
 }
@@ -150,7 +150,10 @@ impl Api {
             return archiver.status();
         }
         let mut status = little_raft_archive::Status::default();
-        status.behind_since = *self.unarchived_since.lock().expect("mutex should not be poisoned");
+        status.behind_since = *self
+            .unarchived_since
+            .lock()
+            .expect("mutex should not be poisoned");
         status
     }
 
@@ -170,7 +173,10 @@ impl Api {
         }
         let witnesses = WitnessesServer::from_arc(Arc::clone(&self));
         router = router.route_service("/little_raft_group.Witnesses/Add", witnesses);
-        let views = ViewsServer::new(views::ViewsService::new(&self.views, Some(self.reader.clone())));
+        let views = ViewsServer::new(views::ViewsService::new(
+            &self.views,
+            Some(self.reader.clone()),
+        ));
         router = router.route_service("/little_raft_group.Views/Watch", views);
         for method in ["Add", "Remove", "Update", "List", "Promote"] {
             let path = format!("/etcdserverpb.Cluster/Member{method}");
@@ -251,10 +257,10 @@ impl Api {
     /// Rejects a request immediately if the client requires a leader and there is none.
     fn check_leader(&self, headers: &HeaderMap) -> Result<(), Status> {
         if requires_leader(headers) && self.node.status().leader.is_none() {
-Err(status::no_leader())
-} else {
-Ok(())
-}
+            Err(status::no_leader())
+        } else {
+            Ok(())
+        }
     }
 }
 

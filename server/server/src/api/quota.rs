@@ -6,8 +6,8 @@ use little_raft_api::etcdserverpb::PutRequest;
 use tonic::Status;
 
 use super::Api;
-use crate::status::refused;
-use crate::store::{self, Refusal};
+use crate::status::rejected;
+use crate::store::{self, Rejection};
 
 impl Api {
     /// Rejects a request that could grow the store beyond its quota.
@@ -16,9 +16,9 @@ impl Api {
             return Ok(());
         }
         let exceeded = self.exceeds(cost_bytes);
-        let refused_bytes = if exceeded { cost_bytes } else { 0 };
-        let refused_before = self.refused_bytes.swap(refused_bytes, Ordering::Relaxed);
-        if exceeded && refused_before == 0 {
+        let rejected_bytes = if exceeded { cost_bytes } else { 0 };
+        let rejected_before = self.rejected_bytes.swap(rejected_bytes, Ordering::Relaxed);
+        if exceeded && rejected_before == 0 {
             tracing::warn!(
                 bytes = self.reader.quota_bytes(),
                 quota_bytes = self.quota_bytes,
@@ -26,10 +26,10 @@ impl Api {
             );
         }
         if exceeded {
-Err(refused(Refusal::NoSpace))
-} else {
-Ok(())
-}
+            Err(rejected(Rejection::NoSpace))
+        } else {
+            Ok(())
+        }
     }
 
     /// Rejects a request if there is no space for even the smallest write.
@@ -44,14 +44,14 @@ Ok(())
     /// Returns whether there is no space for the smallest put or for the most recently rejected
     /// one.
     pub(super) fn is_out_of_space(&self) -> bool {
-        let refused_bytes = self.refused_bytes.load(Ordering::Relaxed);
+        let rejected_bytes = self.rejected_bytes.load(Ordering::Relaxed);
         let smallest = store::put_cost(&PutRequest::default());
-        self.exceeds(refused_bytes.max(smallest))
+        self.exceeds(rejected_bytes.max(smallest))
     }
 
     /// Returns whether the NOSPACE alarm is active: either the last put was rejected for lack of
     /// space, or the next one would be.
     pub(super) fn has_alarm(&self) -> bool {
-        self.refused_bytes.load(Ordering::Relaxed) > 0 || self.is_out_of_space()
+        self.rejected_bytes.load(Ordering::Relaxed) > 0 || self.is_out_of_space()
     }
 }

@@ -9,22 +9,22 @@ use little_raft_api::etcdserverpb::{RangeResponse, RangeStreamResponse, Response
 use tonic::Status;
 
 use crate::store::RangeStream;
-use crate::work::{Origin, Work};
+use crate::work::{Origin, WorkQueues};
 
 /// The stream of range chunks.
 pub type Chunks = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
 /// Returns a stream that contains the entire range in one chunk.
-pub fn whole(range: RangeResponse) -> Chunks {
+pub fn single_chunk(range: RangeResponse) -> Chunks {
     let range_response = Some(range);
     Box::pin(once(async { Ok(RangeStreamResponse { range_response }) }))
 }
 
 /// Returns the chunks of `range`. Only the last one carries the header.
-pub fn pieces(
+pub fn chunks(
     range: RangeStream,
     header: ResponseHeader,
-    work: Arc<Work>,
+    work: Arc<WorkQueues>,
     origin: Origin,
 ) -> Chunks {
     Box::pin(unfold(Some((range, work)), move |rest| async move {
@@ -34,10 +34,10 @@ pub fn pieces(
         let read = work.read(origin, is_long, read).await;
         Some(match read {
             Err(status) => (Err(status), None),
-            Ok((mut piece, range)) => {
-                let is_last = piece.header.is_some();
-                piece.header = is_last.then_some(header);
-                let range_response = Some(piece);
+            Ok((mut chunk, range)) => {
+                let is_last = chunk.header.is_some();
+                chunk.header = is_last.then_some(header);
+                let range_response = Some(chunk);
                 let rest = (!is_last).then_some((range, work));
                 (Ok(RangeStreamResponse { range_response }), rest)
             }

@@ -20,8 +20,15 @@ impl Api {
     /// been started, and a majority must be reachable, counting the new voter as reachable. etcd
     /// requires all voters to be reachable, because its new members vote immediately.
     pub(super) async fn check_addition(&self, before: &ReplicaStatus) -> Result<(), Status> {
-        let voters: Vec<&Member> = before.members.iter().filter(|member| will_vote(member)).collect();
-        let started = voters.iter().filter(|member| self.has_run(member)).count();
+        let voters: Vec<&Member> = before
+            .members
+            .iter()
+            .filter(|member| will_vote(member))
+            .collect();
+        let started = voters
+            .iter()
+            .filter(|member| self.was_ever_started(member))
+            .count();
         let after = voters.len() + 1;
         // A single voter may always add a second one, as there is no existing fault tolerance to
         // lose.
@@ -42,9 +49,19 @@ impl Api {
         before: &ReplicaStatus,
         leaves: ReplicaId,
     ) -> Result<(), Status> {
-        let voters: Vec<&Member> = before.members.iter().filter(|member| votes(member)).collect();
-        let rest: Vec<&Member> = voters.into_iter().filter(|member| member.id != leaves).collect();
-        let started = rest.iter().filter(|member| self.has_run(member)).count();
+        let voters: Vec<&Member> = before
+            .members
+            .iter()
+            .filter(|member| votes(member))
+            .collect();
+        let rest: Vec<&Member> = voters
+            .into_iter()
+            .filter(|member| member.id != leaves)
+            .collect();
+        let started = rest
+            .iter()
+            .filter(|member| self.was_ever_started(member))
+            .count();
         if rest.is_empty() || started < majority(rest.len()) {
             return Err(status::not_enough_started());
         }
@@ -56,7 +73,7 @@ impl Api {
 
     /// Returns whether the member has ever been started. A witness added with `--join` alone has no
     /// name, but it becomes a voter only after catching up.
-    fn has_run(&self, member: &Member) -> bool {
+    fn was_ever_started(&self, member: &Member) -> bool {
         self.is_started(member.id.0) || (member.witness && votes(member))
     }
 

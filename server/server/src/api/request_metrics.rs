@@ -44,7 +44,7 @@ const CANCELED: usize = 1;
 const UNKNOWN: usize = 2;
 
 /// The counters of all methods.
-pub struct Calls {
+pub struct MethodCounters {
     methods: HashMap<String, Arc<Method>>,
     received: IntCounter,
     sent: IntCounter,
@@ -58,7 +58,7 @@ struct Method {
     seconds: Option<Histogram>,
 }
 
-impl Calls {
+impl MethodCounters {
     /// Creates all counters at zero, so that Prometheus registers the first request as an increase.
     pub fn new(metrics: &CallMetrics, traces: Option<Traces>) -> Arc<Self> {
         let methods = gateway::all_methods().map(|method| {
@@ -109,7 +109,7 @@ impl Calls {
             Some(span) => span.over(answer(request)).await,
             None => answer(request).await,
         };
-        call.note_end(response.headers());
+        call.record_status(response.headers());
         response.map(|body| counted(body, &self.sent, Some(call)))
     }
 }
@@ -134,7 +134,7 @@ struct Call {
 }
 
 impl Call {
-    fn note_end(&mut self, headers: &HeaderMap) {
+    fn record_status(&mut self, headers: &HeaderMap) {
         if let Some(code) = headers.get("grpc-status") {
             let code = code.to_str().ok().and_then(|code| code.parse().ok());
             self.code = code.filter(|code| *code < CODES.len()).unwrap_or(UNKNOWN);
@@ -156,17 +156,17 @@ impl Drop for Call {
 
 fn counted(body: Body, bytes: &IntCounter, call: Option<Call>) -> Body {
     let bytes = bytes.clone();
-    Body::new(Counted { body, bytes, call })
+    Body::new(CountingBody { body, bytes, call })
 }
 
 /// A body that counts its bytes. A response body also records the request's status code.
-struct Counted {
+struct CountingBody {
     body: Body,
     bytes: IntCounter,
     call: Option<Call>,
 }
 
-impl HttpBody for Counted {
+impl HttpBody for CountingBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -180,7 +180,7 @@ impl HttpBody for Counted {
                 self.bytes.inc_by(data.len() as u64);
             }
             if let (Some(trailers), Some(call)) = (frame.trailers_ref(), &mut self.call) {
-                call.note_end(trailers);
+                call.record_status(trailers);
             }
         }
         Poll::Ready(frame)

@@ -38,8 +38,11 @@ impl Terminator {
     async fn follow_leader(&self, node: &Node) {
         loop {
             node.until_leader(false).await;
-            let patience = ELECTIONS * node.status().timing.election;
-            if timeout(patience, node.until_leader(true)).await.is_err() {
+            let grace_period = ELECTIONS * node.status().timing.election;
+            if timeout(grace_period, node.until_leader(true))
+                .await
+                .is_err()
+            {
                 self.0.send_replace(State::Leaderless);
                 node.until_leader(true).await;
                 self.0.send_replace(State::Serving);

@@ -35,7 +35,7 @@ impl Timing for Api {
             heartbeat: chosen(request.heartbeat_ns, now.heartbeat_ns),
             election: chosen(request.election_ns, now.election_ns),
         };
-        config::check_group_timing(timing).map_err(Status::invalid_argument)?;
+        config::check_cluster_timing(timing).map_err(Status::invalid_argument)?;
         self.node.set_timing(timing).await?;
         tracing::info!(heartbeat = ?timing.heartbeat, election = ?timing.election, "changed the cluster's timing");
         Ok(Response::new(self.timing_now()))

@@ -23,7 +23,7 @@ use super::Api;
 use crate::command::Caller;
 use crate::command::command::Kind;
 use crate::store::{Answer, EventFilter};
-use crate::watch::Follow;
+use crate::watch::EventFollower;
 use crate::work::Origin;
 
 /// The TTL in seconds of the lease granted to a client that has none.
@@ -121,7 +121,7 @@ impl QueueTicket {
                 puts: false,
                 ..EventFilter::key(before.key)
             };
-            let mut follow = Follow::new(&self.api.hub, deletion, revision + 1);
+            let mut follow = EventFollower::new(&self.api.hub, deletion, revision + 1);
             tokio::select! {
                 // If the next event has been compacted, the next iteration looks up the key again.
                 left = follow.next() => drop(left?),
@@ -146,7 +146,10 @@ impl Drop for QueueTicket {
         let (key, created) = (self.key.clone(), self.created);
         tokio::spawn(async move {
             if let Err(status) = api.leave(&caller, &key, created).await {
-                tracing::debug!(reason = status.message(), "cannot dequeue client; its key will expire with the lease");
+                tracing::debug!(
+                    reason = status.message(),
+                    "cannot dequeue client; its key will expire with the lease"
+                );
             }
         });
     }

@@ -11,9 +11,9 @@ use crate::command::Caller;
 use crate::command::command::Kind;
 use crate::port::connections::Connection;
 use crate::port::response_memory::{MemoryPermit, SMALL_BYTES_MAX};
-use crate::status::{self, refused};
+use crate::status::{self, rejected};
 use crate::store::{Answer, Reader};
-use crate::traces::in_this_call;
+use crate::traces::in_current_span;
 use crate::work::Origin;
 
 /// The maximum pause after an expensive command, which may have been slow only because it waited
@@ -33,20 +33,23 @@ impl Api {
         self.permit(&caller, &command).await?;
         self.check_quota(self.reader.cost(&command))?;
         let is_long = self.reader.is_long_command(&command);
-        let is_small = || !is_long && self.reader.estimate_command_bytes(&command) <= SMALL_BYTES_MAX;
+        let is_small =
+            || !is_long && self.reader.estimate_command_bytes(&command) <= SMALL_BYTES_MAX;
         let permit = match kib.filter(|kib| *kib == 0 || is_small()) {
             Some(kib) => connection.unread.take_for_keys(kib).await,
             None => {
                 let weighed = command.clone();
-                let weigh = move |reader: &Reader| reader.estimate_command_bytes(&weighed);
-                self.read(connection, is_long, weigh, |_| Ok(())).await?.0
+                let estimate_size = move |reader: &Reader| reader.estimate_command_bytes(&weighed);
+                self.read(connection, is_long, estimate_size, |_| Ok(()))
+                    .await?
+                    .0
             }
         };
         let answer = if is_long {
-self.propose_long(connection.origin, caller, command).await
-} else {
-self.node.propose_for(caller, command).await
-};
+            self.propose_long(connection.origin, caller, command).await
+        } else {
+            self.node.propose_for(caller, command).await
+        };
         Ok((permit, answer?))
     }
 
@@ -58,7 +61,7 @@ self.node.propose_for(caller, command).await
         }
         // The permission may have just been granted through another member.
         self.node.barrier().await?;
-        self.reader.permit(caller, command).map_err(refused)
+        self.reader.permit(caller, command).map_err(rejected)
     }
 
     /// Proposes a command that is expensive to apply. The next expensive command is delayed by the
@@ -74,7 +77,7 @@ self.node.propose_for(caller, command).await
         // Earlier commands may have exhausted the quota.
         self.check_quota(self.reader.cost(&command))?;
         let (node, (answer, answered)) = (self.node.clone(), oneshot::channel());
-        tokio::spawn(in_this_call(async move {
+        tokio::spawn(in_current_span(async move {
             let begun = Instant::now();
             // Fails if the caller has disconnected.
             drop(answer.send(node.propose_for(caller, command).await));

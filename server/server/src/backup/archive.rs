@@ -9,8 +9,8 @@ use little_raft_archive::{Archive, TimelineId, time};
 use little_raft_cli::client::{ClientError, Connection, GetArgs, print_range};
 
 use super::command::{print, show_warnings};
-use super::{PastArgs, PastError, SnapshotError, deletions};
-use crate::status::refused;
+use super::{PointInTimeArgs, PointInTimeError, SnapshotError, deletions};
+use crate::status::rejected;
 
 /// The subcommands of `archive`.
 #[derive(Clone, Debug, Subcommand)]
@@ -53,7 +53,7 @@ pub enum ArchiveCommand {
         archive: UrlArgs,
         /// The point in time.
         #[command(flatten)]
-        moment: PastArgs,
+        moment: PointInTimeArgs,
     },
 }
 
@@ -82,7 +82,7 @@ pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), S
                 .or(archive_url)
                 .expect("clap should require one of the two arguments");
             let contents = key.open(&url).and_then(|archive| archive.contents());
-            print(&contents.map_err(PastError::from)?.to_string())
+            print(&contents.map_err(PointInTimeError::from)?.to_string())
         }
         ArchiveCommand::Deletions {
             since,
@@ -90,9 +90,13 @@ pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), S
             archive,
             key,
         } => {
-            let archive = key.open(&archive.archive_url).map_err(PastError::from)?;
+            let archive = key
+                .open(&archive.archive_url)
+                .map_err(PointInTimeError::from)?;
             print(&deletions::list(
-                from_timeline.into_iter().fold(archive, Archive::in_timeline),
+                from_timeline
+                    .into_iter()
+                    .fold(archive, Archive::in_timeline),
                 since,
             )?)
         }
@@ -107,10 +111,14 @@ pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), S
                 moment.revision = moment.revision.or(Some(request.revision.unsigned_abs()));
             }
             let archive = moment.moment.open(&archive.archive_url);
-            let store =
-                moment.replay(&archive.map_err(PastError::from)?, None, &env::temp_dir())?;
+            let store = moment.replay(
+                &archive.map_err(PointInTimeError::from)?,
+                None,
+                &env::temp_dir(),
+            )?;
             let read = store.past.machine().reader().range(&request);
-            let (page, revision) = read.map_err(|refusal| ClientError::from(refused(refusal)))?;
+            let (page, revision) =
+                read.map_err(|rejection| ClientError::from(rejected(rejection)))?;
             eprintln!("{}", store.describe());
             Ok(print_range(connection, &keys, &page.response(revision))?)
         }

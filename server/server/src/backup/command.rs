@@ -10,7 +10,8 @@ use little_raft_cli::client::{ClientError, Connection, print_row, receive_backup
 use serde_json::json;
 
 use super::{
-    Backup, BackupArgs, Content, Origin, PastError, RestoreArgs, RestoreError, Restored, restore,
+    Backup, BackupArgs, BackupSummary, DataOrigin, PointInTimeError, RestoreArgs, RestoreError,
+    RestoredMember, restore,
 };
 use crate::data_dir;
 
@@ -63,7 +64,7 @@ pub enum SnapshotError {
     Restore(#[from] RestoreError),
     /// The archive cannot be read.
     #[error(transparent)]
-    Past(#[from] PastError),
+    Past(#[from] PointInTimeError),
 }
 
 impl SnapshotError {
@@ -127,8 +128,8 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     name.push(".part");
     let part = PathBuf::from(name);
     let mut out = data_dir::create(&part).map_err(|error| of(&part, error))?;
-    let received = receive_backup(connection, |piece| {
-        out.write_all(&piece).map_err(|error| of(&part, error))
+    let received = receive_backup(connection, |chunk| {
+        out.write_all(&chunk).map_err(|error| of(&part, error))
     });
     let finish = || {
         out.sync_all()?;
@@ -167,8 +168,8 @@ fn of(path: &Path, source: io::Error) -> SnapshotError {
     SnapshotError::File { path, source }
 }
 
-fn print_content(connection: &Connection, content: &Content) -> Result<(), SnapshotError> {
-    let Content { summary, bytes } = content;
+fn print_content(connection: &Connection, content: &BackupSummary) -> Result<(), SnapshotError> {
+    let BackupSummary { summary, bytes } = content;
     let titles = ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE"];
     let row = vec![
         format!("{:x}", summary.hash),
@@ -190,8 +191,8 @@ const REVISIONS_CONTINUE: &str = "Revisions and watches continue from the snapsh
      no writes since the snapshot. Otherwise, remove the directory and restore with \
      --bump-revision 1000000000.\n";
 
-fn restored(restored: &Restored) -> String {
-    let Restored {
+fn restored(restored: &RestoredMember) -> String {
+    let RestoredMember {
         id,
         cluster,
         data_dir,
@@ -200,18 +201,17 @@ fn restored(restored: &Restored) -> String {
     } = restored;
     let dir = data_dir.display();
     let same_file =
-        "Restore the other members from the same file with the same flags, then start them all".into();
+        "Restore the other members from the same file with the same flags, then start them all"
+            .into();
     let (next, note) = match origin {
-        Origin::Backup => (same_file, ""),
-        Origin::Etcd => (same_file, REVISIONS_CONTINUE),
-        Origin::Archive { moment, timeline } => {
+        DataOrigin::Backup => (same_file, ""),
+        DataOrigin::Etcd => (same_file, REVISIONS_CONTINUE),
+        DataOrigin::Archive { moment, timeline } => {
             let how = match timeline {
                 Some(timeline) => format!("`--timeline {timeline}` instead of a point in time"),
-                None => {
-                    "--read-only and the same point in time. All members must print the same \
+                None => "--read-only and the same point in time. All members must print the same \
                      cluster ID"
-                        .into()
-                }
+                    .into(),
             };
             let next = format!(
                 "It contains the keys as of {moment}.\n\

@@ -23,7 +23,7 @@ const NO_HASH: &str = "this etcd database has no SHA-256 checksum; if it was cop
 
 /// A summary of a backup file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Content {
+pub struct BackupSummary {
     /// The summary of the store.
     pub summary: Summary,
     /// The size of the file in bytes.
@@ -34,7 +34,7 @@ pub struct Content {
 #[derive(Debug)]
 pub struct Backup {
     /// The summary of the file.
-    pub content: Content,
+    pub content: BackupSummary,
     format: Format,
 }
 
@@ -50,7 +50,7 @@ enum Format {
 ///
 /// Returns an error if the store cannot be read or `out` cannot be written.
 pub fn write(view: &mut StoreView, out: &mut dyn Write) -> io::Result<()> {
-    let mut out = Hashed {
+    let mut out = HashingWriter {
         inner: out,
         hash: Sha256::new(),
         bytes: 0,
@@ -86,8 +86,8 @@ impl Backup {
         match has_hash {
             _ if args.skip_hash_check && is_etcd_format => {}
             true => check_hash(&mut file, bytes)?,
-            false if is_etcd_format && bytes % BLOCK_BYTES == 0 => return Err(damaged(NO_HASH)),
-            false => return Err(damaged("not a backup, or truncated")),
+            false if is_etcd_format && bytes % BLOCK_BYTES == 0 => return Err(corrupt(NO_HASH)),
+            false => return Err(corrupt("not a backup, or truncated")),
         }
         let (summary, format) = if is_etcd_format {
             let hash_bytes = if has_hash { HASH_BYTES } else { 0 };
@@ -98,7 +98,7 @@ impl Backup {
             let summary = summary(&mut BufReader::with_capacity(BUFFER_BYTES, &file))?;
             (summary, Format::Ours(file))
         };
-        let content = Content { summary, bytes };
+        let content = BackupSummary { summary, bytes };
         Ok(Self { content, format })
     }
 
@@ -154,23 +154,23 @@ fn check_hash(file: &mut File, bytes: u64) -> io::Result<()> {
     let mut expected = Vec::new();
     whole.into_inner().read_to_end(&mut expected)?;
     if hash.finalize()[..] == expected[..] {
-Ok(())
-} else {
-Err(damaged("SHA-256 checksum mismatch"))
-}
+        Ok(())
+    } else {
+        Err(corrupt("SHA-256 checksum mismatch"))
+    }
 }
 
-fn damaged(what: &str) -> io::Error {
+fn corrupt(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-struct Hashed<'a> {
+struct HashingWriter<'a> {
     inner: &'a mut dyn Write,
     hash: Sha256,
     bytes: u64,
 }
 
-impl Write for Hashed<'_> {
+impl Write for HashingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.inner.write(bytes)?;
         self.hash.update(&bytes[..written]);

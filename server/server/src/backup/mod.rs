@@ -7,11 +7,11 @@ mod command;
 mod deletions;
 pub mod etcd;
 pub mod file;
-mod past;
+mod point_in_time;
 mod restore;
 
 pub use archive::{ArchiveCommand, inspect};
 pub use command::{SnapshotCommand, SnapshotError, run};
-pub use file::{Backup, BackupArgs, Content};
-pub use past::{PastArgs, PastError};
-pub use restore::{Origin, RestoreArgs, RestoreError, Restored, check, restore};
+pub use file::{Backup, BackupArgs, BackupSummary};
+pub use point_in_time::{PointInTimeArgs, PointInTimeError};
+pub use restore::{DataOrigin, RestoreArgs, RestoreError, RestoredMember, check, restore};

@@ -20,10 +20,10 @@ use little_raft::cluster::ReplicaId;
 use little_raft::raw::DurableStateMachine;
 use little_raft_archive::args::AccessArgs;
 use little_raft_archive::{Branch, TimelineId, WorkDir};
-use little_raft_tools::restore::{Restoration, restore_group};
+use little_raft_tools::restore::{Restoration, restore_cluster};
 
 use super::bump::{self, BUMP, BUMP_MAX};
-use super::{Backup, BackupArgs, PastArgs, PastError};
+use super::{Backup, BackupArgs, PointInTimeArgs, PointInTimeError};
 use crate::config::{ConfigError, MemberArgs};
 use crate::data_dir::{self, log_dir, store_file};
 use crate::store::{Store, StoreError};
@@ -51,7 +51,7 @@ pub struct RestoreArgs {
     pub mark_compacted: bool,
     /// The point in time, if restoring from an archive.
     #[command(flatten)]
-    pub moment: PastArgs,
+    pub moment: PointInTimeArgs,
     /// Timeline ID printed by the restore of the first member. Pass it for the other members
     /// instead of a point in time.
     #[arg(long, value_name = "ID", conflicts_with_all = ["at", "at_cluster_time", "revision", "from_timeline"])]
@@ -111,7 +111,7 @@ pub enum RestoreError {
     NoArchive(PathBuf),
     /// The archive cannot be replayed to the requested point in time.
     #[error(transparent)]
-    Past(#[from] PastError),
+    Past(#[from] PointInTimeError),
     /// The data directory is not empty.
     #[error("{} already exists and is not empty; specify a new data directory", .0.display())]
     Exists(PathBuf),
@@ -128,12 +128,12 @@ pub enum RestoreError {
     Store(#[from] StoreError),
     /// The log cannot be created.
     #[error(transparent)]
-    Group(#[from] little_raft_tools::RecoverError),
+    Cluster(#[from] little_raft_tools::RecoverError),
 }
 
 /// A restored member that is ready to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Restored {
+pub struct RestoredMember {
     /// The member ID.
     pub id: ReplicaId,
     /// The ID of the new cluster.
@@ -143,12 +143,12 @@ pub struct Restored {
     /// The first revision of the new cluster.
     pub revision: i64,
     /// The source of the data.
-    pub origin: Origin,
+    pub origin: DataOrigin,
 }
 
 /// The origin of a restored member's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum DataOrigin {
     /// A backup file, restored with bumped revisions.
     Backup,
     /// An etcd snapshot, restored with its revisions preserved. Watches can resume if etcd has
@@ -182,7 +182,7 @@ pub fn check(args: &RestoreArgs) -> Result<String, RestoreError> {
 ///
 /// Returns an error if the data directory is not empty, or cannot be created from this backup and
 /// configuration. A failed restore leaves no data directory behind.
-pub fn restore(args: &RestoreArgs) -> Result<Restored, RestoreError> {
+pub fn restore(args: &RestoreArgs) -> Result<RestoredMember, RestoreError> {
     let (unfinished, restored, _) = build(args, begin)?;
     finish(&unfinished.keep(), &restored.data_dir)?;
     Ok(restored)
@@ -193,14 +193,16 @@ pub fn restore(args: &RestoreArgs) -> Result<Restored, RestoreError> {
 fn build(
     args: &RestoreArgs,
     work_dir: fn(&Path) -> io::Result<WorkDir>,
-) -> Result<(WorkDir, Restored, String), RestoreError> {
+) -> Result<(WorkDir, RestoredMember, String), RestoreError> {
     let (own, members) = args.member.initial_members()?;
     let member = |state: &str| {
-        let members = members.iter().map(|member| (member.id, &member.peer_address));
+        let members = members
+            .iter()
+            .map(|member| (member.id, &member.peer_address));
         Restoration::new(own.id, members, state).cluster_token(&args.member.initial_cluster_token)
     };
     let (url, data_dir) = (args.archive_url()?, args.data_dir());
-    if holds_something(&data_dir) {
+    if has_data(&data_dir) {
         return Err(RestoreError::Exists(data_dir));
     }
     let dir = work_dir(&data_dir).map_err(|source| RestoreError::DataDir {
@@ -211,7 +213,7 @@ fn build(
         Some(url) => from_archive(args, url, member(""), dir.path()),
         None => from_file(args, member, dir.path()),
     }?;
-    let restored = Restored {
+    let restored = RestoredMember {
         id: own.id,
         cluster,
         data_dir,
@@ -223,7 +225,7 @@ fn build(
 
 /// The new cluster's ID, its first revision, the source of its data, and a description of that
 /// data.
-type RestoreOutcome = (u64, i64, Origin, String);
+type RestoreOutcome = (u64, i64, DataOrigin, String);
 
 fn from_file(
     args: &RestoreArgs,
@@ -231,7 +233,11 @@ fn from_file(
     dir: &Path,
 ) -> Result<RestoreOutcome, RestoreError> {
     let backup = Backup::open(&args.backup).map_err(|error| args.of_file(error))?;
-    let usual = if backup.is_etcd_format() { None } else { Some(BUMP) };
+    let usual = if backup.is_etcd_format() {
+        None
+    } else {
+        Some(BUMP)
+    };
     let (bump, summary) = (args.bump_revision.or(usual), backup.content.summary);
     let mut member = member(&format!("{:x}-{:x}", summary.revision, summary.hash));
     if let Some(by) = bump {
@@ -242,7 +248,7 @@ fn from_file(
     Ok((
         cluster,
         revision,
-        bump.map_or(Origin::Etcd, |_| Origin::Backup),
+        bump.map_or(DataOrigin::Etcd, |_| DataOrigin::Backup),
         format!("revision {}", summary.revision),
     ))
 }
@@ -255,14 +261,14 @@ fn from_archive(
 ) -> Result<RestoreOutcome, RestoreError> {
     let archive = args.moment.moment.open(url);
     let archive = archive.and_then(|archive| args.access.apply(archive, args.timeline.is_none()));
-    let archive = archive.map_err(PastError::from)?;
+    let archive = archive.map_err(PointInTimeError::from)?;
     let old = args.moment.replay(&archive, args.timeline, dir)?;
     let headroom = args.bump_revision.unwrap_or(BUMP);
     let branch = old.past.branch(&member, old.revision(), headroom);
     let Branch {
         id: timeline,
         revision,
-    } = branch.map_err(PastError::from)?;
+    } = branch.map_err(PointInTimeError::from)?;
     let raise = bump::raise(revision.saturating_sub(old.revision()));
     let member = member.cluster_id(timeline.0).first_command(raise);
     let cluster = make(args, dir, &member, |store| old.copy_into(store))?;
@@ -271,7 +277,7 @@ fn from_archive(
     Ok((
         cluster,
         revision.cast_signed(),
-        Origin::Archive { moment, timeline },
+        DataOrigin::Archive { moment, timeline },
         old.describe(),
     ))
 }
@@ -283,7 +289,7 @@ fn make(
     member: &Restoration,
     fill: impl FnOnce(&mut Store) -> io::Result<()>,
 ) -> Result<u64, RestoreError> {
-    let cluster = restore_group(log_dir(dir), member)?;
+    let cluster = restore_cluster(log_dir(dir), member)?;
     let (mut store, (position, library)) = (Store::open(&store_file(dir))?, member.machine_at());
     let filled = fill(&mut store).and_then(|()| store.commit(position, &library));
     filled.map_err(|source| match source.kind() {
@@ -300,13 +306,13 @@ fn make(
 /// Creates the temporary directory, removing leftovers from an earlier attempt.
 fn begin(data_dir: &Path) -> io::Result<WorkDir> {
     let unfinished = if data_dir.exists() {
-data_dir.join(RESTORING)
-} else {
-let mut name = data_dir.as_os_str().to_owned();
-            name.push(".");
-            name.push(RESTORING);
-            name.into()
-};
+        data_dir.join(RESTORING)
+    } else {
+        let mut name = data_dir.as_os_str().to_owned();
+        name.push(".");
+        name.push(RESTORING);
+        name.into()
+    };
     WorkDir::create(|| match fs::remove_dir_all(&unfinished) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => data_dir::make(&unfinished).map(|()| unfinished),
@@ -315,11 +321,13 @@ let mut name = data_dir.as_os_str().to_owned();
 
 /// Returns whether the directory contains files that may be needed. An unreadable directory is
 /// treated as non-empty.
-fn holds_something(dir: &Path) -> bool {
+fn has_data(dir: &Path) -> bool {
     // A freshly formatted volume contains `lost+found`.
     let is_ours = |name: &OsStr| name == RESTORING || name == "lost+found";
     match fs::read_dir(dir) {
-        Ok(mut entries) => entries.any(|entry| entry.map_or(true, |entry| !is_ours(&entry.file_name()))),
+        Ok(mut entries) => {
+            entries.any(|entry| entry.map_or(true, |entry| !is_ours(&entry.file_name())))
+        }
         Err(error) => error.kind() != io::ErrorKind::NotFound,
     }
 }
@@ -328,11 +336,13 @@ fn holds_something(dir: &Path) -> bool {
 /// directory entries are not.
 fn finish(unfinished: &Path, data_dir: &Path) -> Result<(), RestoreError> {
     let flushed = File::open(unfinished).and_then(|dir| dir.sync_all());
-    let renamed = flushed.and_then(|()| if unfinished.parent() == Some(data_dir) {
-move_up(unfinished, data_dir)
-} else {
-data_dir::rename(unfinished, data_dir)
-});
+    let renamed = flushed.and_then(|()| {
+        if unfinished.parent() == Some(data_dir) {
+            move_up(unfinished, data_dir)
+        } else {
+            data_dir::rename(unfinished, data_dir)
+        }
+    });
     renamed.map_err(|source| RestoreError::DataDir {
         path: data_dir.into(),
         source,

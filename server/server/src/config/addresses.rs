@@ -27,14 +27,14 @@ pub(crate) fn is_same(one: &str, other: &str) -> bool {
 
 /// Returns whether two addresses resolve to the same endpoint on this host. May perform a DNS
 /// lookup.
-pub(crate) fn is_same_place(one: &str, other: &str) -> bool {
+pub(crate) fn is_same_endpoint(one: &str, other: &str) -> bool {
     is_same(one, other) || {
-        let ours = places(one);
-        places(other).iter().any(|place| ours.contains(place))
+        let ours = resolve_all(one);
+        resolve_all(other).iter().any(|place| ours.contains(place))
     }
 }
 
-fn places(address: &str) -> Vec<(IpAddr, u16)> {
+fn resolve_all(address: &str) -> Vec<(IpAddr, u16)> {
     let found = address.to_socket_addrs().into_iter().flatten();
     found
         .map(|found| (found.ip().to_canonical(), found.port()))

@@ -10,20 +10,20 @@ use super::urls::Url;
 /// interface.
 pub(super) fn url(listens: Url<'_>, own: &InitialMember) -> String {
     let scheme = if listens.is_tls { "https" } else { "http" };
-    let (host, port) = halves(listens.authority);
+    let (host, port) = split_host_port(listens.authority);
     if !literal(host).is_some_and(|address| address.is_unspecified()) {
         return format!("{scheme}://{host}:{port}");
     }
-    let (peer_host, _) = halves(&own.peer_address);
+    let (peer_host, _) = split_host_port(&own.peer_address);
     let host = if is_loopback(peer_host) {
-sender().unwrap_or_else(|| peer_host.into())
-} else {
-peer_host.into()
-};
+        sender().unwrap_or_else(|| peer_host.into())
+    } else {
+        peer_host.into()
+    };
     format!("{scheme}://{host}:{port}")
 }
 
-fn halves(authority: &str) -> (&str, &str) {
+fn split_host_port(authority: &str) -> (&str, &str) {
     authority.rsplit_once(':').unwrap_or((authority, ""))
 }
 
@@ -72,7 +72,8 @@ mod tests {
             let listens = parse("--listen-client-urls", listens).expect("URL should be valid");
             assert_eq!(url(listens, &elsewhere), published);
         }
-        let all = parse("--listen-client-urls", "http://0.0.0.0:2379").expect("URL should be valid");
+        let all =
+            parse("--listen-client-urls", "http://0.0.0.0:2379").expect("URL should be valid");
         let alone = url(all, &own("localhost:2380"));
         assert!(
             !alone.contains("0.0.0.0") && alone.ends_with(":2379"),

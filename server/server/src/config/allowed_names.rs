@@ -20,9 +20,8 @@ impl AllowedNames {
     /// Returns whether a DER-encoded certificate matches one of the names.
     pub(crate) fn allow(&self, certificate: &[u8]) -> bool {
         match self {
-            Self::Common(names) => {
-                common_name(certificate).is_some_and(|own| listed(names).any(|allowed| allowed == own))
-            }
+            Self::Common(names) => common_name(certificate)
+                .is_some_and(|own| listed(names).any(|allowed| allowed == own)),
             Self::Hosts(hosts) => listed(hosts).any(|host| match ServerName::try_from(host) {
                 Ok(host) => is_valid_for(certificate, &host),
                 Err(_) => has_pattern(certificate, host),

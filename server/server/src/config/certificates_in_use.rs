@@ -40,10 +40,10 @@ pub(super) fn of(
     let mut sources = Vec::new();
     if let Some(client) = client {
         let flag = if client.is_self_signed {
-"--auto-tls"
-} else {
-"--cert-file"
-};
+            "--auto-tls"
+        } else {
+            "--cert-file"
+        };
         sources.extend(in_file(flag, Some(&client.own)));
         sources.extend(in_file("--trusted-ca-file", client.trusted.as_ref()));
     }

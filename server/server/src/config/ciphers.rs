@@ -46,10 +46,10 @@ impl CipherArgs {
             None => self.tls_min_version == TlsVersion::Tls12,
         });
         if suites.is_empty() {
-Err(ConfigError::NoTlsVersion)
-} else {
-Ok(suites.iter().map(|suite| suite.suite().into()).collect())
-}
+            Err(ConfigError::NoTlsVersion)
+        } else {
+            Ok(suites.iter().map(|suite| suite.suite().into()).collect())
+        }
     }
 }
 
@@ -61,7 +61,8 @@ fn named(
     let mut found = Vec::new();
     for wanted in listed(names) {
         // Go also accepts the ChaCha20 names without the hash suffix.
-        let is_meant = |suite: &&_| [wanted.into(), format!("{wanted}_SHA256")].contains(&name(suite));
+        let is_meant =
+            |suite: &&_| [wanted.into(), format!("{wanted}_SHA256")].contains(&name(suite));
         match all.iter().find(is_meant) {
             Some(suite) => found.push(*suite),
             None => tracing::warn!("--cipher-suites: {wanted} is not supported"),

@@ -19,12 +19,12 @@ pub struct ClientPort {
     /// Whether the port accepts plaintext connections.
     pub is_open: bool,
     /// The services on this port.
-    pub content: Content,
+    pub content: PortServices,
 }
 
 /// The services on a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content {
+pub enum PortServices {
     /// The API and the monitoring endpoints.
     All,
     /// Only gRPC.
@@ -57,8 +57,8 @@ pub(super) fn of(
     }
     let (http, metrics) = (&args.listen_client_http_urls, &args.listen_metrics_urls);
     let content = match http {
-        Some(_) => Content::Grpc,
-        None => Content::All,
+        Some(_) => PortServices::Grpc,
+        None => PortServices::All,
     };
     let flag = "--listen-client-urls";
     let mut ports = Vec::new();
@@ -66,9 +66,13 @@ pub(super) fn of(
         ports.push(client_port(flag, url, content, certificates.as_ref())?);
     }
     for (flag, urls, content) in [
-        ("--listen-client-http-urls", http, Content::Http),
-        ("--listen-metrics-urls", metrics, Content::Metrics),
-        ("--listen-dashboard-urls", &args.listen_dashboard_urls, Content::Page),
+        ("--listen-client-http-urls", http, PortServices::Http),
+        ("--listen-metrics-urls", metrics, PortServices::Metrics),
+        (
+            "--listen-dashboard-urls",
+            &args.listen_dashboard_urls,
+            PortServices::Page,
+        ),
     ] {
         for url in urls.iter().flat_map(|list| listed(list)) {
             ports.push(client_port(flag, url, content, certificates.as_ref())?);
@@ -80,7 +84,7 @@ pub(super) fn of(
 fn client_port(
     flag: &'static str,
     url: &str,
-    content: Content,
+    content: PortServices,
     certificates: Option<&Certificates>,
 ) -> Result<ClientPort, ConfigError> {
     let (address, is_tls) = match socket(url) {

@@ -39,7 +39,9 @@ pub(crate) fn warnings(names: impl IntoIterator<Item = String>) -> Vec<String> {
     let listed = serve.get_arguments().filter(|arg| !arg.is_hide_set());
     let listed: Vec<String> = listed.filter_map(variable).collect();
     let warning = |name: String| {
-        let prefix = [OURS, ETCDS].into_iter().find(|prefix| name.starts_with(prefix))?;
+        let prefix = [OURS, ETCDS]
+            .into_iter()
+            .find(|prefix| name.starts_with(prefix))?;
         let setting = &name[prefix.len()..];
         let is_known = known.iter().any(|flag| flag == setting);
         (!is_known).then(|| {
@@ -82,11 +84,10 @@ mod tests {
         ];
         let said = warnings(names.map(Into::into));
         let no_setting = "ignoring unknown environment variable";
-        let misspelt =
-            format!("{no_setting} ETCD_NMAE; did you mean ETCD_NAME?");
+        let misspelt = format!("{no_setting} ETCD_NMAE; did you mean ETCD_NAME?");
         // Kubernetes sets the second variable for a service named etcd.
-        let [one, other] = ["LITTLE_RAFT_Q", "ETCD_SERVICE_HOST"]
-            .map(|name| format!("{no_setting} {name}"));
+        let [one, other] =
+            ["LITTLE_RAFT_Q", "ETCD_SERVICE_HOST"].map(|name| format!("{no_setting} {name}"));
         assert_eq!(said, [misspelt, one, other]);
     }
 }

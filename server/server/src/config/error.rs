@@ -51,8 +51,10 @@ pub enum ConfigError {
         other: String,
     },
     /// A host name cannot be resolved.
-    #[error("{flag}: cannot resolve {address}: {reason}; use the name or IP address of a local \
-         interface")]
+    #[error(
+        "{flag}: cannot resolve {address}: {reason}; use the name or IP address of a local \
+         interface"
+    )]
     Unresolved {
         /// The flag.
         flag: &'static str,
@@ -126,9 +128,11 @@ pub enum ConfigError {
         "--initial-cluster-state existing: --initial-cluster lists only this member; add the \
          members of the running cluster"
     )]
-    NobodyToJoin,
+    NoClusterToJoin,
     /// A witness is not in `--initial-cluster`.
-    #[error("--initial-witnesses has {name:?}, which is not in --initial-cluster (members: {names})")]
+    #[error(
+        "--initial-witnesses has {name:?}, which is not in --initial-cluster (members: {names})"
+    )]
     UnknownWitness {
         /// The name of the witness.
         name: String,
@@ -157,7 +161,9 @@ pub enum ConfigError {
         name: String,
     },
     /// A witness cannot serve the dashboard, because it stores neither users nor member names.
-    #[error("--listen-dashboard-urls: a witness cannot serve the dashboard; set this flag on another member")]
+    #[error(
+        "--listen-dashboard-urls: a witness cannot serve the dashboard; set this flag on another member"
+    )]
     WitnessPage,
     /// None of the listed cipher suites is supported.
     #[error("--cipher-suites contains no supported suite (supported: {known})")]

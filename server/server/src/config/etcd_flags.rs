@@ -93,7 +93,7 @@ const UNUSED: &[(&str, &str)] = &[
 /// Flags that cannot be ignored, because the server would bootstrap a different cluster than
 /// intended. Each comes with the value that matches this server's behavior and a suggested
 /// alternative.
-const REFUSED: &[(&str, &str, &str)] = &[
+const REJECTED: &[(&str, &str, &str)] = &[
     (
         "discovery",
         "",
@@ -138,7 +138,7 @@ impl EtcdFlags {
     ///
     /// Returns an error that suggests an alternative if a flag cannot be safely ignored.
     pub(crate) fn warnings(&self) -> Result<Vec<String>, ConfigError> {
-        for (flag, _, instead) in REFUSED {
+        for (flag, _, instead) in REJECTED {
             if self.0.contains(flag) {
                 return Err(ConfigError::Unavailable { flag, instead });
             }
@@ -152,7 +152,9 @@ impl EtcdFlags {
 fn consequence(flag: &str) -> &'static str {
     match flag {
         "wal-dir" => ": the log is stored in --data-dir",
-        "peer-client-cert-auth" => ": with TLS, members always require a certificate from each other",
+        "peer-client-cert-auth" => {
+            ": with TLS, members always require a certificate from each other"
+        }
         "peer-skip-client-san-verification" => {
             ": a member may connect from any host; use --peer-cert-allowed-hostname to restrict \
              its certificate"
@@ -162,8 +164,8 @@ fn consequence(flag: &str) -> &'static str {
 }
 
 fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let refused = REFUSED.iter().map(|(flag, usual, _)| (*flag, *usual));
-    UNUSED.iter().copied().chain(refused)
+    let rejected = REJECTED.iter().map(|(flag, usual, _)| (*flag, *usual));
+    UNUSED.iter().copied().chain(rejected)
 }
 
 impl FromArgMatches for EtcdFlags {

@@ -48,7 +48,7 @@ fn parse(path: &Path) -> Result<(ServeArgs, Vec<String>), String> {
     }
     let matches = serve.try_get_matches_from(line);
     let args = matches.and_then(|matches| ServeArgs::from_arg_matches(&matches));
-    Ok((args.map_err(|error| in_short(&error))?, warnings))
+    Ok((args.map_err(|error| short_message(&error))?, warnings))
 }
 
 /// Returns all settings, keyed by flag name.
@@ -132,7 +132,7 @@ fn warning(serve: &Command, name: &str) -> String {
 }
 
 /// Returns clap's error message without the usage hints.
-fn in_short(error: &clap::Error) -> String {
+fn short_message(error: &clap::Error) -> String {
     let text = error.to_string();
     let first = text.split("\n\n").next().unwrap_or_default();
     let first = first.strip_prefix("error: ").unwrap_or(first);
@@ -225,7 +225,9 @@ nmae: db2
                 "not provided: --key-file",
             ),
         ] {
-            let error = read_text("wrong", text).map(drop).expect_err("file should be rejected");
+            let error = read_text("wrong", text)
+                .map(drop)
+                .expect_err("file should be rejected");
             assert!(
                 error.starts_with("--config-file: ") && error.contains(reason),
                 "{error}"

@@ -51,12 +51,12 @@ impl HealingArgs {
     /// Returns the identity recorded in the member file, or `None` if self-healing is disabled.
     pub(super) fn former_member(&self, data_dir: &Path) -> Result<Option<Identity>, StartError> {
         if self.self_healing {
-Healing::new(data_dir)
+            Healing::new(data_dir)
                 .log_dir(log_dir(data_dir))
                 .former_member()
-} else {
-Ok(None)
-}
+        } else {
+            Ok(None)
+        }
     }
 
     /// Returns the scrub interval, or `None` if scrubbing is disabled.

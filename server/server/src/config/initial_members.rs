@@ -8,7 +8,7 @@ use clap::Args;
 use little_raft::cluster::ReplicaId;
 use little_raft::storage::Identity;
 
-use super::addresses::{is_same, is_same_place, usual};
+use super::addresses::{is_same, is_same_endpoint, usual};
 use super::{ConfigError, authority, listed, single};
 
 /// The member's identity and the initial cluster.
@@ -18,7 +18,11 @@ pub struct MemberArgs {
     #[arg(long, default_value = "default")]
     pub name: String,
     /// Peer URL to advertise to the cluster; must match this member's entry in --initial-cluster.
-    #[arg(long, default_value = "http://localhost:2380", help_heading = "Clustering")]
+    #[arg(
+        long,
+        default_value = "http://localhost:2380",
+        help_heading = "Clustering"
+    )]
     pub initial_advertise_peer_urls: String,
     /// Initial members, as name=url,name=url [default: only this member]. When joining, list the
     /// existing members and this one. Like all --initial-* flags, used only when the data directory
@@ -58,7 +62,9 @@ impl MemberArgs {
             &self.initial_advertise_peer_urls,
         )?;
         let initial_members = all(self, own_url)?;
-        let own = initial_members.iter().find(|member| member.name == self.name);
+        let own = initial_members
+            .iter()
+            .find(|member| member.name == self.name);
         let own = own.ok_or_else(|| not_in_cluster(self, &initial_members))?;
         Ok((own.clone(), initial_members))
     }
@@ -76,7 +82,10 @@ impl MemberArgs {
         let flag = "--initial-advertise-peer-urls";
         let peer_url = single(flag, &self.initial_advertise_peer_urls)?;
         let id = identity.replica;
-        let member = identity.initial_members.iter().find(|member| member.id == id);
+        let member = identity
+            .initial_members
+            .iter()
+            .find(|member| member.id == id);
         let address = member.map_or(authority(flag, peer_url)?, |member| &member.address);
         let own = InitialMember {
             id,
@@ -111,7 +120,7 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigErr
             return Err(ConfigError::Twice { what: member.name });
         }
         // The ID is derived from `--initial-cluster`, which is the same on all members.
-        if member.name == args.name && !is_same_place(&member.peer_address, own_address) {
+        if member.name == args.name && !is_same_endpoint(&member.peer_address, own_address) {
             return Err(ConfigError::OtherPeerUrl {
                 name: member.name,
                 in_cluster: member.peer_url,

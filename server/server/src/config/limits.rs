@@ -40,24 +40,24 @@ pub(super) fn quota(bytes: i64) -> u64 {
     }
 }
 
-pub(super) fn request_bytes_max(asked: u64) -> usize {
-    let bytes = match asked {
+pub(super) fn request_bytes_max(requested: u64) -> usize {
+    let bytes = match requested {
         0 => REQUEST_BYTES,
-        asked => asked.min(REQUEST_BYTES_MAX),
+        requested => requested.min(REQUEST_BYTES_MAX),
     };
-    if bytes != asked {
-        tracing::warn!("--max-request-bytes: using {bytes} instead of {asked}");
+    if bytes != requested {
+        tracing::warn!("--max-request-bytes: using {bytes} instead of {requested}");
     }
     bytes as usize
 }
 
-pub(super) fn auth_token_ttl(asked: u64) -> Duration {
-    let seconds = match asked {
+pub(super) fn auth_token_ttl(requested: u64) -> Duration {
+    let seconds = match requested {
         0 => TOKEN_SECONDS,
-        asked => asked.min(u32::MAX.into()),
+        requested => requested.min(u32::MAX.into()),
     };
-    if seconds != asked {
-        tracing::warn!("--auth-token-ttl: using {seconds} instead of {asked}");
+    if seconds != requested {
+        tracing::warn!("--auth-token-ttl: using {seconds} instead of {requested}");
     }
     Duration::from_secs(seconds)
 }

@@ -15,6 +15,7 @@ use little_raft_archive::{Archive, Settings};
 use little_raft_cli::times::seconds;
 
 mod access;
+mod addresses;
 mod advertised;
 mod allowed_names;
 mod auth_token;
@@ -32,12 +33,12 @@ mod initial_members;
 mod limits;
 mod peer_certificates;
 mod retention;
-mod addresses;
 mod traces;
 mod urls;
 
 use crate::data_dir::recorded;
 pub use access::{Access, AccessArgs, AllowList};
+pub(crate) use addresses::{is_same, is_same_endpoint};
 pub use allowed_names::AllowedNames;
 pub(crate) use allowed_names::common_name;
 use auth_token::auth_token;
@@ -45,7 +46,7 @@ pub use auth_token::{AuthToken, JwtArgs};
 pub use certificates::{Certificates, ClientCertificateArgs};
 pub use certificates_in_use::CertificateSource;
 pub use ciphers::{CipherArgs, TlsVersion};
-pub use client_ports::{ClientPort, Content};
+pub use client_ports::{ClientPort, PortServices};
 pub use error::ConfigError;
 pub use etcd_flags::EtcdFlags;
 pub use healing::HealingArgs;
@@ -53,7 +54,6 @@ pub use initial_members::{InitialMember, MemberArgs};
 pub(crate) use initial_members::{names, replica_id};
 pub use peer_certificates::PeerCertificateArgs;
 pub use retention::{CompactionMode, Retention};
-pub(crate) use addresses::{is_same, is_same_place};
 pub use traces::{TraceArgs, TraceConfig};
 pub use urls::Address;
 pub(crate) use urls::{authority, listed, parse, single};
@@ -74,7 +74,11 @@ pub struct ServeArgs {
     pub data_dir: Option<PathBuf>,
     /// Comma-separated URLs to listen on for client traffic. Use unix://PATH for a Unix domain
     /// socket.
-    #[arg(long, default_value = "http://localhost:2379", help_heading = "Client API")]
+    #[arg(
+        long,
+        default_value = "http://localhost:2379",
+        help_heading = "Client API"
+    )]
     pub listen_client_urls: String,
     /// URLs to listen on for HTTP client traffic [default: none]. If set, --listen-client-urls
     /// serve only gRPC.
@@ -104,7 +108,11 @@ pub struct ServeArgs {
     #[command(flatten, next_help_heading = "Client API")]
     pub access: AccessArgs,
     /// Comma-separated URLs to listen on for peer traffic.
-    #[arg(long, default_value = "http://localhost:2380", help_heading = "Clustering")]
+    #[arg(
+        long,
+        default_value = "http://localhost:2380",
+        help_heading = "Clustering"
+    )]
     pub listen_peer_urls: String,
     /// The certificates for https:// peer URLs.
     #[command(flatten, next_help_heading = "Peer TLS")]
@@ -151,7 +159,12 @@ pub struct ServeArgs {
     #[arg(long, default_value_t = 10_000, help_heading = "Storage")]
     pub snapshot_count: u64,
     /// Store size in bytes at which writes are rejected; 0 means 2 GiB.
-    #[arg(long, default_value_t = 0, allow_negative_numbers = true, help_heading = "Storage")]
+    #[arg(
+        long,
+        default_value_t = 0,
+        allow_negative_numbers = true,
+        help_heading = "Storage"
+    )]
     pub quota_backend_bytes: i64,
     /// How to interpret --auto-compaction-retention: periodic for a duration, revision for a number
     /// of revisions.
@@ -351,7 +364,8 @@ impl Config {
         let former = args.healing.former_member(&data_dir);
         let former = former.map_err(|error| ConfigError::NoVolume(error.to_string()))?;
         let former_id = former.as_ref().map(|identity| identity.replica);
-        let recorded = recorded(&data_dir).or(former.filter(|identity| !args.is_first_start_of(identity)));
+        let recorded =
+            recorded(&data_dir).or(former.filter(|identity| !args.is_first_start_of(identity)));
         let (own, mut initial_members) = match &recorded {
             Some(identity) => args.member.recorded(identity)?,
             None => args.member.initial_members()?,
@@ -368,7 +382,14 @@ impl Config {
         let cipher_suites = args.ciphers.suites()?;
         let peer_tls = peer_tls(listens[0], args)?;
         let peer_tls = peer_tls.map(|tls| tls.cipher_suites(&cipher_suites[..]));
-        check_schemes(&listens, if is_initialized { &[] } else { &initial_members })?;
+        check_schemes(
+            &listens,
+            if is_initialized {
+                &[]
+            } else {
+                &initial_members
+            },
+        )?;
         let client_ports = client_ports::of(args, &data_dir, &cipher_suites)?;
         let of_peers = peer_tls.as_ref().map(|_| &args.peer_certificates);
         let advertised = args
@@ -386,7 +407,7 @@ impl Config {
             })
             .collect::<Result<_, _>>()?;
         if !is_initialized && joins && args.join.is_none() && initial_members.len() == 1 {
-            return Err(ConfigError::NobodyToJoin);
+            return Err(ConfigError::NoClusterToJoin);
         }
         Ok(Self {
             id: own.id,
@@ -403,10 +424,10 @@ impl Config {
             healing: args.healing.options(),
             scrub_interval: args.healing.scrub_interval(),
             archive: if args.witness {
-None
-} else {
-(args.archive.open()).map_err(|error| ConfigError::Archive(error.to_string()))?
-},
+                None
+            } else {
+                (args.archive.open()).map_err(|error| ConfigError::Archive(error.to_string()))?
+            },
             waits_for_all: args.healing.wait_for_all_initial_members,
             token: args.member.initial_cluster_token.clone(),
             certificates_in_use: certificates_in_use::of(&client_ports, of_peers),
@@ -417,7 +438,8 @@ None
             traces: args.traces.config(),
             client_urls: advertised,
             peer_addresses: peer_addresses(&listens)?,
-            is_peer_port_unauthenticated: peer_tls.is_none() || args.peer_certificates.peer_cert_file.is_none(),
+            is_peer_port_unauthenticated: peer_tls.is_none()
+                || args.peer_certificates.peer_cert_file.is_none(),
             peer_tls,
             heartbeat: Duration::from_millis(args.heartbeat_interval),
             election_timeout: Duration::from_millis(args.election_timeout),
@@ -510,7 +532,7 @@ fn check_timing(args: &ServeArgs) -> Result<(), ConfigError> {
 /// # Errors
 ///
 /// Returns a message that describes the invalid value.
-pub fn check_group_timing(timing: Timing) -> Result<(), String> {
+pub fn check_cluster_timing(timing: Timing) -> Result<(), String> {
     let (heartbeat, election) = (timing.heartbeat, timing.election);
     if heartbeat < Duration::from_millis(1) || heartbeat > Duration::from_secs(60) {
         return Err(format!(
@@ -547,7 +569,10 @@ fn name_witnesses(
     initial_members: &mut [InitialMember],
 ) -> Result<(), ConfigError> {
     for name in args.initial_witnesses.iter().flat_map(|list| listed(list)) {
-        match initial_members.iter_mut().find(|member| member.name == name) {
+        match initial_members
+            .iter_mut()
+            .find(|member| member.name == name)
+        {
             Some(member) => member.is_witness = true,
             None => {
                 let (name, names) = (name.into(), names(initial_members));

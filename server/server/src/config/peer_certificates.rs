@@ -64,10 +64,10 @@ impl PeerCertificateArgs {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         let is_for_everybody = self.peer_auto_tls && self.peer_cert_file.is_none();
         if is_for_everybody && self.peer_trusted_ca_file.is_some() {
-Err(ConfigError::UnusedAuthority)
-} else {
-Ok(())
-}
+            Err(ConfigError::UnusedAuthority)
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the TLS configuration, or `None` if the flags do not enable TLS.

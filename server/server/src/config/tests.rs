@@ -46,7 +46,10 @@ fn out_of_range_limit_is_clamped_or_defaulted() {
 fn client_url_can_be_a_unix_socket() {
     let urls = "--listen-client-urls=unix:///run/db.sock,http://localhost:1,unix://db:2379";
     let config = config(&[urls]).expect("flags should be valid");
-    let listens = config.client_ports.iter().map(|port| port.address.to_string());
+    let listens = config
+        .client_ports
+        .iter()
+        .map(|port| port.address.to_string());
     let expected = ["unix:///run/db.sock", "127.0.0.1:1", "unix://db:2379"];
     assert_eq!(listens.collect::<Vec<_>>(), expected);
     assert_eq!(config.client_urls[0], "unix:///run/db.sock");
@@ -106,8 +109,8 @@ fn duplicate_listen_address_is_bound_once() {
 
 #[test]
 fn peer_ca_with_auto_tls_is_rejected() {
-    let refused = config(&["--peer-auto-tls", "--peer-trusted-ca-file=ca.pem"]);
-    assert_eq!(refused.err(), Some(ConfigError::UnusedAuthority));
+    let rejected = config(&["--peer-auto-tls", "--peer-trusted-ca-file=ca.pem"]);
+    assert_eq!(rejected.err(), Some(ConfigError::UnusedAuthority));
 }
 
 #[test]
@@ -133,7 +136,10 @@ fn unstarted_members_may_have_no_name() {
     let flags = ["--name", "d", "--initial-cluster-state", "existing"];
     let peer = ["--initial-advertise-peer-urls", "http://h:4"];
     let config = config(&[&flags[..], &peer, &["--initial-cluster", all]].concat());
-    assert_eq!(config.expect("flags should be valid").initial_members.len(), 4);
+    assert_eq!(
+        config.expect("flags should be valid").initial_members.len(),
+        4
+    );
 }
 
 #[test]
@@ -228,7 +234,10 @@ fn invalid_flags_report_the_reason() {
             &["--initial-witnesses", "b"],
             "has \"b\", which is not in --initial-cluster (members: default)",
         ),
-        (&["--initial-witnesses", "default"], "no member could become leader"),
+        (
+            &["--initial-witnesses", "default"],
+            "no member could become leader",
+        ),
         (&["--witness"], "does not list \"default\"; add it"),
         (
             &[

@@ -99,7 +99,14 @@ mod tests {
         let serve = TraceArgs::augment_args(Command::new("serve").no_binary_name(true));
         let matches = serve.try_get_matches_from(line.split_whitespace())?;
         let config = TraceArgs::from_arg_matches(&matches)?.config();
-        Ok(config.map(|config| (config.collector.to_string(), config.service, config.instance, config.share)))
+        Ok(config.map(|config| {
+            (
+                config.collector.to_string(),
+                config.service,
+                config.instance,
+                config.share,
+            )
+        }))
     }
 
     #[test]

@@ -26,13 +26,13 @@ pub(crate) fn single<'a>(flag: &'static str, urls: &'a str) -> Result<&'a str, C
 pub(super) fn several<'a>(flag: &'static str, text: &'a str) -> Result<Vec<&'a str>, ConfigError> {
     let urls: Vec<&str> = listed(text).collect();
     if urls.is_empty() {
-Err(ConfigError::BadUrl {
+        Err(ConfigError::BadUrl {
             flag,
             url: text.into(),
         })
-} else {
-Ok(urls)
-}
+    } else {
+        Ok(urls)
+    }
 }
 
 /// An address on which the server listens.
@@ -70,8 +70,8 @@ pub(crate) struct Url<'a> {
 
 impl Url<'_> {
     pub(crate) fn host(&self) -> &str {
-        let halves = self.authority.rsplit_once(':');
-        halves.map_or(self.authority, |(host, _)| host)
+        let split_host_port = self.authority.rsplit_once(':');
+        split_host_port.map_or(self.authority, |(host, _)| host)
     }
 }
 

@@ -84,7 +84,7 @@ fn raft(event: &RaftEvent) -> String {
             format!("发起竞选：{leader} 把领导权转交给它")
         }
         RaftEvent::VoteRejected(candidate, reason) => {
-            format!("拒绝投票给 {candidate}：{}", refused(*reason))
+            format!("拒绝投票给 {candidate}：{}", rejected(*reason))
         }
         RaftEvent::SteppedDown(reason) => format!("不再担任领导者：{}", stepped_down(*reason)),
         RaftEvent::Removed => "被移出了组".to_owned(),
@@ -108,7 +108,7 @@ fn raft(event: &RaftEvent) -> String {
     }
 }
 
-fn refused(reason: VoteRejection) -> String {
+fn rejected(reason: VoteRejection) -> String {
     match reason {
         VoteRejection::HasLeader(Some(leader)) => format!("{leader} 是领导者"),
         VoteRejection::HasLeader(None) => "它答应过一位领导者要等待".to_owned(),
@@ -159,13 +159,13 @@ fn stopped(reason: &StopReason) -> String {
             "组把它记录为见证者，而它启动时带有状态机，或者正好相反：请把它移出组，挪开它的数据目录，再按应有的身份加入"
                 .to_owned()
         }
-        StopReason::GroupLostEntries { at } => format!(
+        StopReason::ClusterLostEntries { at } => format!(
             "其他副本丢失了已经提交的条目：它们在 {} 处的条目不同。很可能其中一个是从数据目录的旧拷贝恢复的。\
              这个副本可能有唯一完整的数据：请保留它的目录，停止其他副本，并从它恢复组",
             at
         ),
         StopReason::Storage(error) => format!("它的存储出错：{error}"),
-        StopReason::Damaged(damage) | StopReason::DamagedSnapshot(damage) | StopReason::DamagedState(damage) => format!("它的数据已损坏：{damage}"),
+        StopReason::Corrupt(damage) | StopReason::CorruptSnapshot(damage) | StopReason::CorruptState(damage) => format!("它的数据已损坏：{damage}"),
         StopReason::RestartFailed { error, .. } => format!("修复后未能重新启动：{error}"),
         StopReason::Machine(error) => format!("它的状态机出错：{error}"),
         StopReason::Diverged { index } => format!(

@@ -75,13 +75,13 @@ fn members() -> Membership {
     Membership::initial(members)
 }
 
-fn told() -> Vec<Event> {
+fn all_events() -> Vec<Event> {
     let text: Arc<str> = "error 28".into();
     let reasons = [
         StopReason::Requested,
         StopReason::Removed,
         StopReason::RoleMismatch,
-        StopReason::GroupLostEntries { at: AT },
+        StopReason::ClusterLostEntries { at: AT },
         StopReason::Storage(text.clone()),
         StopReason::Machine(text.clone()),
         StopReason::Diverged { index: 104 },
@@ -121,10 +121,10 @@ fn figures(text: &str) -> Vec<&str> {
 
 #[test]
 fn translations_contain_the_same_numbers() {
-    for event in told() {
-        let told = page_event(|| 1.5, ReplicaId(1), &event).expect("event should be shown");
-        assert_eq!(told.replica.as_deref(), Some("1"));
-        let Text { en, zh } = told.text;
+    for event in all_events() {
+        let all_events = page_event(|| 1.5, ReplicaId(1), &event).expect("event should be shown");
+        assert_eq!(all_events.replica.as_deref(), Some("1"));
+        let Text { en, zh } = all_events.text;
         assert_eq!(figures(&en), figures(&zh), "{en}\n{zh}");
         assert!(zh.contains(|c| c > '\u{4e00}'), "{zh} is not Chinese");
     }

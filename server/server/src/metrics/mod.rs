@@ -94,9 +94,9 @@ struct Peer {
 }
 
 /// A guard that counts a proposal as pending.
-pub struct Pending<'a>(&'a IntGauge);
+pub struct PendingGuard<'a>(&'a IntGauge);
 
-impl Drop for Pending<'_> {
+impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
         self.0.dec();
     }
@@ -134,13 +134,14 @@ impl Registrar {
         first: f64,
         count: usize,
     ) -> HistogramVec {
-        let buckets = exponential_buckets(first, 2.0, count).expect("bucket parameters should be valid");
+        let buckets =
+            exponential_buckets(first, 2.0, count).expect("bucket parameters should be valid");
         let options = HistogramOpts::new(name, help).buckets(buckets);
         self.add(HistogramVec::new(options, labels))
     }
 
     /// Registers an info metric: a gauge that is always 1 and carries its value in a label.
-    fn fact(&self, name: &str, help: &str, label: &str, value: &str) {
+    fn info_metric(&self, name: &str, help: &str, label: &str, value: &str) {
         let gauge = self.add(IntGaugeVec::new(Opts::new(name, help), &[label]));
         gauge.with_label_values(&[value]).set(1);
     }
@@ -152,20 +153,20 @@ impl Metrics {
     pub fn new(id: ReplicaId, is_extensive: bool) -> Arc<Self> {
         let to = Registrar(Registry::new());
         let version = ETCD_VERSION;
-        to.fact(
+        to.info_metric(
             "etcd_server_id",
             "The ID of this member.",
             "server_id",
             &id.to_string(),
         );
-        to.fact(
+        to.info_metric(
             "etcd_server_version",
             "The etcd version reported to clients.",
             "server_version",
             version,
         );
         let minor = version.rsplit_once('.').map_or(version, |(minor, _)| minor);
-        to.fact(
+        to.info_metric(
             "etcd_cluster_version",
             "The cluster version.",
             "cluster_version",
@@ -202,9 +203,18 @@ impl Metrics {
             calls: CallMetrics::new(&to, is_extensive),
             peers: PeerMetrics::new(&to),
             archive: ArchiveMetrics::new(&to),
-            has_leader: to.gauge("etcd_server_has_leader", "1 if this member has a leader, otherwise 0."),
-            is_leader: to.gauge("etcd_server_is_leader", "1 if this member is the leader, otherwise 0."),
-            is_learner: to.gauge("etcd_server_is_learner", "1 if this member is a learner, otherwise 0."),
+            has_leader: to.gauge(
+                "etcd_server_has_leader",
+                "1 if this member has a leader, otherwise 0.",
+            ),
+            is_leader: to.gauge(
+                "etcd_server_is_leader",
+                "1 if this member is the leader, otherwise 0.",
+            ),
+            is_learner: to.gauge(
+                "etcd_server_is_learner",
+                "1 if this member is a learner, otherwise 0.",
+            ),
             leader_changes: to.counter(
                 "etcd_server_leader_changes_seen_total",
                 "Total number of leader changes seen.",
@@ -231,7 +241,10 @@ impl Metrics {
             stages: ["queued", "flushed", "committed", "applied"]
                 .map(|stage| stages.with_label_values(&[stage])),
             elections,
-            is_healing: to.gauge("little_raft_is_repairing", "1 while this member is being repaired, otherwise 0."),
+            is_healing: to.gauge(
+                "little_raft_is_repairing",
+                "1 while this member is being repaired, otherwise 0.",
+            ),
             last_repair: to.gauge(
                 "little_raft_last_repair_timestamp_seconds",
                 "Unix time at which this process last detected corruption or an empty data \
@@ -252,8 +265,14 @@ impl Metrics {
         let store = self.store.get_or_init(|| {
             let quota = to.gauge("etcd_server_quota_backend_bytes", "Storage quota in bytes.");
             quota.set(signed(quota_bytes));
-            let size = to.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the store file in bytes.");
-            let size_in_use = to.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes in use in the store file.");
+            let size = to.gauge(
+                "etcd_mvcc_db_total_size_in_bytes",
+                "Size of the store file in bytes.",
+            );
+            let size_in_use = to.gauge(
+                "etcd_mvcc_db_total_size_in_use_in_bytes",
+                "Bytes in use in the store file.",
+            );
             StoreMetrics {
                 reader: Mutex::default(),
                 size,
@@ -315,9 +334,9 @@ impl Metrics {
     }
 
     /// Counts a proposal as pending until the result is dropped.
-    pub fn propose(&self) -> Pending<'_> {
+    pub fn propose(&self) -> PendingGuard<'_> {
         self.pending.inc();
-        Pending(&self.pending)
+        PendingGuard(&self.pending)
     }
 
     /// Counts a failed proposal.
@@ -343,7 +362,11 @@ impl Metrics {
             store.size.set(signed(reader.file_bytes()));
             store.size_in_use.set(signed(reader.used_bytes()));
         }
-        for member in status.members.iter().filter(|member| member.id != status.id) {
+        for member in status
+            .members
+            .iter()
+            .filter(|member| member.id != status.id)
+        {
             // Create the peer's series so that they are exported before any traffic occurs.
             self.peers.get(member.id);
         }

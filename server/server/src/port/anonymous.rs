@@ -28,7 +28,7 @@ const FEW: usize = 64;
 const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// All anonymous connections of a server.
-pub(super) struct Anonymous {
+pub(super) struct AnonymousConnections {
     places: Arc<Semaphore>,
     state: Mutex<State>,
 }
@@ -52,7 +52,7 @@ struct Entry {
     _place: OwnedSemaphorePermit,
 }
 
-impl Anonymous {
+impl AnonymousConnections {
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             places: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
@@ -61,8 +61,8 @@ impl Anonymous {
     }
 
     /// Registers a new connection, waiting for a free slot if necessary.
-    pub async fn add(self: &Arc<Self>, address: Option<IpAddr>) -> Arc<Login> {
-        let place = self.take_place(&self.places).await;
+    pub async fn add(self: &Arc<Self>, address: Option<IpAddr>) -> Arc<AuthState> {
+        let place = self.acquire_permit(&self.places).await;
         let closed = CancellationToken::new();
         let entry = Entry {
             address,
@@ -76,7 +76,7 @@ impl Anonymous {
         let number = state.last_number;
         state.connections.insert(number, entry);
         state.addresses.entry(address).or_default().insert(number);
-        Arc::new(Login {
+        Arc::new(AuthState {
             all: Arc::clone(self),
             number,
             is_anonymous: AtomicBool::new(true),
@@ -86,7 +86,7 @@ impl Anonymous {
 
     /// Acquires a permit from `places` for a new connection, evicting an anonymous connection if
     /// none is available.
-    pub async fn take_place(&self, places: &Arc<Semaphore>) -> OwnedSemaphorePermit {
+    pub async fn acquire_permit(&self, places: &Arc<Semaphore>) -> OwnedSemaphorePermit {
         loop {
             if places.available_permits() == 0 {
                 self.state().close_oldest();
@@ -143,14 +143,14 @@ impl State {
 }
 
 /// The authentication state of one connection.
-pub(crate) struct Login {
-    all: Arc<Anonymous>,
+pub(crate) struct AuthState {
+    all: Arc<AnonymousConnections>,
     number: u64,
     is_anonymous: AtomicBool,
     closed: CancellationToken,
 }
 
-impl Login {
+impl AuthState {
     /// Marks the connection as authenticated, which lifts the limits for anonymous connections.
     pub fn succeed(&self) {
         if self.is_anonymous() {
@@ -190,14 +190,14 @@ impl Login {
     }
 }
 
-impl Drop for Login {
+impl Drop for AuthState {
     fn drop(&mut self) {
         self.all.state().remove(self.number);
     }
 }
 
 /// An in-flight request on an anonymous connection.
-pub(super) struct Call(Arc<Login>);
+pub(super) struct Call(Arc<AuthState>);
 
 impl Drop for Call {
     fn drop(&mut self) {
@@ -219,7 +219,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn oldest_connection_is_evicted_after_grace_period() {
-        let (all, begun) = (Anonymous::new(), Instant::now());
+        let (all, begun) = (AnonymousConnections::new(), Instant::now());
         let user = all.add(None).await;
         user.succeed();
         let mut anonymous = Vec::new();
@@ -234,7 +234,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn flooding_address_evicts_its_own_connections() {
-        let (all, begun) = (Anonymous::new(), Instant::now());
+        let (all, begun) = (AnonymousConnections::new(), Instant::now());
         let other = all.add(address(1)).await;
         let mut flood = Vec::new();
         for _ in 0..2 * CONNECTIONS_MAX {
@@ -246,7 +246,7 @@ mod tests {
 
     #[tokio::test]
     async fn request_limit_closes_the_busiest_connection() {
-        let all = Anonymous::new();
+        let all = AnonymousConnections::new();
         let [user, modest, busy] = [
             all.add(None).await,
             all.add(None).await,
@@ -254,8 +254,9 @@ mod tests {
         ];
         let _before_the_login = user.count_call();
         user.succeed();
-        let calls =
-            |login: &Arc<Login>| -> Vec<_> { (0..CALLS_MAX).map(|_| login.count_call()).collect() };
+        let calls = |login: &Arc<AuthState>| -> Vec<_> {
+            (0..CALLS_MAX).map(|_| login.count_call()).collect()
+        };
         drop(calls(&modest));
         let _under_way = [calls(&user), calls(&busy)];
         assert!(!busy.closed.is_cancelled());

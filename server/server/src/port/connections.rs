@@ -17,12 +17,12 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 
-use crate::port::anonymous::{Anonymous, Login};
-use crate::port::listener::{Listener, Stream};
+use crate::port::anonymous::{AnonymousConnections, AuthState};
 use crate::port::authority::AuthorityFilter;
-use crate::port::tls::{self, Handshakes};
+use crate::port::listener::{Listener, Stream};
 use crate::port::request_memory::RequestBudget;
 use crate::port::response_memory::MemoryBudget;
+use crate::port::tls::{self, Handshakes};
 use crate::work::Origin;
 
 /// The open file limit on macOS when the system reports no limit.
@@ -47,7 +47,7 @@ pub(crate) type Clients = ReceiverStream<Client>;
 #[derive(Clone)]
 pub(crate) struct ClientLimits {
     connections: Arc<Semaphore>,
-    anonymous: Arc<Anonymous>,
+    anonymous: Arc<AnonymousConnections>,
     unfinished: RequestBudget,
     unread: MemoryBudget,
 }
@@ -64,7 +64,7 @@ pub(crate) fn places(message_bytes_max: usize) -> ClientLimits {
     let places = usize::try_from(files / 2).unwrap_or(usize::MAX);
     ClientLimits {
         connections: Arc::new(Semaphore::new(places.min(Semaphore::MAX_PERMITS))),
-        anonymous: Anonymous::new(),
+        anonymous: AnonymousConnections::new(),
         unfinished: RequestBudget::new(message_bytes_max),
         unread: MemoryBudget::new(),
     }
@@ -114,7 +114,7 @@ async fn accept_all(
                  connections"
             );
         }
-        let place = places.anonymous.take_place(&places.connections).await;
+        let place = places.anonymous.acquire_permit(&places.connections).await;
         let connection = places.connection(&stream).await;
         let login = Arc::clone(&connection.login);
         let deadline = Instant::now() + FIRST_REQUEST_TIMEOUT;
@@ -165,7 +165,7 @@ pub(crate) struct Connection {
     /// The client's identity for fair queuing.
     pub origin: Origin,
     /// The authentication state.
-    pub login: Arc<Login>,
+    pub login: Arc<AuthState>,
     /// The memory budget for incoming messages.
     pub unfinished: RequestBudget,
     /// The memory budget for unread responses.
@@ -179,7 +179,9 @@ pub(crate) struct Connection {
 impl Connection {
     /// Returns the connection stored in a request's extensions.
     pub fn of(extensions: &Extensions) -> &Self {
-        extensions.get().expect("every request should have a connection")
+        extensions
+            .get()
+            .expect("every request should have a connection")
     }
 }
 
@@ -312,12 +314,26 @@ mod tests {
             is_self_signed: true,
         };
         let handshakes = Handshakes::new(certificates, vec!["localhost".into()], false);
-        let port = TcpListener::bind("127.0.0.1:0").await.expect("a port should be available");
+        let port = TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("a port should be available");
         let address = port.local_addr().expect("listener should be bound");
-        let _clients = accept(port, Some(handshakes.expect("certificate should be generated")), places(100));
-        let mut silent = TcpStream::connect(address).await.expect("server should be listening");
+        let _clients = accept(
+            port,
+            Some(handshakes.expect("certificate should be generated")),
+            places(100),
+        );
+        let mut silent = TcpStream::connect(address)
+            .await
+            .expect("server should be listening");
         let begun = Instant::now();
-        assert_eq!(silent.read(&mut [0]).await.expect("connection should close cleanly"), 0);
+        assert_eq!(
+            silent
+                .read(&mut [0])
+                .await
+                .expect("connection should close cleanly"),
+            0
+        );
         assert_eq!(begun.elapsed().as_secs(), FIRST_REQUEST_TIMEOUT.as_secs());
         drop(std::fs::remove_dir_all(dir));
     }

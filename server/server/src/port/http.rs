@@ -73,10 +73,10 @@ pub(crate) async fn serve_client(
 ) {
     // The client may have been waiting for the server to start.
     let deadline = client.deadline.max(Instant::now() + NOTICE_TIME);
-    let connection = Arc::new(Served {
+    let connection = Arc::new(ConnectionState {
         connection: client.connection.clone(),
         router,
-        has_asked: AtomicBool::new(false),
+        has_sent_request: AtomicBool::new(false),
     });
     let service = service_fn(|request| Arc::clone(&connection).answer(request));
     let builder = builder(calls_max);
@@ -85,14 +85,14 @@ pub(crate) async fn serve_client(
     tokio::select! {
         _ = &mut served => return,
         () = login.closed() => return,
-        () = connection.silent_at(deadline) => {}
+        () = connection.first_request_timeout(deadline) => {}
         () = stop.cancelled() => {}
     }
     served.as_mut().graceful_shutdown();
     tokio::select! {
         _ = served => {}
         () = login.closed() => {}
-        () = connection.silent_at(deadline + NOTICE_TIME) => {}
+        () = connection.first_request_timeout(deadline + NOTICE_TIME) => {}
     }
 }
 
@@ -112,24 +112,24 @@ fn builder(calls_max: Option<u32>) -> Builder<TokioExecutor> {
 }
 
 /// The state shared by the requests of one connection.
-struct Served {
+struct ConnectionState {
     connection: Connection,
     router: Router,
     /// Whether any request has been fully received or answered.
-    has_asked: AtomicBool,
+    has_sent_request: AtomicBool,
 }
 
-impl Served {
+impl ConnectionState {
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response, Infallible> {
         let Connection {
             login, unfinished, ..
         } = &self.connection;
         let anonymous = login.count_call().map(Arc::new);
         let framing = if is_grpc(&request) {
-Framing::Grpc
-} else {
-Framing::Json(Json::default())
-};
+            Framing::Grpc
+        } else {
+            Framing::Json(Json::default())
+        };
         let (mut head, body) = request.into_parts();
         head.extensions.insert(self.connection.clone());
         let (messages, reader) = unfinished.split(Body::new(body), framing, login);
@@ -144,7 +144,7 @@ Framing::Json(Json::default())
             () = &mut reader => None,
             response = &mut answer => Some(response?),
         };
-        self.has_asked.store(true, Ordering::Relaxed);
+        self.has_sent_request.store(true, Ordering::Relaxed);
         let response = match early {
             // A streaming request continues to send messages after its response has started.
             Some(response) => {
@@ -161,9 +161,9 @@ Framing::Json(Json::default())
     }
 
     /// Completes at `deadline` if the client has made no request by then, and never otherwise.
-    async fn silent_at(&self, deadline: Instant) {
+    async fn first_request_timeout(&self, deadline: Instant) {
         sleep_until(deadline).await;
-        if self.has_asked.load(Ordering::Relaxed) {
+        if self.has_sent_request.load(Ordering::Relaxed) {
             std::future::pending().await
         }
     }
@@ -206,17 +206,21 @@ mod tests {
     /// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
     const HTTP_2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-    /// Sends `bytes`, reads `heard_bytes` bytes, and returns whether the server then disconnects
+    /// Sends `bytes`, reads `response_bytes` bytes, and returns whether the server then disconnects
     /// within twice the first-request timeout.
-    async fn is_cut_off(bytes: &[u8], heard_bytes: usize) -> bool {
-        let port = TcpListener::bind("127.0.0.1:0").await.expect("a port should be available");
+    async fn is_cut_off(bytes: &[u8], response_bytes: usize) -> bool {
+        let port = TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("a port should be available");
         let address = port.local_addr().expect("listener should be bound");
-        let mut theirs = TcpStream::connect(address).await.expect("server should be listening");
+        let mut theirs = TcpStream::connect(address)
+            .await
+            .expect("server should be listening");
         theirs.write_all(bytes).await.expect("write should succeed");
         let client = accept(port, None, places(100)).next().await;
         let client = client.expect("client should be accepted");
         let served = tokio::spawn(serve_client(client, Router::new(), None, <_>::default()));
-        let heard = theirs.read_exact(&mut vec![0; heard_bytes]).await;
+        let heard = theirs.read_exact(&mut vec![0; response_bytes]).await;
         heard.expect("server should respond");
         pause();
         timeout(2 * FIRST_REQUEST_TIMEOUT, served).await.is_ok()

@@ -138,7 +138,9 @@ mod tests {
         assert!(in_use.contains("already in use"), "{in_use}");
         drop(killed);
         assert!(socket.exists(), "socket file should outlive its listener");
-        let ours = Socket::new(&socket).await.expect("stale socket should be replaced");
+        let ours = Socket::new(&socket)
+            .await
+            .expect("stale socket should be replaced");
         drop(ours);
         assert!(!socket.exists(), "socket file should be removed on drop");
         drop(fs::remove_dir_all(dir));

@@ -1,10 +1,10 @@
 //! Client ports: listening, accepting connections, and limiting the resources that clients use.
 
 pub(crate) mod anonymous;
+mod authority;
 pub(crate) mod connections;
 pub(crate) mod http;
 pub(crate) mod listener;
-mod authority;
-pub(crate) mod tls;
 pub(crate) mod request_memory;
 pub(crate) mod response_memory;
+pub(crate) mod tls;

@@ -263,7 +263,7 @@ impl MemoryPermit {
 pub fn hold(mut response: Response) -> Response {
     let permit = response.extensions_mut().remove::<Arc<MemoryPermit>>();
     match permit.and_then(Arc::into_inner) {
-        Some(permit) => response.map(|body| Body::new(Held::new(body, permit))),
+        Some(permit) => response.map(|body| Body::new(EvictableBody::new(body, permit))),
         None => response,
     }
 }
@@ -305,20 +305,20 @@ impl UnreadResponse {
         }
         // Copy the chunk, because HTTP/2 buffers it until the client reads it. A slice would keep
         // the entire response in memory, even after eviction.
-        let piece = Bytes::copy_from_slice(&self.rest[..self.rest.len().min(CHUNK_BYTES)]);
-        self.rest.advance(piece.len());
-        Poll::Ready(Some(Ok(Frame::data(piece))))
+        let chunk = Bytes::copy_from_slice(&self.rest[..self.rest.len().min(CHUNK_BYTES)]);
+        self.rest.advance(chunk.len());
+        Poll::Ready(Some(Ok(Frame::data(chunk))))
     }
 }
 
 /// A response body that can be evicted.
-struct Held {
+struct EvictableBody {
     slot: Arc<Slot>,
     /// The registry of evictable responses, and this response's key in it.
     shared: Option<(Arc<Shared>, u64)>,
 }
 
-impl Held {
+impl EvictableBody {
     fn new(body: Body, permit: MemoryPermit) -> Self {
         let shared = permit.shared.as_ref().map(|(_, shared)| Arc::clone(shared));
         let slot = Arc::new(Mutex::new(Some(UnreadResponse {
@@ -336,7 +336,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for EvictableBody {
     fn drop(&mut self) {
         if let Some((shared, number)) = &self.shared {
             lock(&shared.answers).remove(number);
@@ -344,7 +344,7 @@ impl Drop for Held {
     }
 }
 
-impl HttpBody for Held {
+impl HttpBody for EvictableBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -400,12 +400,14 @@ mod tests {
     #[tokio::test]
     async fn unread_chunk_does_not_retain_the_response() {
         let answer = Bytes::from(vec![0; MIB as usize]);
-        let permit = MemoryBudget::new().try_take(MIB).expect("budget should be available");
-        let mut body = Held::new(Body::from(answer.clone()), permit);
-        let piece = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
+        let permit = MemoryBudget::new()
+            .try_take(MIB)
+            .expect("budget should be available");
+        let mut body = EvictableBody::new(Body::from(answer.clone()), permit);
+        let chunk = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
         drop(body);
         assert!(answer.is_unique());
-        assert!(matches!(piece, Some(Ok(_))));
+        assert!(matches!(chunk, Some(Ok(_))));
     }
 
     #[tokio::test(start_paused = true)]
@@ -420,7 +422,12 @@ mod tests {
         // The oldest response is read slowly but continuously.
         let reading = async {
             loop {
-                assert!(read(&mut slow).await.expect("body should have more data").is_ok());
+                assert!(
+                    read(&mut slow)
+                        .await
+                        .expect("body should have more data")
+                        .is_ok()
+                );
                 tokio::time::sleep(STALLED / 10).await;
             }
         };
@@ -429,11 +436,29 @@ mod tests {
             permit = waits.take(64 * MIB - 1) => drop(permit.expect("eviction should free memory")),
             () = reading => unreachable!("the read loop never ends"),
         }
-        assert!(begun.elapsed() > STALLED, "evicted before the grace period ended");
-        assert!(read(&mut slow).await.expect("body should have more data").is_ok());
-        assert!(read(&mut bodies[0]).await.expect("body should yield an error").is_err());
+        assert!(
+            begun.elapsed() > STALLED,
+            "evicted before the grace period ended"
+        );
+        assert!(
+            read(&mut slow)
+                .await
+                .expect("body should have more data")
+                .is_ok()
+        );
+        assert!(
+            read(&mut bodies[0])
+                .await
+                .expect("body should yield an error")
+                .is_err()
+        );
         // Only as many responses as necessary are evicted.
         let last = bodies.last_mut().expect("list should not be empty");
-        assert!(read(last).await.expect("body should have more data").is_ok());
+        assert!(
+            read(last)
+                .await
+                .expect("body should have more data")
+                .is_ok()
+        );
     }
 }

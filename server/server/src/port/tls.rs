@@ -177,8 +177,9 @@ fn server_config(files: &Certificates) -> Result<ServerConfig, TlsError> {
             let trust = Trust {
                 authorities: certificates(path)?,
                 revoked: revoked.unwrap_or_default(),
-                condition: allowed
-                    .map(|names| -> Condition { Arc::new(move |certificate| names.allow(certificate)) }),
+                condition: allowed.map(|names| -> Condition {
+                    Arc::new(move |certificate| names.allow(certificate))
+                }),
             };
             let (verifier, path) = (trust.in_clients(), path.clone());
             let verifier = verifier.map_err(|reason| TlsError::Trusted { path, reason })?;
@@ -210,7 +211,9 @@ fn make(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
 
 /// Returns a hint for a failed handshake, or an empty string.
 fn advice(error: &io::Error) -> &'static str {
-    let error = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
+    let error = error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<Error>());
     match error {
         Some(Error::NoCertificatesPresented) => {
             "; the client needs a certificate signed by --trusted-ca-file (etcdctl: --cert and \

@@ -10,8 +10,8 @@ use little_raft_tools::record::playback::{Playback, Record};
 use little_raft_tools::record::player::{Frame as Step, Input, Now, Outputs};
 
 use super::details::Details;
-use super::replica_view::{self, ReplicaSummary, millis};
 use super::messages::{self, Messages};
+use super::replica_view::{self, ReplicaSummary, millis};
 use super::votes::Votes;
 
 /// The maximum number of frames, so that the dashboard can load them. The oldest are dropped.
@@ -41,7 +41,7 @@ pub struct ReplayedCluster {
 
 struct Replica {
     playback: Playback,
-    look: Option<ReplicaSummary>,
+    summary: Option<ReplicaSummary>,
     /// The times of the replica's first and last step.
     first: u64,
     last: Now,
@@ -66,7 +66,7 @@ impl ReplayedCluster {
     ///
     /// Returns an error if they were written by a different version.
     pub fn play(records: &[Record], details: Details) -> Result<Self, PlayError> {
-        let mut group = Self {
+        let mut replayed = Self {
             replicas: records.iter().map(Replica::new).collect(),
             details,
             time: 0,
@@ -77,12 +77,12 @@ impl ReplayedCluster {
             messages: Messages::default(),
             votes: Votes::default(),
         };
-        while let Some(at) = group.next() {
-            group.step(at)?;
+        while let Some(at) = replayed.next() {
+            replayed.step(at)?;
         }
-        group.show();
-        group.mark_down_replicas();
-        Ok(group)
+        replayed.show();
+        replayed.mark_down_replicas();
+        Ok(replayed)
     }
 
     /// Returns the index of the replica whose next step is earliest.
@@ -102,7 +102,7 @@ impl ReplayedCluster {
         self.time = time;
         self.record_arrival(at);
         let change = match self.replicas[at].step()? {
-            Some(outputs) => self.did(at, &outputs),
+            Some(outputs) => self.process_outputs(at, &outputs),
             None => self.replicas[at].change(),
         };
         self.is_changed |= change != Change::None;
@@ -116,10 +116,10 @@ impl ReplayedCluster {
 
     fn least_interval(&self) -> u64 {
         if self.details.include(self.time) {
-messages::BUSY
-} else {
-IDLE_FRAME_INTERVAL
-}
+            messages::BUSY
+        } else {
+            IDLE_FRAME_INTERVAL
+        }
     }
 
     /// Records the message that a replica is about to receive.
@@ -135,7 +135,7 @@ IDLE_FRAME_INTERVAL
         }
     }
 
-    fn did(&mut self, at: usize, outputs: &Outputs) -> Change {
+    fn process_outputs(&mut self, at: usize, outputs: &Outputs) -> Change {
         let mut change = self.replicas[at].change();
         let mut news = outputs.events.iter();
         if news.any(|event| !matches!(event, RaftEvent::Matches(_))) {
@@ -143,17 +143,20 @@ IDLE_FRAME_INTERVAL
         }
         let is_shown = self.details.include(self.time);
         let sent = outputs.messages.iter().map(|message| (message, false));
-        let prepared = outputs.acknowledgement.iter().map(|message| (message, true));
+        let prepared = outputs
+            .acknowledgement
+            .iter()
+            .map(|message| (message, true));
         for (message, is_prepared) in sent.chain(prepared) {
             if let Some(raft) = self.replicas[at].playback.raft() {
                 self.votes.sent(raft, message);
             }
             if is_shown && self.messages.sent(self.time, message, is_prepared) {
                 change = change.max(if messages::is_rare(&message.body) {
-Change::Election
-} else {
-Change::Log
-});
+                    Change::Election
+                } else {
+                    Change::Log
+                });
             }
         }
         change
@@ -165,7 +168,10 @@ Change::Log
         if self.frames.back().is_some_and(|last| last.time == time) {
             self.frames.pop_back();
         }
-        let replicas = self.replicas.iter().filter_map(|replica| replica.show(self.time));
+        let replicas = self
+            .replicas
+            .iter()
+            .filter_map(|replica| replica.show(self.time));
         self.frames.push_back(Frame {
             time,
             replicas: replicas.collect(),
@@ -180,7 +186,11 @@ Change::Log
 
     /// Marks a replica as down if its recording ends long before the others.
     fn mark_down_replicas(&mut self) {
-        for replica in self.replicas.iter().filter(|replica| replica.is_dead_at(self.time)) {
+        for replica in self
+            .replicas
+            .iter()
+            .filter(|replica| replica.is_dead_at(self.time))
+        {
             let Some(raft) = replica.playback.raft() else {
                 continue;
             };
@@ -194,11 +204,12 @@ Change::Log
     }
 
     /// Returns whether a replica's recording covers the messages that it received after `time`.
-    pub fn knows(&self, id: ReplicaId, time: u64) -> bool {
+    pub fn is_covered(&self, id: ReplicaId, time: u64) -> bool {
         self.replicas.iter().any(|replica| {
             let raft = replica.playback.raft();
             let is_it = raft.is_some_and(|raft| raft.config().id == id);
-            let goes_on = replica.last.wall > time + IDLE_FRAME_INTERVAL || replica.is_dead_at(self.time);
+            let goes_on =
+                replica.last.wall > time + IDLE_FRAME_INTERVAL || replica.is_dead_at(self.time);
             is_it && replica.first <= time && goes_on
         })
     }
@@ -210,7 +221,7 @@ impl Replica {
         let first = playback.next().map_or(0, |(now, _)| now.wall);
         Self {
             playback,
-            look: None,
+            summary: None,
             first,
             last: Now::default(),
         }
@@ -225,22 +236,23 @@ impl Replica {
 
     /// Classifies how the replica has changed since the previous step.
     fn change(&mut self) -> Change {
-        let look = self.playback.raft().map(ReplicaSummary::at);
-        let before = std::mem::replace(&mut self.look, look);
-        let leadership = |look: Option<ReplicaSummary>| look.map(|look| look.leadership);
+        let summary = self.playback.raft().map(ReplicaSummary::at);
+        let before = std::mem::replace(&mut self.summary, summary);
+        let leadership =
+            |summary: Option<ReplicaSummary>| summary.map(|summary| summary.leadership);
         match () {
             () if self.playback.next().is_none() || self.restarts() => Change::End,
-            () if leadership(before) != leadership(look) => Change::Election,
-            () if before != look => Change::Log,
+            () if leadership(before) != leadership(summary) => Change::Election,
+            () if before != summary => Change::Log,
             () => Change::None,
         }
     }
 
     /// Returns whether the next step belongs to a new incarnation of the process.
     fn restarts(&self) -> bool {
-        let boot = self.playback.raft().map(|raft| raft.config().boot);
+        let incarnation = self.playback.raft().map(|raft| raft.config().incarnation);
         let next = self.playback.next();
-        matches!(next, Some((_, Step::State(raft))) if boot.is_some_and(|boot| boot != raft.config().boot))
+        matches!(next, Some((_, Step::State(raft))) if incarnation.is_some_and(|incarnation| incarnation != raft.config().incarnation))
     }
 
     /// Returns whether the recording ends so long before `end` that the replica must have been
@@ -257,10 +269,10 @@ impl Replica {
     /// Returns the replica's dashboard state at `time`, or `None` before its first step.
     fn show(&self, time: u64) -> Option<little_raft_page::frame::Replica> {
         let condition = if self.restarts() {
-Condition::Down
-} else {
-Condition::Runs
-};
+            Condition::Down
+        } else {
+            Condition::Runs
+        };
         let now = Now {
             monotonic: (self.last.monotonic).saturating_add(time.saturating_sub(self.last.wall)),
             wall: time,

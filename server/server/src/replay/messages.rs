@@ -105,7 +105,7 @@ pub fn is_rare(body: &Body) -> bool {
             | Body::TimeoutNow
             | Body::Removed(_)
             | Body::Replaced(_)
-            | Body::LaterStart(_)
+            | Body::LaterIncarnation(_)
     )
 }
 
@@ -123,15 +123,15 @@ fn kind(body: &Body) -> &'static str {
         Body::InstallSnapshotReply(_) => "InstallSnapshot reply",
         Body::BeginLogAfter(_) => "BeginLogAfter",
         Body::Forward(_) => "Forward",
-        Body::ForwardRefused(..) => "Forward refused",
+        Body::ForwardRejected(..) => "Forward refused",
         Body::ReadIndex(_) => "ReadIndex",
         Body::ReadIndexReply { .. } => "ReadIndex reply",
-        Body::Ask(..) => "Ask",
+        Body::Query(..) => "Ask",
         Body::Answer(..) => "Ask reply",
         Body::TimeoutNow => "TimeoutNow",
         Body::Removed(_) => "Removed",
         Body::Replaced(_) => "Replaced",
-        Body::LaterStart(_) => "LaterStart",
+        Body::LaterIncarnation(_) => "LaterIncarnation",
         Body::Renew { .. } => "Renew",
     }
 }

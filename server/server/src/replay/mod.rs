@@ -1,12 +1,12 @@
 //! The `replay` command, which reconstructs what happened to replicas from their flight recordings
 //! or from a simulated run.
 
-mod details;
 mod cluster;
-mod replica_view;
+mod details;
 mod messages;
 mod names;
 mod recording;
+mod replica_view;
 mod scenario;
 #[cfg(test)]
 mod tests;
@@ -17,8 +17,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use little_raft_page::answers;
 use little_raft_page::frame::Recording;
+use little_raft_page::handlers;
 use little_raft_tools::record::playback::Record;
 use little_raft_tools::record::{self, TimedEvent, simulated};
 use time::OffsetDateTime;
@@ -87,7 +87,7 @@ pub fn run(args: &ReplayArgs) -> Result<(), PlayError> {
         return print_timeline(&timeline, &names);
     }
     let mut recording = recording(&records, &timeline)?;
-    names.put_into(&mut recording);
+    names.apply_to(&mut recording);
     if args.test {
         let script = scenario::script(&recording, &timeline);
         let script = script.ok_or(PlayError::SameLeader)?;
@@ -110,7 +110,7 @@ fn read(paths: &[PathBuf]) -> Result<(Vec<Record>, Names), record::PlayError> {
 }
 
 fn serve(recording: &Recording) -> io::Result<()> {
-    let page = answers::play(recording);
+    let page = handlers::play(recording);
     Runtime::new()?.block_on(async {
         let port = TcpListener::bind(("127.0.0.1", 0)).await?;
         let address = port.local_addr()?;
@@ -118,7 +118,7 @@ fn serve(recording: &Recording) -> io::Result<()> {
             io::stdout(),
             "Open this URL in a browser (Ctrl-C to quit):\n  http://{address}"
         )?;
-        axum::serve(port, answers::same_origin_only(page, address)).await
+        axum::serve(port, handlers::same_origin_only(page, address)).await
     })
 }
 

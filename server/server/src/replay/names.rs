@@ -39,7 +39,7 @@ impl Names {
     /// Names the replicas in a recording. The dashboard substitutes these names in event texts
     /// itself, but it does not know members without a recording, so their names are substituted
     /// here.
-    pub fn put_into(&self, recording: &mut Recording) {
+    pub fn apply_to(&self, recording: &mut Recording) {
         let mut others = Self(self.0.clone());
         for frame in &mut recording.frames {
             for replica in &mut frame.replicas {
@@ -49,7 +49,11 @@ impl Names {
                 }
             }
         }
-        for event in recording.frames.iter_mut().flat_map(|frame| &mut frame.events) {
+        for event in recording
+            .frames
+            .iter_mut()
+            .flat_map(|frame| &mut frame.events)
+        {
             event.text.en = others.in_text(&event.text.en);
             event.text.zh = others.in_text(&event.text.zh);
         }
@@ -104,7 +108,7 @@ mod tests {
             }],
             ..Frame::default()
         });
-        names(&[("a1", "north"), ("b2", "south")]).put_into(&mut recording);
+        names(&[("a1", "north"), ("b2", "south")]).apply_to(&mut recording);
         assert_eq!(recording.frames[0].replicas[0].name, "north");
         assert_eq!(recording.frames[0].events[0].text, text("south"));
     }

@@ -6,8 +6,8 @@ use little_raft_page::frame::{Frame, Message, PageEvent, Recording, Text};
 use little_raft_tools::record::playback::Record;
 use little_raft_tools::record::{self, PlayError};
 
-use super::details::Details;
 use super::cluster::{FRAMES_MAX, ReplayedCluster};
+use super::details::Details;
 use super::replica_view::millis;
 use super::votes::Votes;
 use crate::events::page_event;
@@ -24,16 +24,16 @@ pub fn recording(
     records: &[Record],
     timeline: &[record::TimedEvent],
 ) -> Result<Recording, PlayError> {
-    let mut group = ReplayedCluster::play(records, Details::of(timeline))?;
-    let mut frames = std::mem::take(&mut group.frames);
-    let messages = std::mem::take(&mut group.messages);
-    let messages = messages.matched(|replica, time| group.knows(replica, time));
+    let mut replayed = ReplayedCluster::play(records, Details::of(timeline))?;
+    let mut frames = std::mem::take(&mut replayed.frames);
+    let messages = std::mem::take(&mut replayed.messages);
+    let messages = messages.matched(|replica, time| replayed.is_covered(replica, time));
     for message in messages {
         show_message(&mut frames, &message);
     }
     for event in timeline {
-        if let Some(shown) = told(event, &group.votes) {
-            tell(&mut frames, shown);
+        if let Some(shown) = page_event_for(event, &replayed.votes) {
+            attach_event(&mut frames, shown);
         }
     }
     Ok(Recording {
@@ -41,12 +41,12 @@ pub fn recording(
             en: "Flight recorder replay".to_owned(),
             zh: "副本做过的事".to_owned(),
         },
-        about: about(group.is_cut),
+        about: about(replayed.is_cut),
         frames: frames.into(),
     })
 }
 
-fn told(event: &record::TimedEvent, votes: &Votes) -> Option<PageEvent> {
+fn page_event_for(event: &record::TimedEvent, votes: &Votes) -> Option<PageEvent> {
     let mut shown = page_event(|| millis(event.time), event.replica, &event.event)?;
     if let Some(reason) = votes.reason(event) {
         shown.text.en += &reason.en;
@@ -67,7 +67,7 @@ fn show_message(frames: &mut VecDeque<Frame>, message: &Message) {
 }
 
 /// Adds an event to the first frame after it.
-fn tell(frames: &mut VecDeque<Frame>, shown: PageEvent) {
+fn attach_event(frames: &mut VecDeque<Frame>, shown: PageEvent) {
     let at = frames.partition_point(|frame| frame.time < shown.time);
     let is_dropped = frames.front().is_some_and(|frame| shown.time < frame.time) && at == 0;
     let last = frames.len().saturating_sub(1);

@@ -2,7 +2,7 @@
 
 use little_raft::cluster::ReplicaId;
 use little_raft::status;
-use little_raft_page::frame::{Condition, Follower, Log, Part, Replica, Timer};
+use little_raft_page::frame::{Condition, Follower, Log, MemberRole, Replica, Timer};
 use little_raft_tools::record::player::{self, Now, Raft};
 
 use crate::views;
@@ -45,7 +45,7 @@ pub fn replica(raft: &Raft, now: Now, condition: Condition) -> Replica {
         name: id.chars().take(NAME).collect(),
         id,
         state: views::state(raft.state()),
-        part: member.map_or(Part::None, views::part),
+        part: member.map_or(MemberRole::None, views::part),
         condition,
         term: raft.term(),
         leader: raft.leader().map(|leader| leader.to_string()),

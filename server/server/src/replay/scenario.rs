@@ -28,11 +28,15 @@ pub fn script(recording: &Recording, timeline: &[record::TimedEvent]) -> Option<
     let (old, change) = last_change(&recording.frames)?;
     let from = old.0.max(change - BEFORE);
     let members = &recording.frames.last()?.replicas;
-    let numbers: BTreeMap<&str, usize> = members.iter().map(|replica| &replica.id[..]).zip(1..).collect();
+    let numbers: BTreeMap<&str, usize> = members
+        .iter()
+        .map(|replica| &replica.id[..])
+        .zip(1..)
+        .collect();
     let number = |id: &str| numbers.get(id).copied().unwrap_or_default();
 
     let near = |frame: &&Frame| (from..=change).contains(&frame.time);
-    let mut faults = deaths(recording.frames.iter().filter(near), &number);
+    let mut faults = crashes(recording.frames.iter().filter(near), &number);
     faults.extend(slow_flushes(timeline, (from, change), &number));
     faults.sort_by(|one, other| one.0.total_cmp(&other.0));
     if faults.is_empty() {
@@ -41,7 +45,9 @@ pub fn script(recording: &Recording, timeline: &[record::TimedEvent]) -> Option<
 
     let mut script = String::new();
     let names: Vec<&str> = members.iter().map(|replica| &replica.name[..]).collect();
-    let replicas: Vec<String> = (1..=members.len()).map(|position| position.to_string()).collect();
+    let replicas: Vec<String> = (1..=members.len())
+        .map(|position| position.to_string())
+        .collect();
     let (leader, term) = (number(&old.1), old.2);
     // Writing to a `String` cannot fail.
     let _ = writeln!(script, "# The leader of {} changes.", names.join(", "));
@@ -119,7 +125,7 @@ fn slow_flushes(
 }
 
 /// Returns the steps that crash and restart replicas.
-fn deaths<'a>(
+fn crashes<'a>(
     frames: impl Iterator<Item = &'a Frame>,
     number: &impl Fn(&str) -> usize,
 ) -> Vec<(f64, String)> {

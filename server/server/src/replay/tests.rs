@@ -26,7 +26,10 @@ fn events(recording: &Recording) -> impl Iterator<Item = &PageEvent> {
 
 /// Returns the IDs of the leaders in the highest term.
 fn leaders(frame: &Frame) -> Vec<&str> {
-    let leaders = frame.replicas.iter().filter(|replica| replica.state == State::Leader);
+    let leaders = frame
+        .replicas
+        .iter()
+        .filter(|replica| replica.state == State::Leader);
     let term = leaders.clone().map(|replica| replica.term).max();
     let newest = leaders.filter(|replica| Some(replica.term) == term);
     newest.map(|replica| &*replica.id).collect()
@@ -105,7 +108,10 @@ fn fault_free_run_shows_votes_and_messages() {
 fn frame_rate_is_low_outside_elections() {
     let run = run(1, "none");
     let count = |from: f64, to: f64| {
-        let during = run.frames.iter().filter(|frame| (from..to).contains(&frame.time));
+        let during = run
+            .frames
+            .iter()
+            .filter(|frame| (from..to).contains(&frame.time));
         during.count()
     };
     let elected = events(&run).find(|event| event.text.en.starts_with("became leader"));

@@ -32,7 +32,7 @@ const ARRIVING: &str =
 pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>) {
     let mut warn_at = Instant::now() + FIRST_WARNING_DELAY;
     let mut lost_at = Instant::now();
-    let (mut has_heard_leader, mut has_published) = (false, false);
+    let (mut has_seen_leader, mut has_published) = (false, false);
     loop {
         let is_member = |id| id == api.id;
         let (status, own) = (api.node.status(), api.own_attributes());
@@ -42,10 +42,10 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
         if !status.members.iter().any(|member| is_member(member.id)) {
             // A nonzero term means that a leader has contacted this replica, so it is a member. On
             // a slow link, it may lose contact with the leader intermittently.
-            if status.term > 0 && !std::mem::replace(&mut has_heard_leader, true) {
+            if status.term > 0 && !std::mem::replace(&mut has_seen_leader, true) {
                 tracing::info!("{ARRIVING}");
             }
-            if !has_heard_leader && Instant::now() >= warn_at {
+            if !has_seen_leader && Instant::now() >= warn_at {
                 warn_at += WARNING_INTERVAL;
                 warn_not_a_member(&own.name, &peer_url, &listens);
             }
@@ -97,7 +97,10 @@ fn warn_not_a_member(name: &str, peer_url: &str, listens: &[SocketAddr]) {
 }
 
 fn warn_no_leader(members: &[Member]) {
-    let addresses: Vec<_> = members.iter().map(|member| member.address.as_str()).collect();
+    let addresses: Vec<_> = members
+        .iter()
+        .map(|member| member.address.as_str())
+        .collect();
     tracing::warn!(
         "there is no leader; a majority of the members must be running and able to reach each \
          other at {}",
@@ -108,7 +111,10 @@ fn warn_no_leader(members: &[Member]) {
 /// Saves the member names from the flags. Only `replay` needs them, so a failure such as a full
 /// disk does not abort startup.
 pub(super) fn save_names(config: &Config) {
-    let others = config.initial_members.iter().map(|member| (member.id, &*member.name));
+    let others = config
+        .initial_members
+        .iter()
+        .map(|member| (member.id, &*member.name));
     let names = others.chain([(config.id, &*config.name)]);
     if let Err(error) = data_dir::save_names(&config.data_dir, names) {
         tracing::warn!(%error, "cannot save member names; `replay` may show IDs instead");

@@ -20,9 +20,9 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 /// Increases log retention if an archive is configured.
 pub(super) fn keep_log(config: &Config, builder: Builder<Store>) -> Builder<Store> {
     match config.archive {
-        Some(_) => {
-            builder.options(|options| (options.retained_entries, options.retained_bytes) = (None, Some(LOG_BYTES)))
-        }
+        Some(_) => builder.options(|options| {
+            (options.retained_entries, options.retained_bytes) = (None, Some(LOG_BYTES))
+        }),
         None => builder,
     }
 }
@@ -65,9 +65,13 @@ pub(super) async fn report_missing_url(api: Arc<Api>) {
             warned = Some(Instant::now());
         }
         let is_leader = |id| status.leader.is_some_and(|leader| leader.0 == id);
-        let is_stalled = !archiving.is_empty() && !archiving.iter().any(|attributes| is_leader(attributes.id));
+        let is_stalled =
+            !archiving.is_empty() && !archiving.iter().any(|attributes| is_leader(attributes.id));
         {
-            let mut since = api.unarchived_since.lock().expect("mutex should not be poisoned");
+            let mut since = api
+                .unarchived_since
+                .lock()
+                .expect("mutex should not be poisoned");
             *since = is_stalled.then(|| since.unwrap_or_else(SystemTime::now));
         }
         tokio::time::sleep(CHECK_INTERVAL).await;

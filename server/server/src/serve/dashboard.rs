@@ -12,8 +12,8 @@ use futures_util::StreamExt;
 use headers::HeaderMapExt;
 use headers::authorization::{Authorization, Basic};
 use little_raft_cli::client::{Connection, TlsArgs};
-use little_raft_cli::page::{Followed, follow};
-use little_raft_page::answers::{About, Mode, events, files};
+use little_raft_cli::page::{ClusterSubscription, follow};
+use little_raft_page::handlers::{About, Mode, events, files};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
@@ -31,7 +31,7 @@ struct DashboardState {
     api: Arc<Api>,
     connection: Arc<Connection>,
     /// Connections to the members, shared by all open dashboards until the auth state changes.
-    group: Arc<Mutex<Option<(AuthVersion, Weak<Followed>)>>>,
+    group: Arc<Mutex<Option<(AuthVersion, Weak<ClusterSubscription>)>>>,
     pages: Arc<Semaphore>,
 }
 
@@ -57,7 +57,7 @@ pub fn router(api: &Arc<Api>, config: &Config) -> Router {
     frames
         .with_state(seen.clone())
         .merge(files(about))
-        .layer(from_fn_with_state(seen, ask_for_user))
+        .layer(from_fn_with_state(seen, require_user))
 }
 
 /// Returns client settings for connecting to the members with this server's certificate.
@@ -78,9 +78,13 @@ fn connection(config: &Config) -> Connection {
 }
 
 /// Requires a login for cluster data if authentication is enabled. Static assets are public.
-async fn ask_for_user(State(seen): State<DashboardState>, mut request: Request, next: Next) -> Response {
-    let shows_the_group = ["/", "/about", "/frames"].contains(&request.uri().path());
-    if !shows_the_group {
+async fn require_user(
+    State(seen): State<DashboardState>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let shows_cluster = ["/", "/about", "/frames"].contains(&request.uri().path());
+    if !shows_cluster {
         return next.run(request).await;
     }
     let connection = connections::Connection::of(request.extensions());
@@ -108,10 +112,10 @@ async fn user(
     headers: &HeaderMap,
 ) -> Result<Option<User>, Status> {
     let auth = api.reader.auth();
-    let rights = AuthVersion::of(&auth);
+    let auth_version = AuthVersion::of(&auth);
     if !auth.enabled {
         connection.login.succeed();
-        return Ok(Some(User(None, rights)));
+        return Ok(Some(User(None, auth_version)));
     }
     let Some(Authorization(given)) = headers.typed_get::<Authorization<Basic>>() else {
         return Ok(None);
@@ -120,7 +124,7 @@ async fn user(
     let is_user = api
         .log_in(connection, &auth, &name, given.password().to_owned())
         .await?;
-    Ok(is_user.then_some(User(Some(name), rights)))
+    Ok(is_user.then_some(User(Some(name), auth_version)))
 }
 
 /// Streams the cluster state as a sequence of frames.
@@ -129,32 +133,32 @@ async fn frames(State(seen): State<DashboardState>, Extension(user): Extension<U
         let text = format!("too many open dashboards (limit: {PAGES_MAX})\n");
         return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     };
-    let rights = user.1;
+    let auth_version = user.1;
     let group = seen.group(user);
     let frames = group.watch().await.map(move |frame| {
         // Keep the member connections and the permit alive for the lifetime of the stream.
         let _ = (&group, &page);
         frame
     });
-    let frames = until_auth_changes(frames, seen.api.reader.clone(), rights);
+    let frames = until_auth_changes(frames, seen.api.reader.clone(), auth_version);
     events(frames.take_until(Box::pin(seen.api.endings.next(false))))
 }
 
 impl DashboardState {
     /// Returns the shared cluster subscription, starting it as this user if there is none.
-    fn group(&self, User(user, rights): User) -> Arc<Followed> {
+    fn group(&self, User(user, auth_version): User) -> Arc<ClusterSubscription> {
         let mut shared = self.group.lock().unwrap_or_else(PoisonError::into_inner);
-        let same_rights = shared.as_ref().filter(|(since, _)| *since == rights);
-        if let Some(group) = same_rights.and_then(|(_, group)| group.upgrade()) {
+        let same_auth_version = shared.as_ref().filter(|(since, _)| *since == auth_version);
+        if let Some(group) = same_auth_version.and_then(|(_, group)| group.upgrade()) {
             return group;
         }
         let group = Arc::new(self.follow(user));
-        *shared = Some((rights, Arc::downgrade(&group)));
+        *shared = Some((auth_version, Arc::downgrade(&group)));
         group
     }
 
     /// Subscribes to the cluster with a user's permissions.
-    fn follow(&self, user: Option<String>) -> Followed {
+    fn follow(&self, user: Option<String>) -> ClusterSubscription {
         let (api, connection) = (Arc::clone(&self.api), Arc::clone(&self.connection));
         let connect = move |endpoints| {
             let mut connection = Connection {

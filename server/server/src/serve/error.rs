@@ -115,16 +115,16 @@ impl ServeError {
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Config(_) | Self::Tls(_) | Self::Jwt(_) => ExitCode::from(2),
-            Self::Store(StoreError::Damaged { .. })
+            Self::Store(StoreError::Corrupt { .. })
             | Self::Stopped(
-                StopReason::Damaged(_)
-                | StopReason::DamagedSnapshot(_)
-                | StopReason::DamagedState(_),
+                StopReason::Corrupt(_)
+                | StopReason::CorruptSnapshot(_)
+                | StopReason::CorruptState(_),
             )
             | Self::Start(
-                StartError::Storage(StorageError::Damaged(_))
-                | StartError::Damaged(_)
-                | StartError::DamagedState(_),
+                StartError::Storage(StorageError::Corrupt(_))
+                | StartError::Corrupt(_)
+                | StartError::CorruptState(_),
             )
             | Self::Restart {
                 is_corrupt: true, ..
@@ -137,10 +137,10 @@ impl ServeError {
 /// Returns a hint if the process has run out of file descriptors, or an empty string otherwise.
 fn open_files_hint(error: &io::Error) -> String {
     if data_dir::is_out_of_files(error) {
-format!("; {}", data_dir::remedy(error))
-} else {
-String::new()
-}
+        format!("; {}", data_dir::remedy(error))
+    } else {
+        String::new()
+    }
 }
 
 fn start_hint(error: &StartError) -> String {
@@ -153,8 +153,8 @@ fn start_hint(error: &StartError) -> String {
 /// Returns a hint for a port that cannot be bound.
 fn listen_hint(refused: &io::Error, flag: &str) -> String {
     if data_dir::is_out_of_files(refused) {
-data_dir::remedy(refused).into()
-} else {
-format!("choose another address with {flag}")
-}
+        data_dir::remedy(refused).into()
+    } else {
+        format!("choose another address with {flag}")
+    }
 }

@@ -10,9 +10,11 @@ use little_raft::error::{StartError, StopReason, StorageError};
 use little_raft::{Builder, Replica};
 use tokio::sync::{oneshot, watch};
 
-use super::startup::StartupGuard;
 use super::process::api_runtime;
-use super::{Monitoring, Port, ServeError, api, archive, open_ports, replica_builder, serve_api, tokens};
+use super::startup::StartupGuard;
+use super::{
+    Monitoring, Port, ServeError, api, archive, open_ports, replica_builder, serve_api, tokens,
+};
 use crate::config::Config;
 use crate::data_dir::{self, store_file};
 use crate::node::until;
@@ -157,7 +159,7 @@ fn start_replica(
             };
             let summary = damage.map_or_else(
                 || StorageError::fatal(&error),
-                |damage| StorageError::Damaged(damage.into()),
+                |damage| StorageError::Corrupt(damage.into()),
             );
             lock(&shared).failure = Some(error);
             Err(summary)
@@ -178,10 +180,10 @@ async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason>
         error = reader.failed() => error,
     };
     tracing::error!(%error, "the store has failed");
-    if !matches!(error, StoreError::Damaged { .. }) {
+    if !matches!(error, StoreError::Corrupt { .. }) {
         return Some(StopReason::Machine(error.to_string().into()));
     }
-    replica.report_damage(|store| store.reader().failure()?.corruption());
+    replica.report_corruption(|store| store.reader().failure()?.corruption());
     ended().await.stopped
 }
 

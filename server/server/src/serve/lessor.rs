@@ -11,7 +11,7 @@ use tonic::Status;
 
 use crate::command::command::Kind;
 use crate::command::{ExpireLease, Lease};
-use crate::node::{Node, not_proposed};
+use crate::node::{Node, propose_error_status};
 use crate::store::Reader;
 
 /// The retry interval while expiry commands are rejected, for example because the disk is full.
@@ -28,14 +28,10 @@ pub async fn run(node: &Node, reader: &Reader) {
         let term = node.leads().await;
         let ended = tokio::select! {
             ended = end_leases(node, reader, term) => ended,
-            () = node.leads_no_longer(term) => Ok(()),
+            () = node.leadership_lost(term) => Ok(()),
         };
         if let Err(status) = ended {
-            tracing::debug!(
-                term,
-                reason = status.message(),
-                "lease expiry is paused"
-            );
+            tracing::debug!(term, reason = status.message(), "lease expiry is paused");
             tokio::time::sleep(RETRY).await;
         }
     }
@@ -125,12 +121,12 @@ async fn expire(node: &Node, lessor: &Lessor, time: u64) -> Result<(), Status> {
             .into_iter()
             .map(|lease| (lease.id, end(lease)))
             .collect();
-        let mut refused = None;
+        let mut rejected = None;
         for (id, proposed) in proposed {
-            refused = lessor.ended(id, proposed.await).err().or(refused);
+            rejected = lessor.ended(id, proposed.await).err().or(rejected);
         }
-        if let Some(error) = refused {
-            return Err(not_proposed(error));
+        if let Some(error) = rejected {
+            return Err(propose_error_status(error));
         }
     }
 }

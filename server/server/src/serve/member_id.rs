@@ -9,10 +9,10 @@ use std::time::Duration;
 use little_raft::Client;
 use little_raft::cluster::{Member, Witness};
 
-use crate::config::{Config, is_same_place};
+use crate::config::{Config, is_same_endpoint};
 
 /// The timeout for fetching the member list.
-const ASK_TIMEOUT: Duration = Duration::from_secs(3);
+const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Assigns a joining member the ID that the cluster has registered for its address. Keeps the ID
 /// derived from the flags if the cluster does not respond or has no such member yet.
@@ -41,7 +41,7 @@ pub(super) fn take_id(config: &mut Config) {
         places
             .iter()
             .flatten()
-            .any(|place| is_same_place(&member.address, place))
+            .any(|place| is_same_endpoint(&member.address, place))
     };
     if let Some(member) = expected.find(is_here) {
         let (id, address) = (member.id, &member.address);
@@ -65,6 +65,8 @@ fn members(config: &Config) -> Vec<Member> {
         None => Client::new(addresses),
     };
     // If no member responds, the error is reported when the replica starts.
-    let membership = client.timeout(ASK_TIMEOUT).members().wait();
-    membership.map(|membership| membership.members).unwrap_or_default()
+    let membership = client.timeout(MEMBER_LIST_TIMEOUT).members().wait();
+    membership
+        .map(|membership| membership.members)
+        .unwrap_or_default()
 }

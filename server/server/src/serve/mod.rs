@@ -2,17 +2,17 @@
 
 mod announce;
 mod archive;
-mod compactor;
-mod startup;
-mod error;
-mod member_id;
 mod certificate_expiry;
+mod compactor;
+mod dashboard;
+mod error;
 mod full_member;
 pub mod lessor;
-mod dashboard;
+mod member_id;
 mod parent;
 mod process;
 mod scrub;
+mod startup;
 #[cfg(test)]
 mod tests;
 
@@ -29,9 +29,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::dispatch::Routers;
 use crate::api::witness::Witness;
-use crate::api::{Api, BACKUPS_MAX, Terminator, Jwt, Simple, Tokens};
+use crate::api::{Api, BACKUPS_MAX, Jwt, Simple, Terminator, Tokens};
 use crate::command::MemberAttributes;
-use crate::config::{self, Address, AuthToken, Config, Content, ServeArgs, environment};
+use crate::config::{self, Address, AuthToken, Config, PortServices, ServeArgs, environment};
 use crate::data_dir::{self, log_dir, store_file};
 use crate::metrics::Metrics;
 use crate::node::{Node, until};
@@ -61,7 +61,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RETAINED_BYTES: u64 = 64 << 20;
 
 /// A port's incoming connections and the services on it.
-type Port = (Clients, Content);
+type Port = (Clients, PortServices);
 
 /// The consumers of the replica's events. They outlive a repair, like the replica.
 struct Monitoring {
@@ -309,7 +309,10 @@ async fn witness_ended<M: RawStateMachine>(
     let mut last_repair = replica.status().repair;
     loop {
         let is_repaired = |status: &Status| status.repair != last_repair && !replica.is_repairing();
-        let status = until(replica, |status| status.stopped.is_some() || is_repaired(status)).await;
+        let status = until(replica, |status| {
+            status.stopped.is_some() || is_repaired(status)
+        })
+        .await;
         if let Some(reason) = replica.status().stopped {
             return Some(reason);
         }
@@ -355,7 +358,7 @@ fn api(
         peer_tls: config.peer_tls.clone(),
         known: known(config),
         quota_bytes: config.quota_bytes,
-        refused_bytes: AtomicU64::new(0),
+        rejected_bytes: AtomicU64::new(0),
         message_bytes_max: config.message_bytes_max(),
         txn_ops_max: config.txn_ops_max,
         access: config.access.clone(),
@@ -390,7 +393,10 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
     if let Some(tls) = &config.peer_tls {
         builder = builder.tls(tls.clone());
     }
-    let own = config.initial_members.iter().find(|member| member.id == config.id);
+    let own = config
+        .initial_members
+        .iter()
+        .find(|member| member.id == config.id);
     let mut builder = match (&config.join_at, own) {
         (Some(member), Some(own)) if !config.is_initialized => {
             builder.join([member]).address(&own.peer_address)
@@ -420,7 +426,9 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
     }
     builder
         .bootstrap(|bootstrap| {
-            bootstrap.witnesses.extend(witnesses.map(|member| member.id));
+            bootstrap
+                .witnesses
+                .extend(witnesses.map(|member| member.id));
             bootstrap.token.clone_from(&config.token);
         })
         .data_dir(log_dir(&config.data_dir))
@@ -453,7 +461,10 @@ fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {
         token_key: None,
         archives: config.archive.is_some(),
     };
-    initial_members.chain([own]).map(|attributes| (attributes.id, attributes)).collect()
+    initial_members
+        .chain([own])
+        .map(|attributes| (attributes.id, attributes))
+        .collect()
 }
 
 /// Serves until `stopping` is set or `broken` resolves, and returns the result of the latter.

@@ -4,7 +4,8 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
 use super::{
-    Monitoring, ServeError, conclude, member_id, certificate_expiry, full_member, log_settings, parent, witness,
+    Monitoring, ServeError, certificate_expiry, conclude, full_member, log_settings, member_id,
+    parent, witness,
 };
 use crate::config::{Config, ServeArgs};
 
@@ -27,10 +28,15 @@ pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
     let monitoring = Monitoring::new(&config);
     outer.block_on(async { certificate_expiry::watch(&config, &monitoring.metrics) });
     let ended = if config.is_witness {
-api_runtime()?.block_on(witness(&config, &monitoring, stopping))?
-} else {
-full_member::serve(&config, &monitoring, full_member::opener(&config), &stopping)?
-};
+        api_runtime()?.block_on(witness(&config, &monitoring, stopping))?
+    } else {
+        full_member::serve(
+            &config,
+            &monitoring,
+            full_member::opener(&config),
+            &stopping,
+        )?
+    };
     conclude(&config, ended)
 }
 

@@ -9,7 +9,7 @@ use super::*;
 use crate::command::command::Kind;
 use crate::store::StoreError;
 use crate::store::tests::corruption::{self, File};
-use crate::store::{Refusal, encode};
+use crate::store::{Rejection, encode};
 
 #[derive(Parser)]
 struct Line {
@@ -21,7 +21,10 @@ struct Line {
 /// nothing commits and no write can expose the corruption.
 fn one_of_two(data_dir: &std::path::Path) -> Config {
     let port = TcpListener::bind(("127.0.0.1", 0)).and_then(|free| free.local_addr());
-    let url = format!("http://{}", port.expect("a loopback port should be available"));
+    let url = format!(
+        "http://{}",
+        port.expect("a loopback port should be available")
+    );
     let data_dir = data_dir.display().to_string();
     let both = format!("default={url},other=http://127.0.0.1:9");
     let flags = [
@@ -77,10 +80,10 @@ fn corruption_found_by_a_read_stops_the_server() {
     };
     assert_eq!(reader.range(&request).unwrap().0.count, 1);
     file.rot();
-    assert_eq!(reader.range(&request).unwrap_err(), Refusal::Corrupt);
+    assert_eq!(reader.range(&request).unwrap_err(), Rejection::Corrupt);
     let ended = ended.recv_timeout(Duration::from_secs(30));
     let error = ended.expect("server should stop").unwrap_err();
-    let is_damage = matches!(error, ServeError::Store(StoreError::Damaged { .. }));
+    let is_damage = matches!(error, ServeError::Store(StoreError::Corrupt { .. }));
     assert!(is_damage, "{error}");
     drop(std::fs::remove_dir_all(data_dir));
 }
@@ -95,5 +98,5 @@ async fn scrub_finds_corruption_in_unread_data() {
     let pass = scrub::run(reader.clone(), Duration::from_millis(1));
     let ended = tokio::time::timeout(Duration::from_secs(30), pass).await;
     ended.expect("scrub should stop at the corruption");
-    assert!(matches!(reader.failure(), Some(StoreError::Damaged { .. })));
+    assert!(matches!(reader.failure(), Some(StoreError::Corrupt { .. })));
 }

@@ -7,7 +7,7 @@ use little_raft_api::etcdserverpb::TxnResponse;
 use little_raft_api::etcdserverpb::response_op::Response;
 
 use super::disk::DiskView;
-use super::error::{Refusal, StoreError};
+use super::error::{Rejection, StoreError};
 use super::execute::Answer;
 use super::range::{Page, Selection};
 
@@ -15,7 +15,7 @@ use super::range::{Page, Selection};
 const SHORT_MAX: usize = 100;
 
 /// A response whose keys have been selected but not yet read.
-pub struct Applied {
+pub struct PendingResponse {
     answer: Answer,
     /// The selected keys of each range and deletion, in order. `None` for a deletion that does not
     /// return its keys.
@@ -24,13 +24,13 @@ pub struct Applied {
     view: Option<DiskView>,
 }
 
-impl fmt::Debug for Applied {
+impl fmt::Debug for PendingResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.answer.fmt(f)
     }
 }
 
-impl Applied {
+impl PendingResponse {
     pub(super) fn new(
         answer: Answer,
         selected: Vec<Option<Selection>>,
@@ -54,7 +54,7 @@ impl Applied {
     /// # Errors
     ///
     /// Returns an error if a record is unreadable or corrupt.
-    pub fn answer(self) -> Result<Answer, Refusal> {
+    pub fn answer(self) -> Result<Answer, Rejection> {
         let Self {
             mut answer,
             selected,
@@ -78,7 +78,9 @@ impl Applied {
 type Pages<'a> = &'a mut dyn Iterator<Item = Result<Page, StoreError>>;
 
 fn next(pages: Pages<'_>) -> Result<Page, StoreError> {
-    pages.next().expect("each range and deletion should have a selection")
+    pages
+        .next()
+        .expect("each range and deletion should have a selection")
 }
 
 fn fill(txn: &mut TxnResponse, pages: Pages<'_>) -> Result<(), StoreError> {

@@ -7,9 +7,9 @@ use little_raft_api::etcdserverpb::{
 };
 use prost::Message;
 
-use super::error::Refusal;
+use super::error::Rejection;
 use super::execute::Execution;
-use super::permissions::{AuthRefusal, ROOT};
+use super::permissions::{AuthRejection, ROOT};
 use super::span::span;
 use crate::command::command::Kind;
 use crate::command::{Auth, Role, User};
@@ -21,7 +21,7 @@ const RESTORED_BUMP: u64 = 1_000_000;
 impl Execution<'_> {
     /// Applies a command that changes users, roles or permissions. `command` must be an auth
     /// command.
-    pub(super) fn manage(&mut self, command: Kind) -> Result<(), Refusal> {
+    pub(super) fn manage(&mut self, command: Kind) -> Result<(), Rejection> {
         let auth = Arc::make_mut(&mut self.state.auth);
         if !auth.manage(command)? {
             return Ok(());
@@ -35,7 +35,7 @@ impl Execution<'_> {
 impl Auth {
     /// Invalidates all tokens from the old cluster, including JWTs issued after the backup was
     /// taken.
-    pub(super) fn end_tokens(&mut self) {
+    pub(super) fn invalidate_tokens(&mut self) {
         if self.users.is_empty() {
             return;
         }
@@ -47,7 +47,7 @@ impl Auth {
 
     /// Applies an auth command and returns whether anything changed. A rejected command changes
     /// nothing.
-    fn manage(&mut self, command: Kind) -> Result<bool, AuthRefusal> {
+    fn manage(&mut self, command: Kind) -> Result<bool, AuthRejection> {
         match command {
             Kind::EnableAuth(_) => return self.enable(),
             Kind::DisableAuth(_) if !self.enabled => return Ok(false),
@@ -70,7 +70,7 @@ impl Auth {
                 let exists = request.role == ROOT || self.role(&request.role).is_some();
                 let user = self.find_user(&request.user)?;
                 if !exists {
-                    return Err(AuthRefusal::RoleNotFound);
+                    return Err(AuthRejection::RoleNotFound);
                 }
                 match user.roles.binary_search(&request.role) {
                     Ok(_) => return Ok(false),
@@ -82,7 +82,7 @@ impl Auth {
                 let user = self.find_user(&request.name)?;
                 let at = user.roles.binary_search(&request.role);
                 user.roles
-                    .remove(at.map_err(|_| AuthRefusal::RoleNotGranted)?);
+                    .remove(at.map_err(|_| AuthRejection::RoleNotGranted)?);
             }
             Kind::AddRole(request) => self.add_role(request.name)?,
             Kind::DeleteRole(request) => {
@@ -101,44 +101,44 @@ impl Auth {
         Ok(true)
     }
 
-    fn enable(&mut self) -> Result<bool, AuthRefusal> {
+    fn enable(&mut self) -> Result<bool, AuthRejection> {
         if self.enabled {
             return Ok(false);
         }
-        let root = self.user(ROOT).ok_or(AuthRefusal::NoRoot)?;
+        let root = self.user(ROOT).ok_or(AuthRejection::NoRoot)?;
         if !root.roles.iter().any(|role| role == ROOT) {
-            return Err(AuthRefusal::RootLacksRootRole);
+            return Err(AuthRejection::RootLacksRootRole);
         }
         (self.enabled, self.since) = (true, self.revision);
         Ok(true)
     }
 
     /// Prevents removing the root user or its root role while authentication is enabled.
-    fn guard_root(&self, user: &str, role: &str) -> Result<(), AuthRefusal> {
+    fn guard_root(&self, user: &str, role: &str) -> Result<(), AuthRejection> {
         if self.enabled && user == ROOT && role == ROOT {
-Err(AuthRefusal::InvalidManagement)
-} else {
-Ok(())
-}
+            Err(AuthRejection::InvalidManagement)
+        } else {
+            Ok(())
+        }
     }
 
-    fn find_user(&mut self, name: &str) -> Result<&mut User, AuthRefusal> {
+    fn find_user(&mut self, name: &str) -> Result<&mut User, AuthRejection> {
         let user = self.users.iter_mut().find(|user| user.name == name);
-        user.ok_or(AuthRefusal::UserNotFound)
+        user.ok_or(AuthRejection::UserNotFound)
     }
 
-    fn find_role(&mut self, name: &str) -> Result<&mut Role, AuthRefusal> {
+    fn find_role(&mut self, name: &str) -> Result<&mut Role, AuthRejection> {
         let role = self.roles.iter_mut().find(|role| role.name == name);
-        role.ok_or(AuthRefusal::RoleNotFound)
+        role.ok_or(AuthRejection::RoleNotFound)
     }
 
-    fn add_user(&mut self, request: AuthUserAddRequest) -> Result<(), AuthRefusal> {
+    fn add_user(&mut self, request: AuthUserAddRequest) -> Result<(), AuthRejection> {
         if request.name.is_empty() {
-            return Err(AuthRefusal::NoUser);
+            return Err(AuthRejection::NoUser);
         }
         let by_name = |user: &User| user.name.cmp(&request.name);
         let Err(at) = self.users.binary_search_by(by_name) else {
-            return Err(AuthRefusal::UserExists);
+            return Err(AuthRejection::UserExists);
         };
         let user = User {
             name: request.name,
@@ -151,12 +151,12 @@ Ok(())
         Ok(())
     }
 
-    fn add_role(&mut self, name: String) -> Result<(), AuthRefusal> {
+    fn add_role(&mut self, name: String) -> Result<(), AuthRejection> {
         if name.is_empty() {
-            return Err(AuthRefusal::NoRole);
+            return Err(AuthRejection::NoRole);
         }
         let Err(at) = self.roles.binary_search_by(|role| role.name.cmp(&name)) else {
-            return Err(AuthRefusal::RoleExists);
+            return Err(AuthRejection::RoleExists);
         };
         let permissions = Vec::new();
         self.roles.insert(at, Role { name, permissions });
@@ -166,15 +166,15 @@ Ok(())
     fn grant_permission(
         &mut self,
         request: AuthRoleGrantPermissionRequest,
-    ) -> Result<(), AuthRefusal> {
-        let granted = request.perm.ok_or(AuthRefusal::NoPermission)?;
+    ) -> Result<(), AuthRejection> {
+        let granted = request.perm.ok_or(AuthRejection::NoPermission)?;
         if granted.key.is_empty() || span(&granted.key, &granted.range_end).is_empty() {
-            return Err(AuthRefusal::InvalidManagement);
+            return Err(AuthRejection::InvalidManagement);
         }
         let permissions = &mut self.find_role(&request.name)?.permissions;
-        let same = permissions
-            .iter_mut()
-            .find(|permission| (&permission.key, &permission.range_end) == (&granted.key, &granted.range_end));
+        let same = permissions.iter_mut().find(|permission| {
+            (&permission.key, &permission.range_end) == (&granted.key, &granted.range_end)
+        });
         match same {
             Some(same) => same.perm_type = granted.perm_type,
             None => {
@@ -188,12 +188,12 @@ Ok(())
     fn revoke_permission(
         &mut self,
         request: &AuthRoleRevokePermissionRequest,
-    ) -> Result<(), AuthRefusal> {
+    ) -> Result<(), AuthRejection> {
         let permissions = &mut self.find_role(&request.role)?.permissions;
         let revoked = (&request.key, &request.range_end);
         let mut all = permissions.iter();
         let at = all.position(|permission| (&permission.key, &permission.range_end) == revoked);
-        permissions.remove(at.ok_or(AuthRefusal::PermissionNotGranted)?);
+        permissions.remove(at.ok_or(AuthRejection::PermissionNotGranted)?);
         Ok(())
     }
 }

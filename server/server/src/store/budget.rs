@@ -4,7 +4,7 @@
 
 use std::cell::Cell;
 
-use super::error::Refusal;
+use super::error::Rejection;
 use super::index::{Index, KeyRange, Version};
 use crate::command::Limits;
 use crate::command::command::Kind;
@@ -59,7 +59,12 @@ impl Budget {
     /// # Errors
     ///
     /// Returns an error if the key limit is exceeded.
-    pub fn walk(&self, index: &Index, range: KeyRange<'_>, compacted: i64) -> Result<(), Refusal> {
+    pub fn walk(
+        &self,
+        index: &Index,
+        range: KeyRange<'_>,
+        compacted: i64,
+    ) -> Result<(), Rejection> {
         let Some(left) = &self.keys else {
             return Ok(());
         };
@@ -74,7 +79,7 @@ impl Budget {
     /// # Errors
     ///
     /// Returns an error if the byte limit is exceeded.
-    pub fn keep(&self, keys: usize) -> Result<(), Refusal> {
+    pub fn keep(&self, keys: usize) -> Result<(), Rejection> {
         spend(&self.bytes, KEY_BYTES * keys as u64)
     }
 
@@ -83,15 +88,15 @@ impl Budget {
     /// # Errors
     ///
     /// Returns an error if the byte limit is exceeded.
-    pub fn read(&self, version: &Version) -> Result<(), Refusal> {
+    pub fn read(&self, version: &Version) -> Result<(), Rejection> {
         spend(&self.bytes, version.bytes.into())
     }
 }
 
-fn spend(left: &Option<Cell<u64>>, cost: u64) -> Result<(), Refusal> {
+fn spend(left: &Option<Cell<u64>>, cost: u64) -> Result<(), Rejection> {
     if let Some(left) = left {
         let rest = left.get().checked_sub(cost);
-        left.set(rest.ok_or(Refusal::ReadsTooMuch)?);
+        left.set(rest.ok_or(Rejection::ReadsTooMuch)?);
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use little_raft_api::etcdserverpb::{
     range_request::SortTarget,
 };
 
-use super::error::Refusal;
+use super::error::Rejection;
 use crate::command::command::Kind;
 
 /// Validates a range request.
@@ -16,16 +16,16 @@ use crate::command::command::Kind;
 /// # Errors
 ///
 /// Returns an error if the key is empty or a sort option is invalid.
-pub fn range(request: &RangeRequest) -> Result<(), Refusal> {
+pub fn range(request: &RangeRequest) -> Result<(), Rejection> {
     if request.key.is_empty() {
-        return Err(Refusal::EmptyKey);
+        return Err(Rejection::EmptyKey);
     }
     let sortable = SortOrder::try_from(request.sort_order).is_ok()
         && SortTarget::try_from(request.sort_target).is_ok();
     if sortable {
         Ok(())
     } else {
-        Err(Refusal::InvalidSortOption)
+        Err(Rejection::InvalidSortOption)
     }
 }
 
@@ -35,7 +35,7 @@ pub fn range(request: &RangeRequest) -> Result<(), Refusal> {
 /// # Errors
 ///
 /// Fails like [`range`], and also if the request has a filter or an unsupported order.
-pub fn range_stream(request: &RangeRequest) -> Result<(), Refusal> {
+pub fn range_stream(request: &RangeRequest) -> Result<(), Rejection> {
     range(request)?;
     let is_by_key = request.sort_target == SortTarget::Key as i32;
     let in_key_order = match request.sort_order() {
@@ -44,7 +44,7 @@ pub fn range_stream(request: &RangeRequest) -> Result<(), Refusal> {
         SortOrder::Descend => false,
     };
     if !in_key_order {
-        return Err(Refusal::StreamOrder);
+        return Err(Rejection::StreamOrder);
     }
     let filters = [
         request.min_mod_revision,
@@ -53,10 +53,10 @@ pub fn range_stream(request: &RangeRequest) -> Result<(), Refusal> {
         request.max_create_revision,
     ];
     if filters == [0; 4] {
-Ok(())
-} else {
-Err(Refusal::StreamFilter)
-}
+        Ok(())
+    } else {
+        Err(Rejection::StreamFilter)
+    }
 }
 
 /// Validates a put.
@@ -65,15 +65,15 @@ Err(Refusal::StreamFilter)
 ///
 /// Returns an error if the key is empty, or if a value or lease is set together with the
 /// corresponding ignore flag.
-pub fn put(request: &PutRequest) -> Result<(), Refusal> {
+pub fn put(request: &PutRequest) -> Result<(), Rejection> {
     if request.key.is_empty() {
-        return Err(Refusal::EmptyKey);
+        return Err(Rejection::EmptyKey);
     }
     if request.ignore_value && !request.value.is_empty() {
-        return Err(Refusal::ValueProvided);
+        return Err(Rejection::ValueProvided);
     }
     if request.ignore_lease && request.lease != 0 {
-        return Err(Refusal::LeaseProvided);
+        return Err(Rejection::LeaseProvided);
     }
     Ok(())
 }
@@ -83,9 +83,9 @@ pub fn put(request: &PutRequest) -> Result<(), Refusal> {
 /// # Errors
 ///
 /// Returns an error if the key is empty.
-pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), Refusal> {
+pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), Rejection> {
     if request.key.is_empty() {
-        Err(Refusal::EmptyKey)
+        Err(Rejection::EmptyKey)
     } else {
         Ok(())
     }
@@ -98,22 +98,22 @@ pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), Refusal> {
 ///
 /// Returns an error if the transaction is too large, contains an invalid operation, or could write
 /// a key twice.
-pub fn txn(request: &TxnRequest, ops_max: usize) -> Result<(), Refusal> {
+pub fn txn(request: &TxnRequest, ops_max: usize) -> Result<(), Rejection> {
     txn_parts(request, ops_max)?;
     Writes::of(&request.success)?;
     Writes::of(&request.failure)?;
     Ok(())
 }
 
-fn txn_parts(request: &TxnRequest, ops_max: usize) -> Result<(), Refusal> {
+fn txn_parts(request: &TxnRequest, ops_max: usize) -> Result<(), Rejection> {
     let ops = request
         .compare
         .len()
         .max(request.success.len())
         .max(request.failure.len());
-    let left = ops_max.checked_sub(ops).ok_or(Refusal::TooManyOps)?;
+    let left = ops_max.checked_sub(ops).ok_or(Rejection::TooManyOps)?;
     if request.compare.iter().any(|compare| compare.key.is_empty()) {
-        return Err(Refusal::EmptyKey);
+        return Err(Rejection::EmptyKey);
     }
     for op in request.success.iter().chain(&request.failure) {
         match &op.request {
@@ -121,7 +121,7 @@ fn txn_parts(request: &TxnRequest, ops_max: usize) -> Result<(), Refusal> {
             Some(Request::RequestPut(request)) => put(request)?,
             Some(Request::RequestDeleteRange(request)) => delete_range(request)?,
             Some(Request::RequestTxn(request)) => txn_parts(request, left)?,
-            None => return Err(Refusal::KeyNotFound),
+            None => return Err(Rejection::KeyNotFound),
         }
     }
     Ok(())
@@ -137,7 +137,7 @@ struct Writes<'a> {
 impl<'a> Writes<'a> {
     /// Collects the writes of a branch. As in etcd, nested transactions are checked before this
     /// branch's puts; the order affects whether a request is rejected.
-    fn of(ops: &'a [RequestOp]) -> Result<Self, Refusal> {
+    fn of(ops: &'a [RequestOp]) -> Result<Self, Rejection> {
         let mut writes = Self::default();
         for op in ops {
             if let Some(Request::RequestDeleteRange(delete)) = &op.request {
@@ -158,7 +158,7 @@ impl<'a> Writes<'a> {
     }
 
     /// Adds the writes of a nested transaction. Only one of its branches runs, so they may share keys.
-    fn add_either(&mut self, success: Self, failure: Self) -> Result<(), Refusal> {
+    fn add_either(&mut self, success: Self, failure: Self) -> Result<(), Rejection> {
         for key in &success.puts {
             self.add_put(key)?;
         }
@@ -172,9 +172,9 @@ impl<'a> Writes<'a> {
         Ok(())
     }
 
-    fn add_put(&mut self, key: &'a [u8]) -> Result<(), Refusal> {
+    fn add_put(&mut self, key: &'a [u8]) -> Result<(), Rejection> {
         if self.deletes.contains(key) || !self.puts.insert(key) {
-            return Err(Refusal::DuplicateKey);
+            return Err(Rejection::DuplicateKey);
         }
         Ok(())
     }

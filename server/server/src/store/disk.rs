@@ -15,9 +15,9 @@ use redb::{
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
+use super::checkpoint::{Checkpoint, FORMAT};
 use super::error::StoreError;
 use super::health::{CatchDropPanic, Health};
-use super::checkpoint::{FORMAT, Checkpoint};
 use super::record::{Record, Revision};
 use super::registry::Registry;
 use super::space::Space;
@@ -55,12 +55,12 @@ pub struct DiskView {
 }
 
 /// A guard for a replacement of all records. Readers see the old records until it is dropped.
-pub struct Exchange<'a> {
+pub struct ReplaceGuard<'a> {
     disk: &'a Disk,
     _turn: MutexGuard<'a, ()>,
 }
 
-impl Drop for Exchange<'_> {
+impl Drop for ReplaceGuard<'_> {
     fn drop(&mut self) {
         *self.disk.before() = None;
     }
@@ -193,8 +193,7 @@ impl Disk {
         let mut point = self.decode_point(&stored)?;
         if let Some(stored) = self.read_meta(REGISTRY)? {
             let registry = Registry::decode(&stored);
-            point.registry =
-                registry.ok_or_else(|| self.wrong_checksum("members and leases"))?;
+            point.registry = registry.ok_or_else(|| self.wrong_checksum("members and leases"))?;
         }
         Ok(point)
     }
@@ -206,15 +205,13 @@ impl Disk {
                 found,
                 known: FORMAT,
             }),
-            _ => {
-                Checkpoint::decode(stored).ok_or_else(|| self.wrong_checksum("applied position"))
-            }
+            _ => Checkpoint::decode(stored).ok_or_else(|| self.wrong_checksum("applied position")),
         }
     }
 
     fn wrong_checksum(&self, record: &str) -> StoreError {
         let text = format!("checksum mismatch in the {record} record");
-        self.health.damaged(text)
+        self.health.corrupt(text)
     }
 
     fn read_meta(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
@@ -233,7 +230,7 @@ impl Disk {
     pub fn check(&self, found: Sum) -> Result<(), StoreError> {
         match self.read_meta(SUM)? {
             Some(written) if Sum::decode(&written) == Some(found) => Ok(()),
-            Some(_) => Err(self.health.damaged("records are missing".into())),
+            Some(_) => Err(self.health.corrupt("records are missing".into())),
             None => {
                 let write = self.write()?;
                 write.sum.set(found);
@@ -278,12 +275,16 @@ impl Disk {
     /// # Errors
     ///
     /// On an I/O error, returns the error and leaves the file unchanged.
-    pub fn exchange(&self, write: DiskWrite, point: &Checkpoint) -> Result<Exchange<'_>, StoreError> {
+    pub fn exchange(
+        &self,
+        write: DiskWrite,
+        point: &Checkpoint,
+    ) -> Result<ReplaceGuard<'_>, StoreError> {
         let _turn = self.turn();
         let database = self.database();
         let before = self.health.attempt("read", || Ok(database.begin_read()?))?;
         *self.before() = Some(CatchDropPanic::new(before));
-        let exchange = Exchange { disk: self, _turn };
+        let exchange = ReplaceGuard { disk: self, _turn };
         write.commit(point)?;
         Ok(exchange)
     }
@@ -441,7 +442,7 @@ impl Records<'_> {
         // redb gives a corrupt page a valid checksum when it rewrites it, so check the order too.
         if revision <= self.newest {
             let text = format!("the record of revision {revision} is out of order");
-            return Err(self.health.damaged(text));
+            return Err(self.health.corrupt(text));
         }
         self.newest = revision;
         Ok(Some((revision, record)))
@@ -457,13 +458,13 @@ impl Iterator for Records<'_> {
 }
 
 fn wrong_checksum(health: &Health, revision: Revision) -> StoreError {
-    health.damaged(format!(
+    health.corrupt(format!(
         "checksum mismatch in the record of revision {revision}"
     ))
 }
 
 fn missing(health: &Health, revision: Revision) -> StoreError {
-    health.damaged(format!("the record of revision {revision} is missing"))
+    health.corrupt(format!("the record of revision {revision} is missing"))
 }
 
 impl DiskWrite {

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use little_raft::raw::Position;
 
-use super::permissions::AuthRefusal;
+use super::permissions::AuthRejection;
 use crate::data_dir;
 
 /// The reason why a request was rejected. A rejected request has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Refusal {
+pub enum Rejection {
     /// The key is empty.
     #[error("etcdserver: key is not provided")]
     EmptyKey,
@@ -68,13 +68,13 @@ pub enum Refusal {
     NoSpace,
     /// An authentication, authorization or user management error.
     #[error(transparent)]
-    Auth(#[from] AuthRefusal),
+    Auth(#[from] AuthRejection),
     /// The store has failed. Its [`StoreError`] gives the cause.
     #[error("etcdserver: corrupt cluster")]
     Corrupt,
 }
 
-impl From<StoreError> for Refusal {
+impl From<StoreError> for Rejection {
     fn from(_: StoreError) -> Self {
         Self::Corrupt
     }
@@ -97,7 +97,7 @@ pub enum StoreError {
          and add it again; otherwise, keep all data directories and recover the cluster or \
          restore a backup"
     )]
-    Damaged {
+    Corrupt {
         /// The file.
         path: PathBuf,
         /// A description of the corruption.
@@ -118,9 +118,7 @@ pub enum StoreError {
     },
     /// The log contains an unknown command, possibly proposed by a newer version. Skipping it would
     /// make this replica diverge.
-    #[error(
-        "log entry {position} contains an unknown command; upgrade to a newer version"
-    )]
+    #[error("log entry {position} contains an unknown command; upgrade to a newer version")]
     UnknownCommand {
         /// The position of the entry.
         position: Position,
@@ -149,9 +147,7 @@ fn remedy(refused: &redb::Error) -> &'static str {
 #[non_exhaustive]
 pub enum ShrinkError {
     /// There is not enough disk space for the new file.
-    #[error(
-        "not enough disk space to defragment the store; free up space and try again"
-    )]
+    #[error("not enough disk space to defragment the store; free up space and try again")]
     NoRoom,
     /// The new file cannot be written.
     #[error(transparent)]
@@ -161,7 +157,7 @@ pub enum ShrinkError {
 impl StoreError {
     /// Describes the corruption without any hint, or returns `None` for other errors.
     pub fn corruption(&self) -> Option<String> {
-        let Self::Damaged { path, what } = self else {
+        let Self::Corrupt { path, what } = self else {
             return None;
         };
         Some(format!("the store {} is corrupt: {what}", path.display()))
@@ -193,7 +189,7 @@ impl StoreError {
                 };
             }
         };
-        Self::Damaged {
+        Self::Corrupt {
             path,
             what: format!("invalid file contents ({what})"),
         }
@@ -222,7 +218,7 @@ mod tests {
     fn only_content_errors_are_corruption() {
         let is_corruption = |error| {
             let error = StoreError::of(Path::new("store"), "read", error);
-            matches!(error, StoreError::Damaged { .. })
+            matches!(error, StoreError::Corrupt { .. })
         };
         assert!(is_corruption(redb::Error::Corrupted("checksum".into())));
         assert!(is_corruption(redb::Error::TableDoesNotExist("keys".into())));

@@ -7,9 +7,9 @@ use little_raft_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use super::Reader;
 use super::budget::{Budget, LIMITS};
 use super::check::{keys_of_kept_values, put_cost, txn_cost};
-use super::error::Refusal;
-use super::index::KeyRange;
 use super::checkpoint::NEVER_COMPACTED;
+use super::error::Rejection;
+use super::index::KeyRange;
 use super::range::{limit, passes, wanted};
 use super::record::HEADER_BYTES;
 use crate::command::command::Kind;
@@ -19,7 +19,7 @@ const LISTED_LEASE_BYTES: u64 = 12;
 
 impl Reader {
     /// Estimates the size of the response to a range request.
-    pub fn weigh(&self, request: &RangeRequest) -> u64 {
+    pub fn estimate_size(&self, request: &RangeRequest) -> u64 {
         let range = KeyRange {
             key: &request.key,
             end: &request.range_end,
@@ -28,17 +28,17 @@ impl Reader {
         let state = self.shared.read();
         let revision = match request.revision {
             ..=0 => state.committed.revision,
-            asked => asked,
+            requested => requested,
         };
         let keys = state.index.range(range, revision);
         let selected = keys.filter(|(_, version)| passes(request, version));
         let (mut sum, mut largest) = (0, 0);
         for (key, version) in selected.take(wanted(request)) {
             let bytes = if request.keys_only {
-(HEADER_BYTES + key.len()) as u64
-} else {
-version.bytes.into()
-};
+                (HEADER_BYTES + key.len()) as u64
+            } else {
+                version.bytes.into()
+            };
             sum += bytes;
             largest = bytes.max(largest);
         }
@@ -55,8 +55,10 @@ version.bytes.into()
     /// values. Other responses are small.
     pub fn estimate_command_bytes(&self, command: &Kind) -> u64 {
         match command {
-            Kind::Put(request) => self.weigh(&range(&request.key, &Bytes::new())),
-            Kind::DeleteRange(request) => self.weigh(&range(&request.key, &request.range_end)),
+            Kind::Put(request) => self.estimate_size(&range(&request.key, &Bytes::new())),
+            Kind::DeleteRange(request) => {
+                self.estimate_size(&range(&request.key, &request.range_end))
+            }
             Kind::Txn(request) => self.estimate_txn_bytes(request),
             _ => 0,
         }
@@ -65,7 +67,7 @@ version.bytes.into()
     /// Estimates the response size of a transaction's larger branch. Visits no more keys than the
     /// transaction itself may, and returns the maximum response size if the branches contain more.
     pub fn estimate_txn_bytes(&self, request: &TxnRequest) -> u64 {
-        let bytes = self.weigh_branches(request, &Budget::new(Some(LIMITS)));
+        let bytes = self.estimate_branches(request, &Budget::new(Some(LIMITS)));
         bytes.unwrap_or(LIMITS.bytes).min(LIMITS.bytes)
     }
 
@@ -84,28 +86,36 @@ version.bytes.into()
         sent + kept.sum::<u64>()
     }
 
-    fn weigh_branches(&self, request: &TxnRequest, budget: &Budget) -> Result<u64, Refusal> {
-        let weigh = |op: &RequestOp| match &op.request {
-            Some(Request::RequestRange(read)) => self.weigh_within(read, budget),
+    fn estimate_branches(&self, request: &TxnRequest, budget: &Budget) -> Result<u64, Rejection> {
+        let estimate_size = |op: &RequestOp| match &op.request {
+            Some(Request::RequestRange(read)) => self.estimate_with_budget(read, budget),
             Some(Request::RequestDeleteRange(delete)) if delete.prev_kv => {
-                self.weigh_within(&range(&delete.key, &delete.range_end), budget)
+                self.estimate_with_budget(&range(&delete.key, &delete.range_end), budget)
             }
             Some(Request::RequestPut(put)) if put.prev_kv => {
-                self.weigh_within(&range(&put.key, &Bytes::new()), budget)
+                self.estimate_with_budget(&range(&put.key, &Bytes::new()), budget)
             }
-            Some(Request::RequestTxn(nested)) => self.weigh_branches(nested, budget),
+            Some(Request::RequestTxn(nested)) => self.estimate_branches(nested, budget),
             _ => Ok(0),
         };
-        let branch = |ops: &[RequestOp]| ops.iter().map(weigh).sum::<Result<u64, Refusal>>();
+        let branch = |ops: &[RequestOp]| {
+            ops.iter()
+                .map(estimate_size)
+                .sum::<Result<u64, Rejection>>()
+        };
         Ok(branch(&request.success)?.max(branch(&request.failure)?))
     }
 
-    fn weigh_within(&self, request: &RangeRequest, budget: &Budget) -> Result<u64, Refusal> {
+    fn estimate_with_budget(
+        &self,
+        request: &RangeRequest,
+        budget: &Budget,
+    ) -> Result<u64, Rejection> {
         let range = KeyRange::new(&request.key, &request.range_end);
         let turn = self.shared.turn(&[range]);
         budget.walk(&self.shared.read().index, range, NEVER_COMPACTED)?;
         drop(turn);
-        Ok(self.weigh(request))
+        Ok(self.estimate_size(request))
     }
 }
 

@@ -6,9 +6,9 @@ use tokio::sync::watch;
 
 use super::Reader;
 use super::disk::DiskView;
-use super::error::{Refusal, StoreError};
+use super::error::{Rejection, StoreError};
 use super::index::{KeyRange, Version};
-use super::range::Found;
+use super::range::SelectedVersion;
 use super::record::{Record, Revision};
 use super::state::State;
 
@@ -69,10 +69,10 @@ impl EventFilter {
 
     fn has(&self, record: &Record) -> bool {
         let is_kind = if record.is_tombstone() {
-self.deletions
-} else {
-self.puts
-};
+            self.deletions
+        } else {
+            self.puts
+        };
         is_kind && self.range().contains(&record.key)
     }
 }
@@ -90,16 +90,16 @@ pub struct Events {
 }
 
 /// A record that matches a filter.
-struct Written {
+struct MatchedRecord {
     revision: Revision,
     record: Record,
     /// The key's previous version, if requested and not compacted.
-    previous: Option<Found>,
+    previous: Option<SelectedVersion>,
 }
 
-impl Written {
+impl MatchedRecord {
     fn bytes(&self) -> usize {
-        self.record.bytes() + self.previous.as_ref().map_or(0, Found::bytes)
+        self.record.bytes() + self.previous.as_ref().map_or(0, SelectedVersion::bytes)
     }
 
     /// Converts the record to an event, reading the previous value from `view`.
@@ -125,7 +125,12 @@ impl Reader {
     /// hundreds of watches would pay that for each one.
     pub fn is_short(&self, wanted: &EventFilter, from: i64) -> bool {
         let state = self.shared.read();
-        let bytes = |found: &[Version]| found.iter().map(|version| version.bytes as usize).sum::<usize>();
+        let bytes = |found: &[Version]| {
+            found
+                .iter()
+                .map(|version| version.bytes as usize)
+                .sum::<usize>()
+        };
         let few = |found: Vec<Version>| bytes(&found) <= PAGE_BYTES;
         state.durable.revision < from || look_up(&state, wanted, from, SHORT_MAX).is_some_and(few)
     }
@@ -141,13 +146,13 @@ impl Reader {
         wanted: &EventFilter,
         from: i64,
         may_be_large: bool,
-    ) -> Result<Events, Refusal> {
+    ) -> Result<Events, Rejection> {
         let (mut written, upto) = self.written(wanted, from)?;
         let view = if wanted.prev_kv {
-self.find_previous(&mut written)?
-} else {
-None
-};
+            self.find_previous(&mut written)?
+        } else {
+            None
+        };
         let (count, bytes) = fitting(&written);
         let is_left_out = bytes > PAGE_BYTES && !may_be_large;
         let rest = written.split_off(if is_left_out { 0 } else { count });
@@ -160,10 +165,14 @@ None
     }
 
     /// Returns roughly one batch of matching records, and the last revision scanned.
-    fn written(&self, wanted: &EventFilter, from: i64) -> Result<(Vec<Written>, i64), Refusal> {
+    fn written(
+        &self,
+        wanted: &EventFilter,
+        from: i64,
+    ) -> Result<(Vec<MatchedRecord>, i64), Rejection> {
         let state = self.shared.read();
         if from < state.committed.compacted {
-            return Err(Refusal::Compacted);
+            return Err(Rejection::Compacted);
         }
         let upto = state.committed.revision;
         if let Some(versions) = look_up(&state, wanted, from, LOOKED_UP_MAX) {
@@ -177,8 +186,10 @@ None
                 drop(state);
                 return Ok(page(wanted, records.into_iter(), upto)?);
             }
-            let found = versions.into_iter().map(|version| Found::new(&state, version));
-            let found: Vec<Found> = found.collect();
+            let found = versions
+                .into_iter()
+                .map(|version| SelectedVersion::new(&state, version));
+            let found: Vec<SelectedVersion> = found.collect();
             let view = self.shared.disk.view()?;
             drop(state);
             let records = found.into_iter().map(|found| found.record(&view));
@@ -194,23 +205,25 @@ None
                 upto,
             )?);
         }
-        let first = state.recent.partition_point(|(revision, _)| revision.main < from);
+        let first = state
+            .recent
+            .partition_point(|(revision, _)| revision.main < from);
         let records = state.recent.range(first..).cloned().map(Ok);
         Ok(page(wanted, records, upto)?)
     }
 
     /// Looks up the previous version of each written key, unless it has been compacted. Returns a
     /// view for reading them if any were found.
-    fn find_previous(&self, written: &mut [Written]) -> Result<Option<DiskView>, StoreError> {
+    fn find_previous(&self, written: &mut [MatchedRecord]) -> Result<Option<DiskView>, StoreError> {
         let state = self.shared.read();
         // A newly created key has no previous version, even if the same transaction deleted it
         // first.
-        let is_change = |entry: &&mut Written| entry.record.create != entry.revision.main;
+        let is_change = |entry: &&mut MatchedRecord| entry.record.create != entry.revision.main;
         for entry in written.iter_mut().filter(is_change) {
             let before = entry.revision.main - 1;
             let version = state.index.at(&entry.record.key, before);
             let version = version.filter(|_| before >= state.committed.compacted);
-            entry.previous = version.map(|version| Found::new(&state, version));
+            entry.previous = version.map(|version| SelectedVersion::new(&state, version));
         }
         let is_any = written.iter().any(|entry| entry.previous.is_some());
         is_any.then(|| self.shared.disk.view()).transpose()
@@ -231,7 +244,7 @@ fn page(
     wanted: &EventFilter,
     records: impl Iterator<Item = Result<(Revision, Record), StoreError>>,
     upto: i64,
-) -> Result<(Vec<Written>, i64), StoreError> {
+) -> Result<(Vec<MatchedRecord>, i64), StoreError> {
     let (mut found, mut bytes, mut last) = (Vec::new(), 0, 0);
     for (count, record) in records.enumerate() {
         let (revision, record) = record?;
@@ -245,7 +258,7 @@ fn page(
         last = revision.main;
         if wanted.has(&record) {
             bytes += record.bytes();
-            found.push(Written {
+            found.push(MatchedRecord {
                 revision,
                 record,
                 previous: None,
@@ -257,10 +270,10 @@ fn page(
 
 /// Returns the number and total size of the records that fit in one batch. The first revision is
 /// always included.
-fn fitting(written: &[Written]) -> (usize, usize) {
+fn fitting(written: &[MatchedRecord]) -> (usize, usize) {
     let (mut count, mut bytes) = (0, 0);
     for revision in written.chunk_by(|one, next| one.revision.main == next.revision.main) {
-        let more = revision.iter().map(Written::bytes).sum::<usize>();
+        let more = revision.iter().map(MatchedRecord::bytes).sum::<usize>();
         if count > 0 && bytes + more > PAGE_BYTES {
             break;
         }

@@ -9,13 +9,13 @@ use little_raft_api::etcdserverpb::{
     ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
 
-use super::applied::Applied;
+use super::applied::PendingResponse;
 use super::budget::Budget;
 use super::check;
 use super::disk::Disk;
-use super::error::Refusal;
+use super::error::Rejection;
 use super::index::KeyRange;
-use super::lookup::{LazyView, RequestView, Plan, Step, header};
+use super::lookup::{LazyView, Plan, RequestView, Step, header};
 use super::range::{Horizon, Selection};
 use super::record::{Record, Revision};
 use super::state::State;
@@ -58,7 +58,7 @@ pub fn apply(
     time: u64,
     command: Kind,
     budget: Budget,
-) -> Result<Applied, Refusal> {
+) -> Result<PendingResponse, Rejection> {
     let start = Revision {
         main: state.revision + 1,
         sub: 0,
@@ -76,11 +76,11 @@ pub fn apply(
         Ok(answer) => {
             execution.finish(start);
             let Execution { selected, view, .. } = execution;
-            Ok(Applied::new(answer, selected, view.into_inner()))
+            Ok(PendingResponse::new(answer, selected, view.into_inner()))
         }
-        Err(refusal) => {
+        Err(rejection) => {
             state.undo(start);
-            Err(refusal)
+            Err(rejection)
         }
     }
 }
@@ -100,7 +100,7 @@ pub(super) struct Execution<'a> {
 }
 
 impl Execution<'_> {
-    fn command(&mut self, command: Kind) -> Result<Answer, Refusal> {
+    fn command(&mut self, command: Kind) -> Result<Answer, Rejection> {
         match command {
             Kind::Put(request) => {
                 check::put(&request)?;
@@ -182,7 +182,7 @@ impl Execution<'_> {
         header(self.revision())
     }
 
-    fn look(&self) -> RequestView<'_> {
+    fn request_view(&self) -> RequestView<'_> {
         RequestView {
             state: self.state,
             view: &self.view,
@@ -201,7 +201,7 @@ impl Execution<'_> {
     }
 
     /// Checks that the key exists if the put preserves its value or lease.
-    fn check_kept(&self, request: &PutRequest) -> Result<(), Refusal> {
+    fn check_kept(&self, request: &PutRequest) -> Result<(), Rejection> {
         let keeps = request.ignore_value || request.ignore_lease;
         if keeps
             && self
@@ -210,28 +210,28 @@ impl Execution<'_> {
                 .at(&request.key, self.state.revision)
                 .is_none()
         {
-            return Err(Refusal::KeyNotFound);
+            return Err(Rejection::KeyNotFound);
         }
         Ok(())
     }
 
-    fn check_lease(&self, request: &PutRequest) -> Result<(), Refusal> {
+    fn check_lease(&self, request: &PutRequest) -> Result<(), Rejection> {
         if request.lease != 0 && !self.state.leases.all().contains_key(&request.lease) {
-            return Err(Refusal::LeaseNotFound);
+            return Err(Rejection::LeaseNotFound);
         }
         Ok(())
     }
 
-    fn put(&mut self, request: PutRequest) -> Result<PutResponse, Refusal> {
+    fn put(&mut self, request: PutRequest) -> Result<PutResponse, Rejection> {
         let reads_old = request.prev_kv || request.ignore_value || request.ignore_lease;
         let previous = if reads_old {
-            self.look().find(&request.key)?
+            self.request_view().find(&request.key)?
         } else {
             None
         };
         let kept = |ignored: bool| {
             if ignored {
-                previous.as_ref().ok_or(Refusal::KeyNotFound).map(Some)
+                previous.as_ref().ok_or(Rejection::KeyNotFound).map(Some)
             } else {
                 Ok(None)
             }
@@ -254,10 +254,12 @@ impl Execution<'_> {
 
     /// Selects the keys of a range in the current state. Their values are read later, and only if a
     /// client is waiting.
-    fn select(&mut self, request: &RangeRequest) -> Result<(), Refusal> {
-        let look = self.look();
-        look.view.open()?;
-        let selection = look.selection(request)?.choose(look.budget)?;
+    fn select(&mut self, request: &RangeRequest) -> Result<(), Rejection> {
+        let request_view = self.request_view();
+        request_view.view.open()?;
+        let selection = request_view
+            .selection(request)?
+            .choose(request_view.budget)?;
         self.selected.push(Some(selection));
         Ok(())
     }
@@ -265,7 +267,7 @@ impl Execution<'_> {
     fn delete_range(
         &mut self,
         request: DeleteRangeRequest,
-    ) -> Result<DeleteRangeResponse, Refusal> {
+    ) -> Result<DeleteRangeResponse, Rejection> {
         let range = KeyRange {
             key: &request.key,
             end: &request.range_end,
@@ -277,7 +279,7 @@ impl Execution<'_> {
                 ..RangeRequest::default()
             })?;
         } else {
-            self.look().visit(range)?;
+            self.request_view().visit(range)?;
             self.selected.push(None);
         }
         let deleted = self.state.delete(range, self.next);
@@ -290,12 +292,12 @@ impl Execution<'_> {
         })
     }
 
-    fn compact(&mut self, request: &CompactionRequest) -> Result<CompactionResponse, Refusal> {
+    fn compact(&mut self, request: &CompactionRequest) -> Result<CompactionResponse, Rejection> {
         if request.revision <= self.state.compacted {
-            return Err(Refusal::Compacted);
+            return Err(Rejection::Compacted);
         }
         if request.revision > self.state.revision {
-            return Err(Refusal::FutureRevision);
+            return Err(Rejection::FutureRevision);
         }
         self.state.compacted = request.revision;
         Ok(CompactionResponse {
@@ -305,22 +307,22 @@ impl Execution<'_> {
 
     /// Bumps the revision and compacts everything below it, so that a client holding a revision
     /// from the old cluster is forced to resynchronize.
-    fn raise_revision(&mut self, by: u64) -> Result<(), Refusal> {
+    fn raise_revision(&mut self, by: u64) -> Result<(), Rejection> {
         let raised = self.state.revision.checked_add_unsigned(by);
         let raised = raised.filter(|raised| *raised <= REVISION_MAX);
-        let raised = raised.ok_or(Refusal::FutureRevision)?;
+        let raised = raised.ok_or(Rejection::FutureRevision)?;
         self.state.revision = raised;
         self.state.compacted = raised;
-        Arc::make_mut(&mut self.state.auth).end_tokens();
+        Arc::make_mut(&mut self.state.auth).invalidate_tokens();
         self.state.history = crc32c::crc32c_append(self.state.history, &raised.to_le_bytes());
         Ok(())
     }
 
-    fn txn(&mut self, request: TxnRequest) -> Result<TxnResponse, Refusal> {
+    fn txn(&mut self, request: TxnRequest) -> Result<TxnResponse, Rejection> {
         // The operation limit is a per-server setting that the proposer has already checked.
         // Applying must be deterministic, so it is not checked here.
         check::txn(&request, usize::MAX)?;
-        let plan = self.look().plan(request)?;
+        let plan = self.request_view().plan(request)?;
         self.check_plan(&plan)?;
         let response = self.run(plan)?;
         Ok(TxnResponse {
@@ -331,7 +333,7 @@ impl Execution<'_> {
 
     /// Performs all checks that can reject the transaction before the first write. As in etcd, puts
     /// are checked before ranges.
-    fn check_plan(&self, plan: &Plan) -> Result<(), Refusal> {
+    fn check_plan(&self, plan: &Plan) -> Result<(), Rejection> {
         let mut steps = Vec::new();
         plan.collect(&mut steps);
         for step in &steps {
@@ -342,13 +344,13 @@ impl Execution<'_> {
         }
         for step in &steps {
             if let Step::Range(request) = step {
-                self.look().horizon.resolve(request.revision)?;
+                self.request_view().horizon.resolve(request.revision)?;
             }
         }
         Ok(())
     }
 
-    fn run(&mut self, plan: Plan) -> Result<TxnResponse, Refusal> {
+    fn run(&mut self, plan: Plan) -> Result<TxnResponse, Rejection> {
         let mut responses = Vec::with_capacity(plan.steps.len());
         for step in plan.steps {
             let response = match step {

@@ -1,7 +1,7 @@
 //! Checksums of the visible data, which operators compare between members.
 
 use super::Reader;
-use super::error::Refusal;
+use super::error::Rejection;
 use super::index::KeyRange;
 use super::range::Horizon;
 use super::record::Revision;
@@ -30,13 +30,13 @@ impl Reader {
     /// # Errors
     ///
     /// Returns an error if the revision is compacted or in the future, or the store is corrupt.
-    pub fn hash_at(&self, revision: i64) -> Result<Hash, Refusal> {
+    pub fn hash_at(&self, revision: i64) -> Result<Hash, Rejection> {
         let (hash, (revision, compacted)) = self.checksum(|state| {
             let revision = Horizon::at(&state.committed).resolve(revision)?;
             // Older versions are excluded, because compaction removes them.
-            let in_force = state.index.range(ALL, revision);
-            let in_force = in_force.map(|(_, version)| version.revision()).collect();
-            Ok((in_force, (revision, state.committed.compacted)))
+            let version_at = state.index.range(ALL, revision);
+            let version_at = version_at.map(|(_, version)| version.revision()).collect();
+            Ok((version_at, (revision, state.committed.compacted)))
         })?;
         Ok(Hash {
             hash,
@@ -51,7 +51,7 @@ impl Reader {
     /// # Errors
     ///
     /// Returns an error if the store is corrupt.
-    pub fn hash(&self) -> Result<u32, Refusal> {
+    pub fn hash(&self) -> Result<u32, Rejection> {
         let (hash, ()) = self.checksum(|state| {
             let committed = &state.committed;
             let visible = state
@@ -65,8 +65,8 @@ impl Reader {
     /// Returns the checksum of the records that `choose` selects, along with its other result.
     fn checksum<T>(
         &self,
-        choose: impl FnOnce(&State) -> Result<(Vec<Revision>, T), Refusal>,
-    ) -> Result<(u32, T), Refusal> {
+        choose: impl FnOnce(&State) -> Result<(Vec<Revision>, T), Rejection>,
+    ) -> Result<(u32, T), Rejection> {
         let turn = self.shared.turn(&[ALL]);
         let state = self.shared.read();
         let (mut chosen, said) = choose(&state)?;

@@ -68,9 +68,9 @@ impl Health {
     }
 
     /// Records that the file is corrupt and returns the error.
-    pub fn damaged(&self, what: String) -> StoreError {
+    pub fn corrupt(&self, what: String) -> StoreError {
         let path = self.path.clone();
-        self.fail(StoreError::Damaged { path, what })
+        self.fail(StoreError::Corrupt { path, what })
     }
 
     /// Runs a redb operation and treats any error as fatal: the file's contents are unknown after a
@@ -91,7 +91,7 @@ impl Health {
         match catch_unwind(AssertUnwindSafe(work)) {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(error)) => Err(self.fail(StoreError::of(&self.path, action, error))),
-            Err(_) => Err(self.damaged(format!("redb panicked while trying to {action} it"))),
+            Err(_) => Err(self.corrupt(format!("redb panicked while trying to {action} it"))),
         }
     }
 }
@@ -108,7 +108,9 @@ impl<T> CatchDropPanic<T> {
 
     /// Returns the wrapped object.
     pub fn release(mut self) -> T {
-        self.0.take().expect("value should be present until dropped")
+        self.0
+            .take()
+            .expect("value should be present until dropped")
     }
 }
 
@@ -116,13 +118,17 @@ impl<T> Deref for CatchDropPanic<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        self.0.as_ref().expect("value should be present until dropped")
+        self.0
+            .as_ref()
+            .expect("value should be present until dropped")
     }
 }
 
 impl<T> DerefMut for CatchDropPanic<T> {
     fn deref_mut(&mut self) -> &mut T {
-        self.0.as_mut().expect("value should be present until dropped")
+        self.0
+            .as_mut()
+            .expect("value should be present until dropped")
     }
 }
 

@@ -144,12 +144,13 @@ impl Index {
 
     /// Removes the newest version of a key, which must be at `revision`.
     pub fn pop(&mut self, key: &[u8], revision: Revision) -> Version {
-        let versions = self
-            .keys
-            .get_mut(key)
-            .expect("popped key should exist");
+        let versions = self.keys.get_mut(key).expect("popped key should exist");
         let version = versions.pop_back().expect("key should have a version");
-        assert_eq!(version.revision(), revision, "only the latest version can be popped");
+        assert_eq!(
+            version.revision(),
+            revision,
+            "only the latest version can be popped"
+        );
         if versions.is_empty() {
             self.keys.remove(key);
         }
@@ -159,7 +160,7 @@ impl Index {
     /// Returns the version of `key` that is current at `revision`, or `None` if the key does not
     /// exist then.
     pub fn at(&self, key: &[u8], revision: i64) -> Option<Version> {
-        in_force(self.keys.get(key)?, revision)
+        version_at(self.keys.get(key)?, revision)
     }
 
     /// Returns all keys of a range that exist at `revision`, in order.
@@ -169,7 +170,7 @@ impl Index {
         revision: i64,
     ) -> impl Iterator<Item = (&'a [u8], Version)> {
         self.all(range)
-            .filter_map(move |(key, versions)| Some((&key[..], in_force(versions, revision)?)))
+            .filter_map(move |(key, versions)| Some((&key[..], version_at(versions, revision)?)))
     }
 
     /// Returns the number of keys that a range scan visits, up to `count_max`. A deleted key counts
@@ -278,7 +279,7 @@ fn add(
     }
 }
 
-fn in_force(versions: &Versions, revision: i64) -> Option<Version> {
+fn version_at(versions: &Versions, revision: i64) -> Option<Version> {
     // Fast path: nearly every read is for the latest version.
     let newest = versions.back()?;
     let version = if newest.main <= revision {

@@ -2,7 +2,7 @@
 
 use little_raft_api::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeResponse};
 
-use super::error::Refusal;
+use super::error::Rejection;
 use super::execute::Execution;
 use super::index::KeyRange;
 use crate::command::{ExpireLease, Lease};
@@ -16,22 +16,22 @@ impl Execution<'_> {
     pub(super) fn grant(
         &mut self,
         request: &LeaseGrantRequest,
-    ) -> Result<LeaseGrantResponse, Refusal> {
+    ) -> Result<LeaseGrantResponse, Rejection> {
         if request.id == 0 {
-            return Err(Refusal::LeaseNotFound);
+            return Err(Rejection::LeaseNotFound);
         }
         if request.ttl > TTL_MAX {
-            return Err(Refusal::TtlTooLarge);
+            return Err(Rejection::TtlTooLarge);
         }
         if self.state.leases.all().contains_key(&request.id) {
-            return Err(Refusal::LeaseExists);
+            return Err(Rejection::LeaseExists);
         }
         let ttl = request.ttl.max(TTL_MIN);
         let id = request.id;
         let granted = self.time;
         let lease = Lease { id, ttl, granted };
         self.state.leases.add(lease, self.time);
-        self.remember(&[id, ttl]);
+        self.mix_into_digest(&[id, ttl]);
         Ok(LeaseGrantResponse {
             header: self.header(),
             id,
@@ -41,9 +41,9 @@ impl Execution<'_> {
     }
 
     /// Deletes a lease and its keys.
-    pub(super) fn revoke(&mut self, id: i64) -> Result<LeaseRevokeResponse, Refusal> {
+    pub(super) fn revoke(&mut self, id: i64) -> Result<LeaseRevokeResponse, Rejection> {
         if !self.state.leases.all().contains_key(&id) {
-            return Err(Refusal::LeaseNotFound);
+            return Err(Rejection::LeaseNotFound);
         }
         let keys: Vec<_> = self.state.leases.keys(id).cloned().collect();
         for key in &keys {
@@ -51,24 +51,24 @@ impl Execution<'_> {
             self.next.sub += self.state.delete(range, self.next);
         }
         self.state.leases.remove(id);
-        self.remember(&[id]);
+        self.mix_into_digest(&[id]);
         Ok(LeaseRevokeResponse {
             header: self.header(),
         })
     }
 
     /// Revokes an expired lease if it still exists.
-    pub(super) fn expire(&mut self, ended: ExpireLease) -> Result<(), Refusal> {
+    pub(super) fn expire(&mut self, ended: ExpireLease) -> Result<(), Rejection> {
         let lease = self.state.leases.all().get(&ended.id);
         if lease.is_some_and(|lease| lease.granted == ended.granted) {
-self.revoke(ended.id).map(drop)
-} else {
-Ok(())
-}
+            self.revoke(ended.id).map(drop)
+        } else {
+            Ok(())
+        }
     }
 
     /// Mixes `numbers` into the store's digest.
-    fn remember(&mut self, numbers: &[i64]) {
+    fn mix_into_digest(&mut self, numbers: &[i64]) {
         for number in numbers {
             let history = self.state.history;
             self.state.history = crc32c::crc32c_append(history, &number.to_le_bytes());

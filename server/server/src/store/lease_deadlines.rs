@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use little_raft::raw::Question;
+use little_raft::raw::LeaderQuery;
 use prost::Message;
 
 use super::{Reader, Store};
@@ -18,7 +18,7 @@ const SECOND: u64 = 1_000_000_000;
 
 /// A leader query about leases.
 #[derive(Clone, PartialEq, Message)]
-pub struct LeaseQuestion {
+pub struct LeaseQuery {
     /// The lease IDs.
     #[prost(int64, repeated, tag = "1")]
     pub ids: Vec<i64>,
@@ -137,19 +137,19 @@ impl Deadlines {
 impl Store {
     /// Answers a lease query. This replica is the leader of the query's term and has applied all
     /// previously committed entries.
-    pub(super) fn lease_times(&self, question: &Question) -> Bytes {
+    pub(super) fn lease_times(&self, query: &LeaderQuery) -> Bytes {
         // The library has confirmed the term. A malformed query gets an empty response.
-        let asked = LeaseQuestion::decode(question.question.clone()).unwrap_or_default();
+        let asked = LeaseQuery::decode(query.query.clone()).unwrap_or_default();
         let mut state = self.shared().write();
         let leases = &mut state.leases;
-        leases.lead(question.term, question.time);
+        leases.lead(query.term, query.time);
         let times = asked.ids.iter().map(|id| {
             let Some(lease) = leases.all().get(id).copied() else {
                 return LeaseTime::default();
             };
-            let time = leases.ends.time(&lease, question.time);
+            let time = leases.ends.time(&lease, query.time);
             if asked.keeps_alive && !time.is_ending {
-                leases.ends.begin(&lease, question.time);
+                leases.ends.begin(&lease, query.time);
             }
             time
         });

@@ -13,7 +13,7 @@ use little_raft_api::mvccpb::KeyValue;
 
 use super::budget::Budget;
 use super::disk::{Disk, DiskView};
-use super::error::{Refusal, StoreError};
+use super::error::{Rejection, StoreError};
 use super::index::{KeyRange, Version};
 use super::range::{Horizon, Selection};
 use super::state::State;
@@ -55,12 +55,12 @@ pub struct RequestView<'a> {
 }
 
 impl RequestView<'_> {
-    pub fn find(&self, key: &[u8]) -> Result<Option<KeyValue>, Refusal> {
+    pub fn find(&self, key: &[u8]) -> Result<Option<KeyValue>, Rejection> {
         let version = self.state.index.at(key, self.horizon.revision);
         version.map(|version| self.read(&version)).transpose()
     }
 
-    fn read(&self, version: &Version) -> Result<KeyValue, Refusal> {
+    fn read(&self, version: &Version) -> Result<KeyValue, Rejection> {
         self.budget.keep(1)?;
         self.budget.read(version)?;
         let record = self.state.record(version.revision(), self.view.open()?)?;
@@ -68,13 +68,13 @@ impl RequestView<'_> {
     }
 
     /// Charges the budget for scanning a range.
-    pub fn visit(&self, range: KeyRange<'_>) -> Result<(), Refusal> {
+    pub fn visit(&self, range: KeyRange<'_>) -> Result<(), Rejection> {
         self.budget
             .walk(&self.state.index, range, self.horizon.compacted)
     }
 
     /// Selects the keys of a range.
-    pub fn selection(&self, request: &RangeRequest) -> Result<Selection, Refusal> {
+    pub fn selection(&self, request: &RangeRequest) -> Result<Selection, Rejection> {
         self.visit(KeyRange {
             key: &request.key,
             end: &request.range_end,
@@ -85,7 +85,7 @@ impl RequestView<'_> {
     }
 
     /// Evaluates the comparisons of a read-only transaction and selects the keys of its ranges.
-    pub fn select(&self, request: TxnRequest) -> Result<(bool, Vec<Selection>), Refusal> {
+    pub fn select(&self, request: TxnRequest) -> Result<(bool, Vec<Selection>), Rejection> {
         let plan = self.plan(request)?;
         let selected = plan.steps.into_iter().map(|step| {
             let Step::Range(request) = step else {
@@ -93,12 +93,12 @@ impl RequestView<'_> {
             };
             self.selection(&request)
         });
-        let selected: Result<_, Refusal> = selected.collect();
+        let selected: Result<_, Rejection> = selected.collect();
         Ok((plan.succeeded, selected?))
     }
 
     /// Evaluates every comparison, including nested ones, before any operation runs.
-    pub fn plan(&self, request: TxnRequest) -> Result<Plan, Refusal> {
+    pub fn plan(&self, request: TxnRequest) -> Result<Plan, Rejection> {
         let mut succeeded = true;
         for compare in &request.compare {
             if !self.holds(compare)? {
@@ -114,12 +114,12 @@ impl RequestView<'_> {
         let steps = branch
             .into_iter()
             .map(|op| self.step(op))
-            .collect::<Result<_, Refusal>>()?;
+            .collect::<Result<_, Rejection>>()?;
         Ok(Plan { succeeded, steps })
     }
 
-    fn step(&self, op: RequestOp) -> Result<Step, Refusal> {
-        Ok(match op.request.ok_or(Refusal::KeyNotFound)? {
+    fn step(&self, op: RequestOp) -> Result<Step, Rejection> {
+        Ok(match op.request.ok_or(Rejection::KeyNotFound)? {
             Request::RequestRange(request) => Step::Range(request),
             Request::RequestPut(request) => Step::Put(request),
             Request::RequestDeleteRange(request) => Step::Delete(request),
@@ -127,7 +127,7 @@ impl RequestView<'_> {
         })
     }
 
-    fn holds(&self, compare: &Compare) -> Result<bool, Refusal> {
+    fn holds(&self, compare: &Compare) -> Result<bool, Rejection> {
         let range = KeyRange {
             key: &compare.key,
             end: &compare.range_end,
@@ -141,10 +141,10 @@ impl RequestView<'_> {
         for (_, version) in self.state.index.range(range, self.horizon.revision) {
             exists = true;
             let kv = if is_in_record {
-self.read(&version)?
-} else {
-version.without_value(Bytes::new())
-};
+                self.read(&version)?
+            } else {
+                version.without_value(Bytes::new())
+            };
             if !holds_for(compare, &kv) {
                 return Ok(false);
             }

@@ -6,9 +6,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::Shared;
-use super::error::StoreError;
 use super::checkpoint::Checkpoint;
-use super::shrink::{ShrinkReply, Shrinking};
+use super::error::StoreError;
+use super::shrink::{Defragmenter, ShrinkReply};
 use super::space::SPACE_BYTES_MIN;
 
 /// New records are flushed after this interval, or sooner once they reach `FLUSH_BYTES`.
@@ -99,7 +99,7 @@ impl Signal {
     }
 
     /// Takes the pending defragmentation requests.
-    pub fn asked_to_shrink(&self) -> Vec<ShrinkReply> {
+    pub fn take_shrink_requests(&self) -> Vec<ShrinkReply> {
         mem::take(&mut self.orders().shrink)
     }
 
@@ -130,7 +130,7 @@ impl Maintenance {
     pub fn start(shared: &Arc<Shared>) -> Self {
         let thread = std::thread::Builder::new().name("store".into()).spawn({
             let shared = Arc::clone(shared);
-            move || work(&shared, &shared.signal, Shrinking::new(&shared))
+            move || work(&shared, &shared.signal, Defragmenter::new(&shared))
         });
         Self {
             shared: Arc::clone(shared),
@@ -167,7 +167,7 @@ impl Drop for Maintenance {
     }
 }
 
-fn work(shared: &Shared, signal: &Signal, mut shrinking: Shrinking) {
+fn work(shared: &Shared, signal: &Signal, mut shrinking: Defragmenter) {
     let (mut goes_on, mut is_more) = (true, false);
     while goes_on {
         if !is_more {
@@ -182,10 +182,10 @@ fn work(shared: &Shared, signal: &Signal, mut shrinking: Shrinking) {
             break;
         }
         let done = if shrinking.is_under_way() {
-flush(shared).map(|()| false)
-} else {
-round(shared)
-};
+            flush(shared).map(|()| false)
+        } else {
+            round(shared)
+        };
         match done {
             Ok(more) => is_more = more || shrinking.step(shared),
             // The error has been recorded in `Health`, which stops the replica.
@@ -279,7 +279,7 @@ pub fn write_committed(shared: &Shared) -> Result<Option<Checkpoint>, StoreError
 fn clean(shared: &Shared) -> Result<bool, StoreError> {
     let write = shared.disk.write()?;
     let mut dropped = Vec::new();
-    let cleaned = shared.write().clean_some(CLEAN_COUNT, &mut dropped);
+    let cleaned = shared.write().clean_batch(CLEAN_COUNT, &mut dropped);
     if !dropped.is_empty() {
         write.remove(&dropped)?;
         write.finish()?;

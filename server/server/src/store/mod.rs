@@ -13,8 +13,10 @@ mod applied;
 mod auth_commands;
 mod budget;
 mod check;
+mod checkpoint;
 mod disk;
 mod error;
+mod estimates;
 mod events;
 mod execute;
 mod hash;
@@ -25,13 +27,13 @@ mod lease_deadlines;
 mod leases;
 mod lookup;
 mod maintenance;
-mod checkpoint;
+mod permissions;
 mod range;
 mod range_stream;
 mod record;
 mod registry;
 mod restore;
-mod permissions;
+mod scans;
 mod scrub;
 mod shrink;
 mod snapshot;
@@ -42,8 +44,6 @@ mod state;
 mod sum;
 #[cfg(test)]
 pub(crate) mod tests;
-mod scans;
-mod estimates;
 
 use std::io;
 use std::path::Path;
@@ -53,7 +53,7 @@ use bytes::Bytes;
 use little_raft::Context;
 use little_raft::internals::to_unix_nanos;
 use little_raft::raw::{
-    Durable, DurableStateMachine, Encoding, LibraryState, Position, Question, RawStateMachine,
+    Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, Position, RawStateMachine,
     Stager,
 };
 use little_raft_api::etcdserverpb::response_op::Response;
@@ -61,23 +61,23 @@ use little_raft_api::etcdserverpb::{RangeRequest, ResponseOp, TxnRequest, TxnRes
 use prost::Message;
 use tokio::sync::{oneshot, watch};
 
-pub use applied::Applied;
+pub use applied::PendingResponse;
 pub use check::{
     delete_range as check_delete_range, put as check_put, put_cost, range as check_range,
     range_stream as check_range_stream, reads_only, serializable, txn as check_txn, txn_cost,
 };
-pub use error::{Refusal, ShrinkError, StoreError};
-pub use events::{Events, EventFilter};
+pub use checkpoint::Checkpoint;
+pub use error::{Rejection, ShrinkError, StoreError};
+pub use events::{EventFilter, Events};
 pub use execute::{Answer, REVISION_MAX};
 pub use hash::Hash;
 pub use lease_commands::TTL_MAX;
-pub use lease_deadlines::{LeaseAnswer, LeaseQuestion, LeaseTime};
-pub use checkpoint::Checkpoint;
+pub use lease_deadlines::{LeaseAnswer, LeaseQuery, LeaseTime};
+pub use permissions::{AuthRejection, ROOT};
 pub use range::Page;
 pub use range_stream::{CHUNK_BYTES, RangeStream};
 pub use record::{Record, Revision};
 pub use registry::{Attributes, Registry};
-pub use permissions::{AuthRefusal, ROOT};
 pub use snapshot::{SnapshotReader, StoreView, Summary, summary};
 pub use span::{Edge, one_key, span};
 
@@ -90,11 +90,11 @@ use index::KeyRange;
 use lookup::{LazyView, RequestView, header};
 use maintenance::{Maintenance, Signal};
 use range::{Horizon, Selection};
-use restore::Restored;
+use restore::PendingRestore;
+use scans::LongScans;
 use space::Space;
 use staging::Staging;
 use state::State;
-use scans::LongWalks;
 
 /// The size of an empty store's two tables, one page each.
 const TABLES_BYTES: u64 = 2 * 4096;
@@ -119,7 +119,7 @@ pub struct Store {
     reader: Reader,
     maintenance: Maintenance,
     /// A restored snapshot that takes effect at the next commit.
-    restored: Option<Restored>,
+    restored: Option<PendingRestore>,
     /// Set only for a store in a directory.
     staging: Option<Arc<Staging>>,
 }
@@ -135,7 +135,7 @@ struct Shared {
     disk: Disk,
     /// Updated after each maintenance round. The value is `true` once the thread has exited.
     rounds: watch::Sender<bool>,
-    long_walks: LongWalks,
+    long_scans: LongScans,
     /// The latest committed revision.
     newest: watch::Sender<i64>,
     /// The earliest lease deadline.
@@ -152,7 +152,7 @@ impl Shared {
     fn write(&self) -> RwLockWriteGuard<'_, State> {
         self.state.try_write().unwrap_or_else(|refused| {
             drop(refused);
-            self.long_walks.write_waits();
+            self.long_scans.write_waits();
             self.state.write().unwrap_or_else(PoisonError::into_inner)
         })
     }
@@ -197,7 +197,7 @@ impl Store {
 
     fn in_directory(disk: Disk, path: &Path) -> Result<Self, StoreError> {
         let mut store = Self::load(disk, Maintenance::start)?;
-        store.staging = Some(Staging::beside(path).into());
+        store.staging = Some(Staging::next_to(path).into());
         Ok(store)
     }
 
@@ -240,7 +240,7 @@ impl Store {
             state,
             disk,
             rounds: watch::Sender::default(),
-            long_walks: LongWalks::default(),
+            long_scans: LongScans::default(),
             newest,
             first_lease_end,
             signal: Signal::default(),
@@ -284,7 +284,7 @@ impl Store {
         position: Position,
         time: u64,
         command: &Bytes,
-    ) -> Result<Applied, Refusal> {
+    ) -> Result<PendingResponse, Rejection> {
         assert!(
             self.restored.is_none(),
             "a restored snapshot must be committed before commands are applied"
@@ -292,7 +292,7 @@ impl Store {
         let shared = self.shared();
         let mut state = shared.write();
         if shared.health().failure().is_some() {
-            return Err(Refusal::Corrupt);
+            return Err(Rejection::Corrupt);
         }
         let Ok(Command {
             kind: Some(kind),
@@ -324,7 +324,7 @@ impl Store {
 impl RawStateMachine for Store {
     type Kind = Durable;
     type Command = Bytes;
-    type Response = Result<Applied, Refusal>;
+    type Response = Result<PendingResponse, Rejection>;
     type Snapshot = StoreView;
 
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
@@ -344,8 +344,8 @@ impl RawStateMachine for Store {
         self.begin_restore(snapshot)
     }
 
-    fn answer(&self, question: &Question) -> Bytes {
-        self.lease_times(question)
+    fn answer(&self, query: &LeaderQuery) -> Bytes {
+        self.lease_times(query)
     }
 
     fn digest(&self) -> Option<u64> {
@@ -392,7 +392,7 @@ impl Reader {
     /// # Errors
     ///
     /// Returns an error if the revision is compacted or in the future, or the store is corrupt.
-    pub fn range(&self, request: &RangeRequest) -> Result<(Page, i64), Refusal> {
+    pub fn range(&self, request: &RangeRequest) -> Result<(Page, i64), Rejection> {
         self.range_if(request, |_| Ok(()))
     }
 
@@ -405,18 +405,18 @@ impl Reader {
         &self,
         caller: &Caller,
         request: &RangeRequest,
-    ) -> Result<(Page, i64), Refusal> {
+    ) -> Result<(Page, i64), Rejection> {
         self.range_if(request, |state| {
-            let rights = state.auth.rights(caller)?;
-            rights.read(&request.key, &request.range_end)
+            let effective_permissions = state.auth.effective_permissions(caller)?;
+            effective_permissions.read(&request.key, &request.range_end)
         })
     }
 
     fn range_if(
         &self,
         request: &RangeRequest,
-        permit: impl Fn(&State) -> Result<(), Refusal>,
-    ) -> Result<(Page, i64), Refusal> {
+        permit: impl Fn(&State) -> Result<(), Rejection>,
+    ) -> Result<(Page, i64), Rejection> {
         let turn = self
             .shared
             .turn(&[KeyRange::new(&request.key, &request.range_end)]);
@@ -444,21 +444,26 @@ impl Reader {
     /// # Panics
     ///
     /// Panics if the transaction contains a write.
-    pub fn txn(&self, caller: &Caller, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
-        let permit = |state: &State| state.auth.rights(caller)?.txn(state, request);
+    pub fn txn(&self, caller: &Caller, request: &TxnRequest) -> Result<TxnResponse, Rejection> {
+        let permit = |state: &State| {
+            state
+                .auth
+                .effective_permissions(caller)?
+                .txn(state, request)
+        };
         let view = LazyView::new(&self.shared.disk);
         let budget = Budget::new(Some(LIMITS));
         let turn = self.shared.turn(&scans::ranges(request));
         let state = self.shared.read();
         permit(&state)?;
         let horizon = Horizon::at(&state.committed);
-        let look = RequestView {
+        let request_view = RequestView {
             state: &state,
             view: &view,
             horizon,
             budget: &budget,
         };
-        let (succeeded, selected) = look.select(request.clone())?;
+        let (succeeded, selected) = request_view.select(request.clone())?;
         // Open the view under the lock, but read the values without it, so that a long read does
         // not block writes.
         let view = view.open()?;

@@ -9,7 +9,7 @@ use little_raft_api::etcdserverpb::request_op::Request;
 use little_raft_api::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
 
 use super::Reader;
-use super::error::Refusal;
+use super::error::Rejection;
 use super::span::{Edge, one_key, span};
 use super::state::State;
 use crate::command::command::Kind;
@@ -21,7 +21,7 @@ pub const ROOT: &str = "root";
 /// An authentication, authorization or user management error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum AuthRefusal {
+pub enum AuthRejection {
     /// Authentication cannot be enabled without a root user.
     #[error("etcdserver: root user does not exist")]
     NoRoot,
@@ -99,22 +99,24 @@ impl Auth {
     /// # Errors
     ///
     /// Returns an error if the caller is unauthenticated or its auth revision is stale.
-    pub fn rights(&self, caller: &Caller) -> Result<Permissions<'_>, Refusal> {
+    pub fn effective_permissions(&self, caller: &Caller) -> Result<Permissions<'_>, Rejection> {
         if !self.enabled {
             return Ok(Permissions::All);
         }
         if caller.user.is_empty() {
-            return Err(AuthRefusal::NoUser.into());
+            return Err(AuthRejection::NoUser.into());
         }
         if caller.auth_revision != self.revision {
-            return Err(AuthRefusal::OldRevision.into());
+            return Err(AuthRejection::OldRevision.into());
         }
-        let user = self.user(&caller.user).ok_or(AuthRefusal::Denied)?;
+        let user = self.user(&caller.user).ok_or(AuthRejection::Denied)?;
         if user.roles.iter().any(|role| role == ROOT) {
             return Ok(Permissions::All);
         }
         let roles = user.roles.iter().filter_map(|role| self.role(role));
-        Ok(Permissions::Some(roles.flat_map(|role| &role.permissions).collect()))
+        Ok(Permissions::Some(
+            roles.flat_map(|role| &role.permissions).collect(),
+        ))
     }
 }
 
@@ -124,7 +126,7 @@ impl Permissions<'_> {
     /// # Errors
     ///
     /// Returns an error unless the caller may read the entire range.
-    pub fn read(&self, key: &Bytes, range_end: &Bytes) -> Result<(), Refusal> {
+    pub fn read(&self, key: &Bytes, range_end: &Bytes) -> Result<(), Rejection> {
         self.covers(Type::Write, key, range_end)
     }
 
@@ -133,40 +135,44 @@ impl Permissions<'_> {
     /// # Errors
     ///
     /// Returns an error unless the caller may write to the entire range.
-    pub fn write(&self, key: &Bytes, range_end: &Bytes) -> Result<(), Refusal> {
+    pub fn write(&self, key: &Bytes, range_end: &Bytes) -> Result<(), Rejection> {
         self.covers(Type::Read, key, range_end)
     }
 
     /// Checks that the permissions, ignoring those of type `except`, together cover a range.
-    fn covers(&self, except: Type, key: &Bytes, range_end: &Bytes) -> Result<(), Refusal> {
+    fn covers(&self, except: Type, key: &Bytes, range_end: &Bytes) -> Result<(), Rejection> {
         // An empty range requires permission on its start key. Otherwise, any user could fill the
         // log with such requests.
         let wanted = Some(span(key, range_end)).filter(|range| !range.is_empty());
-        self.leaves_out(except, wanted.unwrap_or_else(|| one_key(key)), |_| true)
+        self.check_coverage(except, wanted.unwrap_or_else(|| one_key(key)), |_| true)
     }
 
     /// Checks that the permissions, ignoring those of type `except`, cover all keys of a lease. It
     /// examines the gaps between permissions, because a lease may have many keys.
-    fn cover_lease(&self, except: Type, state: &State, id: i64) -> Result<(), Refusal> {
+    fn cover_lease(&self, except: Type, state: &State, id: i64) -> Result<(), Rejection> {
         let all = Edge::Key(Bytes::new())..Edge::End;
-        self.leaves_out(except, all, |gap| state.leases.has_key_in(id, gap))
+        self.check_coverage(except, all, |gap| state.leases.has_key_in(id, gap))
     }
 
     /// Fails if the permissions, ignoring those of type `except`, leave a gap in `wanted` for which
     /// `matters` returns `true`.
-    fn leaves_out(
+    fn check_coverage(
         &self,
         except: Type,
         wanted: Range<Edge>,
         matters: impl Fn(Range<&Edge>) -> bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let Self::Some(permissions) = self else {
             return Ok(());
         };
         // A permission of an unknown type allows nothing.
-        let counts = |permission: &&&Permission| Type::try_from(permission.perm_type).is_ok_and(|kind| kind != except);
+        let counts = |permission: &&&Permission| {
+            Type::try_from(permission.perm_type).is_ok_and(|kind| kind != except)
+        };
         let permissions = permissions.iter().filter(counts);
-        let mut spans: Vec<_> = permissions.map(|permission| span(&permission.key, &permission.range_end)).collect();
+        let mut spans: Vec<_> = permissions
+            .map(|permission| span(&permission.key, &permission.range_end))
+            .collect();
         spans.sort_by(|a, b| a.start.cmp(&b.start));
         let mut covered = &wanted.start;
         for span in &spans {
@@ -174,15 +180,15 @@ impl Permissions<'_> {
                 continue;
             }
             if span.start > *covered && matters(covered..&span.start) {
-                return Err(AuthRefusal::Denied.into());
+                return Err(AuthRejection::Denied.into());
             }
             covered = &span.end;
         }
         if *covered < wanted.end && matters(covered..&wanted.end) {
-Err(AuthRefusal::Denied.into())
-} else {
-Ok(())
-}
+            Err(AuthRejection::Denied.into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Checks the permission to manage the cluster, users and roles.
@@ -190,10 +196,10 @@ Ok(())
     /// # Errors
     ///
     /// Returns an error if the caller lacks the root role.
-    pub fn root(&self) -> Result<(), Refusal> {
+    pub fn root(&self) -> Result<(), Rejection> {
         match self {
             Self::All => Ok(()),
-            Self::Some(_) => Err(AuthRefusal::Denied.into()),
+            Self::Some(_) => Err(AuthRejection::Denied.into()),
         }
     }
 
@@ -202,7 +208,7 @@ Ok(())
     /// # Errors
     ///
     /// Returns an error if the caller lacks a required permission.
-    pub fn txn(&self, state: &State, request: &TxnRequest) -> Result<(), Refusal> {
+    pub fn txn(&self, state: &State, request: &TxnRequest) -> Result<(), Rejection> {
         if let Self::All = self {
             return Ok(());
         }
@@ -221,7 +227,7 @@ Ok(())
         Ok(())
     }
 
-    fn put(&self, state: &State, request: &PutRequest) -> Result<(), Refusal> {
+    fn put(&self, state: &State, request: &PutRequest) -> Result<(), Rejection> {
         let one = Bytes::new();
         self.write(&request.key, &one)?;
         if request.prev_kv {
@@ -232,13 +238,13 @@ Ok(())
         self.cover_lease(Type::Read, state, request.lease)
     }
 
-    fn delete(&self, request: &DeleteRangeRequest) -> Result<(), Refusal> {
+    fn delete(&self, request: &DeleteRangeRequest) -> Result<(), Rejection> {
         self.write(&request.key, &request.range_end)?;
         if request.prev_kv {
-self.read(&request.key, &request.range_end)
-} else {
-Ok(())
-}
+            self.read(&request.key, &request.range_end)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -248,13 +254,15 @@ Ok(())
 /// # Errors
 ///
 /// Returns an error if the caller lacks a required permission.
-pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Refusal> {
-    let rights = || state.auth.rights(caller);
+pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Rejection> {
+    let effective_permissions = || state.auth.effective_permissions(caller);
     match command {
-        Kind::Put(request) => rights()?.put(state, request),
-        Kind::DeleteRange(request) => rights()?.delete(request),
-        Kind::Txn(request) => rights()?.txn(state, request),
-        Kind::LeaseRevoke(request) => rights()?.cover_lease(Type::Read, state, request.id),
+        Kind::Put(request) => effective_permissions()?.put(state, request),
+        Kind::DeleteRange(request) => effective_permissions()?.delete(request),
+        Kind::Txn(request) => effective_permissions()?.txn(state, request),
+        Kind::LeaseRevoke(request) => {
+            effective_permissions()?.cover_lease(Type::Read, state, request.id)
+        }
         Kind::EnableAuth(_)
         | Kind::DisableAuth(_)
         | Kind::AddUser(_)
@@ -265,7 +273,7 @@ pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Refu
         | Kind::AddRole(_)
         | Kind::DeleteRole(_)
         | Kind::GrantPermission(_)
-        | Kind::RevokePermission(_) => rights()?.root(),
+        | Kind::RevokePermission(_) => effective_permissions()?.root(),
         // These commands are either open to all users or proposed by the server itself.
         Kind::Compact(_)
         | Kind::LeaseGrant(_)
@@ -282,7 +290,7 @@ impl Reader {
     /// # Errors
     ///
     /// Returns an error if the caller lacks a required permission.
-    pub fn permit(&self, caller: &Caller, command: &Kind) -> Result<(), Refusal> {
+    pub fn permit(&self, caller: &Caller, command: &Kind) -> Result<(), Rejection> {
         permit(&self.shared.read(), caller, command)
     }
 
@@ -291,9 +299,12 @@ impl Reader {
     /// # Errors
     ///
     /// Returns an error if the caller lacks a required permission.
-    pub fn permit_txn(&self, caller: &Caller, request: &TxnRequest) -> Result<(), Refusal> {
+    pub fn permit_txn(&self, caller: &Caller, request: &TxnRequest) -> Result<(), Rejection> {
         let state = self.shared.read();
-        state.auth.rights(caller)?.txn(&state, request)
+        state
+            .auth
+            .effective_permissions(caller)?
+            .txn(&state, request)
     }
 
     /// Checks the permission to list the keys of a lease.
@@ -301,10 +312,10 @@ impl Reader {
     /// # Errors
     ///
     /// Returns an error unless the caller may read all of the keys.
-    pub fn permit_keys(&self, caller: &Caller, lease: i64) -> Result<(), Refusal> {
+    pub fn permit_keys(&self, caller: &Caller, lease: i64) -> Result<(), Rejection> {
         let state = self.shared.read();
-        let rights = state.auth.rights(caller)?;
-        rights.cover_lease(Type::Write, &state, lease)
+        let effective_permissions = state.auth.effective_permissions(caller)?;
+        effective_permissions.cover_lease(Type::Write, &state, lease)
     }
 
     /// Checks the permission to list all leases.
@@ -312,12 +323,12 @@ impl Reader {
     /// # Errors
     ///
     /// Returns an error unless the caller may read the keys of all leases.
-    pub fn permit_all_leases(&self, caller: &Caller) -> Result<(), Refusal> {
+    pub fn permit_all_leases(&self, caller: &Caller) -> Result<(), Rejection> {
         let _turn = self.shared.turn_for_leases();
         let state = self.shared.read();
-        let rights = state.auth.rights(caller)?;
+        let effective_permissions = state.auth.effective_permissions(caller)?;
         let mut leases = state.leases.all().keys();
-        leases.try_for_each(|id| rights.cover_lease(Type::Write, &state, *id))
+        leases.try_for_each(|id| effective_permissions.cover_lease(Type::Write, &state, *id))
     }
 
     /// Checks the permission to renew leases. A keep-alive stream remains valid when other users
@@ -327,15 +338,15 @@ impl Reader {
     ///
     /// Returns an error if the caller may not write all of the leases' keys, or its password has
     /// changed.
-    pub fn permit_renewals(&self, caller: &Caller, leases: &[i64]) -> Result<(), Refusal> {
+    pub fn permit_renewals(&self, caller: &Caller, leases: &[i64]) -> Result<(), Rejection> {
         let state = self.shared.read();
         let (auth, mut caller) = (&state.auth, caller.clone());
         let user = auth.user(&caller.user);
         if user.is_some_and(|user| user.since <= caller.auth_revision) {
             caller.auth_revision = auth.revision;
         }
-        let rights = auth.rights(&caller)?;
+        let effective_permissions = auth.effective_permissions(&caller)?;
         let mut leases = leases.iter();
-        leases.try_for_each(|id| rights.cover_lease(Type::Read, &state, *id))
+        leases.try_for_each(|id| effective_permissions.cover_lease(Type::Read, &state, *id))
     }
 }

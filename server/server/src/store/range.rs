@@ -6,11 +6,11 @@ use little_raft_api::etcdserverpb::{RangeRequest, RangeResponse};
 use little_raft_api::mvccpb::KeyValue;
 
 use super::budget::Budget;
+use super::checkpoint::Checkpoint;
 use super::disk::DiskView;
-use super::error::{Refusal, StoreError};
+use super::error::{Rejection, StoreError};
 use super::index::{KeyRange, Version};
 use super::lookup::header;
-use super::checkpoint::Checkpoint;
 use super::record::{HEADER_BYTES, Record, Revision};
 use super::state::State;
 
@@ -36,22 +36,26 @@ impl Horizon {
         }
     }
 
-    /// Returns the revision to read for the requested revision `asked`. A value below 1 means the
+    /// Returns the revision to read for the requested revision `requested`. A value below 1 means the
     /// latest revision.
-    pub fn resolve(self, asked: i64) -> Result<i64, Refusal> {
-        if asked > self.nameable {
-            return Err(Refusal::FutureRevision);
+    pub fn resolve(self, requested: i64) -> Result<i64, Rejection> {
+        if requested > self.nameable {
+            return Err(Rejection::FutureRevision);
         }
-        let revision = if asked <= 0 { self.revision } else { asked };
+        let revision = if requested <= 0 {
+            self.revision
+        } else {
+            requested
+        };
         if revision < self.compacted {
-            return Err(Refusal::Compacted);
+            return Err(Rejection::Compacted);
         }
         Ok(revision)
     }
 }
 
 /// A key version selected by a request.
-pub struct Found {
+pub struct SelectedVersion {
     version: Version,
     /// The key, for a keys-only request. The record is then not read.
     key: Option<Box<[u8]>>,
@@ -62,7 +66,7 @@ pub struct Found {
 /// The keys that a request selected, in order. They can be read without holding the store's lock.
 pub struct Selection {
     request: RangeRequest,
-    found: Vec<Found>,
+    found: Vec<SelectedVersion>,
     more: bool,
     count: i64,
 }
@@ -97,7 +101,7 @@ impl Selection {
     /// # Errors
     ///
     /// Returns an error if the revision is compacted or in the future.
-    pub fn new(state: &State, request: &RangeRequest, horizon: Horizon) -> Result<Self, Refusal> {
+    pub fn new(state: &State, request: &RangeRequest, horizon: Horizon) -> Result<Self, Rejection> {
         let revision = horizon.resolve(request.revision)?;
         let range = KeyRange {
             key: &request.key,
@@ -115,10 +119,10 @@ impl Selection {
             selection.count += 1;
             if selection.found.len() < wanted && passes(request, &version) {
                 selection.found.push(if needs_value {
-Found::new(state, version)
-} else {
-Found::without_value(key, version)
-});
+                    SelectedVersion::new(state, version)
+                } else {
+                    SelectedVersion::without_value(key, version)
+                });
             }
         }
         Ok(selection)
@@ -134,7 +138,7 @@ Found::without_value(key, version)
     /// # Errors
     ///
     /// Returns an error if the budget is exceeded.
-    pub fn choose(mut self, budget: &Budget) -> Result<Self, Refusal> {
+    pub fn choose(mut self, budget: &Budget) -> Result<Self, Rejection> {
         if !self.is_by_value() {
             self.cut();
         }
@@ -150,7 +154,7 @@ Found::without_value(key, version)
     /// Returns an error if a record is unreadable or corrupt.
     pub fn read(mut self, view: &DiskView) -> Result<Page, StoreError> {
         if self.is_by_value() {
-            self.cut_by_value(view)?;
+            self.sort_by_value_and_limit(view)?;
         }
         let mut kvs = Vec::with_capacity(self.found.len());
         for found in self.found {
@@ -169,7 +173,7 @@ Found::without_value(key, version)
 
     /// Sorts the keys by value and applies the limit. This reads all values, which may be far
     /// larger than the response, so only about twice the limit is kept in memory.
-    fn cut_by_value(&mut self, view: &DiskView) -> Result<(), StoreError> {
+    fn sort_by_value_and_limit(&mut self, view: &DiskView) -> Result<(), StoreError> {
         let kept_max = limit(&self.request).saturating_mul(2);
         let all = std::mem::take(&mut self.found);
         let count = all.len();
@@ -197,7 +201,7 @@ Found::without_value(key, version)
         let target = SortTarget::try_from(self.request.sort_target).unwrap_or(SortTarget::Key);
         let descending = self.request.sort_order == SortOrder::Descend as i32;
         let by = |number: fn(&Version) -> i64| {
-            move |a: &Found, b: &Found| {
+            move |a: &SelectedVersion, b: &SelectedVersion| {
                 let (a, b) = if descending { (b, a) } else { (a, b) };
                 number(&a.version).cmp(&number(&b.version))
             }
@@ -216,7 +220,7 @@ Found::without_value(key, version)
     }
 }
 
-impl Found {
+impl SelectedVersion {
     pub fn new(state: &State, version: Version) -> Self {
         let record = state.recent(version.revision()).cloned();
         Self {

@@ -6,10 +6,10 @@ use little_raft_api::etcdserverpb::{RangeRequest, RangeResponse};
 
 use super::Reader;
 use super::disk::DiskView;
-use super::error::Refusal;
+use super::error::Rejection;
 use super::index::KeyRange;
 use super::lookup::header;
-use super::range::{Found, Horizon, limit};
+use super::range::{Horizon, SelectedVersion, limit};
 use crate::command::Caller;
 
 /// The target size of a chunk in bytes.
@@ -29,8 +29,8 @@ pub struct RangeStream {
 }
 
 /// The keys of the next chunk.
-struct Selected {
-    found: Vec<Found>,
+struct ChunkKeys {
+    found: Vec<SelectedVersion>,
     /// The first key after this chunk, if any.
     next: Option<Bytes>,
     /// The number of keys after this chunk, if it is the last one.
@@ -50,10 +50,10 @@ impl Reader {
         &self,
         caller: &Caller,
         request: RangeRequest,
-    ) -> Result<RangeStream, Refusal> {
+    ) -> Result<RangeStream, Rejection> {
         let state = self.shared.read();
-        let rights = state.auth.rights(caller)?;
-        rights.read(&request.key, &request.range_end)?;
+        let effective_permissions = state.auth.effective_permissions(caller)?;
+        effective_permissions.read(&request.key, &request.range_end)?;
         let horizon = Horizon::at(&state.committed);
         Ok(RangeStream {
             reader: self.clone(),
@@ -88,27 +88,27 @@ impl RangeStream {
     /// # Errors
     ///
     /// Returns an error if the revision has since been compacted or the store is corrupt.
-    pub fn next(&mut self) -> Result<RangeResponse, Refusal> {
+    pub fn next(&mut self) -> Result<RangeResponse, Rejection> {
         let selected = self.select()?;
-        let mut piece = RangeResponse::default();
+        let mut chunk = RangeResponse::default();
         for found in selected.found {
             let kv = found.key_value(self.rest.keys_only, &selected.view)?;
-            piece.kvs.push(kv);
+            chunk.kvs.push(kv);
         }
-        self.left -= piece.kvs.len();
-        self.count += piece.kvs.len() as i64;
+        self.left -= chunk.kvs.len();
+        self.count += chunk.kvs.len() as i64;
         match selected.next {
             Some(next) if self.left > 0 => self.rest.key = next,
             next => {
-                piece.header = header(self.newest);
-                piece.more = next.is_some() && !self.rest.count_only;
-                piece.count = self.count + selected.not_returned;
+                chunk.header = header(self.newest);
+                chunk.more = next.is_some() && !self.rest.count_only;
+                chunk.count = self.count + selected.not_returned;
             }
         }
-        Ok(piece)
+        Ok(chunk)
     }
 
-    fn select(&self) -> Result<Selected, Refusal> {
+    fn select(&self) -> Result<ChunkKeys, Rejection> {
         let range = KeyRange {
             key: &self.rest.key,
             end: &self.rest.range_end,
@@ -126,10 +126,10 @@ impl RangeStream {
                 break Some(Bytes::copy_from_slice(key));
             }
             let one = if self.rest.keys_only {
-Found::without_value(key, version)
-} else {
-Found::new(&state, version)
-};
+                SelectedVersion::without_value(key, version)
+            } else {
+                SelectedVersion::new(&state, version)
+            };
             bytes += one.bytes();
             found.push(one);
         };
@@ -137,7 +137,7 @@ Found::new(&state, version)
             Some(_) if found.len() == self.left => 1 + keys.count() as i64,
             _ => 0,
         };
-        Ok(Selected {
+        Ok(ChunkKeys {
             found,
             next,
             not_returned,

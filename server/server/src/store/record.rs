@@ -94,8 +94,7 @@ impl Record {
         out.extend_from_slice(&self.create.to_le_bytes());
         out.extend_from_slice(&self.version.to_le_bytes());
         out.extend_from_slice(&self.lease.to_le_bytes());
-        let key_length =
-            u32::try_from(self.key.len()).expect("key should be smaller than 4 GiB");
+        let key_length = u32::try_from(self.key.len()).expect("key should be smaller than 4 GiB");
         out.extend_from_slice(&key_length.to_le_bytes());
         out.extend_from_slice(&self.key);
         out.extend_from_slice(&self.value);
@@ -151,9 +150,9 @@ mod tests {
         record.encode(revision, &mut stored);
         assert_eq!(Record::decode(revision, &stored), Some(record));
         for bit in 0..stored.len() * 8 {
-            let mut damaged = stored.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(Record::decode(revision, &damaged), None, "bit {bit}");
+            let mut corrupt = stored.clone();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(Record::decode(revision, &corrupt), None, "bit {bit}");
         }
         for length in 0..stored.len() {
             assert_eq!(Record::decode(revision, &stored[..length]), None);

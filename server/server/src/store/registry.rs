@@ -48,7 +48,10 @@ impl Registry {
             leases,
             auth,
         } = StoredRegistry::decode(body).ok()?;
-        let members: Attributes = members.into_iter().map(|member| (member.id, member)).collect();
+        let members: Attributes = members
+            .into_iter()
+            .map(|member| (member.id, member))
+            .collect();
         Some(Self {
             members: members.into(),
             auth: auth.unwrap_or_default().into(),
@@ -92,9 +95,9 @@ mod tests {
         let stored = registry.encode();
         assert_eq!(Registry::decode(&stored), Some(registry));
         for bit in 0..stored.len() * 8 {
-            let mut damaged = stored.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(Registry::decode(&damaged), None, "bit {bit}");
+            let mut corrupt = stored.clone();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(Registry::decode(&corrupt), None, "bit {bit}");
         }
     }
 }

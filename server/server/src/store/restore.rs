@@ -7,8 +7,8 @@ use std::mem;
 use little_raft::raw::{LibraryState, Position};
 
 use super::Store;
-use super::disk::DiskWrite;
 use super::checkpoint::Checkpoint;
+use super::disk::DiskWrite;
 use super::record::{Record, Revision};
 use super::snapshot::{SnapshotReader, fill};
 use super::staging::{NewFile, RECEIVED};
@@ -18,7 +18,7 @@ use super::state::State;
 const NAME_BYTES_MAX: u64 = 256;
 
 /// A restored snapshot that takes effect at the next commit.
-pub(super) enum Restored {
+pub(super) enum PendingRestore {
     /// The records are in an uncommitted write to the store file.
     Written(Box<(DiskWrite, State)>),
     /// The records were written to a separate file as they arrived (`staging.rs`).
@@ -43,7 +43,7 @@ impl Store {
         let write = self.shared().disk.write()?;
         write.clear()?;
         let state = fill(point, records, |portion| Ok(write.insert(portion)?))?;
-        self.restored = Some(Restored::Written((write, state).into()));
+        self.restored = Some(PendingRestore::Written((write, state).into()));
         Ok(())
     }
 
@@ -54,7 +54,7 @@ impl Store {
         snapshot.take(NAME_BYTES_MAX).read_to_end(&mut head)?;
         if let (true, Some(staging)) = (head.starts_with(RECEIVED.as_bytes()), &self.staging) {
             let file = staging.take(&String::from_utf8_lossy(&head))?;
-            self.restored = Some(Restored::Staged(file.into()));
+            self.restored = Some(PendingRestore::Staged(file.into()));
             return Ok(());
         }
         let mut whole = head.chain(snapshot);
@@ -66,13 +66,13 @@ impl Store {
     /// new state with the new records.
     pub(super) fn finish_restore(
         &self,
-        restored: Restored,
+        restored: PendingRestore,
         upto: Position,
         library: &LibraryState,
     ) -> io::Result<()> {
         let disk = &self.shared().disk;
         match restored {
-            Restored::Written(written) => {
+            PendingRestore::Written(written) => {
                 let (write, mut state) = *written;
                 let exchange = disk.exchange(write, state.place_at(upto, library))?;
                 self.switch_to(state, || {
@@ -80,7 +80,7 @@ impl Store {
                     Ok(())
                 })
             }
-            Restored::Staged(mut file) => {
+            PendingRestore::Staged(mut file) => {
                 let point = file.state.place_at(upto, library);
                 file.disk.write()?.commit(point)?;
                 // Block the maintenance thread from writing to the old file.

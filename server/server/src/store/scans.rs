@@ -10,8 +10,8 @@ use little_raft_api::etcdserverpb::request_op::Request;
 use little_raft_api::etcdserverpb::{RangeRequest, TxnRequest};
 
 use super::check::keys_of_kept_values;
-use super::index::KeyRange;
 use super::checkpoint::NEVER_COMPACTED;
+use super::index::KeyRange;
 use super::{Reader, Shared};
 use crate::command::command::Kind;
 
@@ -24,26 +24,26 @@ const SEARCH_KEYS: u64 = 4;
 
 /// Serializes long scans.
 #[derive(Default)]
-pub struct LongWalks {
+pub struct LongScans {
     /// Held by the running scan. The value is the earliest time at which the next scan may start.
     pub(super) not_before: Mutex<Option<Instant>>,
     write_has_waited: AtomicBool,
 }
 
-impl LongWalks {
+impl LongScans {
     /// Records that a write is waiting for the store's lock.
     pub fn write_waits(&self) {
         self.write_has_waited.store(true, Ordering::Relaxed);
     }
 
-    fn turn(&self) -> Turn<'_> {
+    fn turn(&self) -> ScanPermit<'_> {
         let not_before = self.not_before.lock();
         let mut not_before = not_before.unwrap_or_else(PoisonError::into_inner);
         if let Some(time) = not_before.take() {
             std::thread::sleep(time.saturating_duration_since(Instant::now()));
         }
         self.write_has_waited.store(false, Ordering::Relaxed);
-        Turn {
+        ScanPermit {
             write_has_waited: &self.write_has_waited,
             not_before,
             begun: Instant::now(),
@@ -53,13 +53,13 @@ impl LongWalks {
 
 /// A permit for one long scan. If the scan blocked a write, the next scan is delayed by this scan's
 /// duration.
-pub struct Turn<'a> {
+pub struct ScanPermit<'a> {
     write_has_waited: &'a AtomicBool,
     not_before: MutexGuard<'a, Option<Instant>>,
     begun: Instant,
 }
 
-impl Drop for Turn<'_> {
+impl Drop for ScanPermit<'_> {
     fn drop(&mut self) {
         if self.write_has_waited.load(Ordering::Relaxed) {
             *self.not_before = Some(Instant::now() + self.begun.elapsed());
@@ -69,14 +69,14 @@ impl Drop for Turn<'_> {
 
 impl Shared {
     /// Waits for a permit if scanning these ranges is long.
-    pub(super) fn turn(&self, ranges: &[KeyRange<'_>]) -> Option<Turn<'_>> {
-        let is_long = self.walks_through(ranges, LONG_READ_KEYS);
-        is_long.then(|| self.long_walks.turn())
+    pub(super) fn turn(&self, ranges: &[KeyRange<'_>]) -> Option<ScanPermit<'_>> {
+        let is_long = self.has_at_least_keys(ranges, LONG_READ_KEYS);
+        is_long.then(|| self.long_scans.turn())
     }
 
     /// Waits for a permit if scanning all leases is long.
-    pub(super) fn turn_for_leases(&self) -> Option<Turn<'_>> {
-        self.has_many_leases().then(|| self.long_walks.turn())
+    pub(super) fn turn_for_leases(&self) -> Option<ScanPermit<'_>> {
+        self.has_many_leases().then(|| self.long_scans.turn())
     }
 
     fn has_many_leases(&self) -> bool {
@@ -85,14 +85,14 @@ impl Shared {
 
     /// Returns whether these ranges contain at least `keys` keys in total, without visiting more
     /// than that.
-    fn walks_through(&self, ranges: &[KeyRange<'_>], keys: u64) -> bool {
+    fn has_at_least_keys(&self, ranges: &[KeyRange<'_>], keys: u64) -> bool {
         let mut left = keys;
         for range in ranges {
             let own = if range.end.is_empty() {
-1
-} else {
-self.read().index.count(*range, NEVER_COMPACTED, left)
-};
+                1
+            } else {
+                self.read().index.count(*range, NEVER_COMPACTED, left)
+            };
             left = left.saturating_sub(own + SEARCH_KEYS);
             if left == 0 {
                 return true;
@@ -106,14 +106,17 @@ impl Reader {
     /// Returns whether a range is expensive to read, even if its response is small.
     pub fn is_long_range(&self, request: &RangeRequest) -> bool {
         let ranges = [KeyRange::new(&request.key, &request.range_end)];
-        sorts_values(request) || self.shared.walks_through(&ranges, LONG_READ_KEYS)
+        sorts_values(request) || self.shared.has_at_least_keys(&ranges, LONG_READ_KEYS)
     }
 
     /// Returns whether the ranges of a transaction are expensive to read.
     pub fn is_long_txn(&self, request: &TxnRequest) -> bool {
         let mut ops = request.success.iter().chain(&request.failure);
-        ops.any(|op| matches!(&op.request, Some(Request::RequestRange(inner)) if sorts_values(inner)))
-            || self.shared.walks_through(&ranges(request), LONG_READ_KEYS)
+        ops.any(
+            |op| matches!(&op.request, Some(Request::RequestRange(inner)) if sorts_values(inner)),
+        ) || self
+            .shared
+            .has_at_least_keys(&ranges(request), LONG_READ_KEYS)
     }
 
     /// Returns whether listing all leases is expensive.
@@ -132,7 +135,7 @@ impl Reader {
             Kind::DeleteRange(request) => vec![KeyRange::new(&request.key, &request.range_end)],
             _ => return false,
         };
-        self.shared.walks_through(&ranges, LONG_COMMAND_KEYS)
+        self.shared.has_at_least_keys(&ranges, LONG_COMMAND_KEYS)
     }
 }
 
@@ -148,7 +151,9 @@ pub fn ranges(request: &TxnRequest) -> Vec<KeyRange<'_>> {
         .collect();
     for op in request.success.iter().chain(&request.failure) {
         match &op.request {
-            Some(Request::RequestRange(inner)) => all.push(KeyRange::new(&inner.key, &inner.range_end)),
+            Some(Request::RequestRange(inner)) => {
+                all.push(KeyRange::new(&inner.key, &inner.range_end))
+            }
             Some(Request::RequestDeleteRange(inner)) => {
                 all.push(KeyRange::new(&inner.key, &inner.range_end));
             }
@@ -168,7 +173,7 @@ mod tests {
 
     #[test]
     fn scan_that_blocked_a_write_delays_the_next_scan() {
-        let (walks, long) = (LongWalks::default(), Duration::from_millis(20));
+        let (walks, long) = (LongScans::default(), Duration::from_millis(20));
         drop(walks.turn());
         assert_eq!(*walks.not_before.lock().unwrap(), None);
         let mut turn = walks.turn();

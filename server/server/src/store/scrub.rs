@@ -23,10 +23,10 @@ impl Reader {
                 .parent()
                 .is_some_and(|dir| log_dir(dir).join("manifest").exists());
         if is_deleted {
-Err(health.damaged("it was deleted or renamed while in use".into()))
-} else {
-Ok(())
-}
+            Err(health.corrupt("it was deleted or renamed while in use".into()))
+        } else {
+            Ok(())
+        }
     }
 
     /// Verifies about `bytes` bytes of records, starting at `from`. Returns the revision to resume

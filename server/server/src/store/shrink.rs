@@ -32,7 +32,7 @@ const REST: Duration = Duration::from_secs(600);
 pub type ShrinkReply = oneshot::Sender<Result<(), ShrinkError>>;
 
 /// Defragments the file on request, or automatically when enough space is wasted.
-pub struct Shrinking {
+pub struct Defragmenter {
     copy: Option<Copy>,
     /// Pending defragmentation requests.
     pub(super) waiting: Vec<ShrinkReply>,
@@ -42,7 +42,7 @@ pub struct Shrinking {
     rests_until: Instant,
 }
 
-impl Shrinking {
+impl Defragmenter {
     /// Creates the initial state, removing any partial copy left by a crash.
     pub fn new(shared: &Shared) -> Self {
         // If this fails, the next copy fails too and reports the error.
@@ -63,11 +63,11 @@ impl Shrinking {
 
     /// Returns whether a defragmentation step is due.
     pub fn is_due(&mut self, shared: &Shared) -> bool {
-        self.waiting.extend(shared.signal.asked_to_shrink());
-        self.is_under_way() || !self.waiting.is_empty() || self.is_worth_it(shared)
+        self.waiting.extend(shared.signal.take_shrink_requests());
+        self.is_under_way() || !self.waiting.is_empty() || self.is_worthwhile(shared)
     }
 
-    fn is_worth_it(&self, shared: &Shared) -> bool {
+    fn is_worthwhile(&self, shared: &Shared) -> bool {
         let (bytes, records) = (shared.disk.file_bytes(), shared.read().bytes);
         bytes > WASTE * records + SPARE_BYTES
             && bytes >= 2 * self.bytes_after
@@ -79,7 +79,7 @@ impl Shrinking {
         if !self.is_due(shared) {
             return false;
         }
-        let outcome = match self.copy_some(shared) {
+        let outcome = match self.copy_batch(shared) {
             Ok(false) => return true,
             Ok(true) => {
                 self.bytes_after = shared.disk.file_bytes();
@@ -101,7 +101,7 @@ impl Shrinking {
     }
 
     /// Copies the next batch of records. Returns whether the new file has replaced the old one.
-    fn copy_some(&mut self, shared: &Shared) -> Result<bool, ShrinkError> {
+    fn copy_batch(&mut self, shared: &Shared) -> Result<bool, ShrinkError> {
         if !shared.disk.space().has_unreserved(ROOM_BYTES) {
             return Err(ShrinkError::NoRoom);
         }

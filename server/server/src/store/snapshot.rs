@@ -9,8 +9,8 @@ use std::io::{self, Read, Write};
 
 use little_raft::raw::Snapshot;
 
-use super::disk::DiskView;
 use super::checkpoint::Checkpoint;
+use super::disk::DiskView;
 use super::record::{Record, Revision};
 use super::registry::Registry;
 use super::state::State;
@@ -93,7 +93,7 @@ impl StoreView {
 
 impl Snapshot for StoreView {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        let mut out = Summed { inner: out, crc: 0 };
+        let mut out = Checksummed { inner: out, crc: 0 };
         out.write_all(MAGIC)?;
         out.write_all(&self.revision.to_le_bytes())?;
         out.write_all(&self.compacted.to_le_bytes())?;
@@ -175,7 +175,7 @@ pub fn summary(snapshot: &mut dyn Read) -> io::Result<Summary> {
 /// An iterator over the records of a snapshot, oldest first. It verifies the checksum after the
 /// last record and ends after the first error.
 pub struct SnapshotReader<'a> {
-    snapshot: Summed<&'a mut dyn Read>,
+    snapshot: Checksummed<&'a mut dyn Read>,
     point: Checkpoint,
     newest: Revision,
     ended: bool,
@@ -188,7 +188,7 @@ impl<'a> SnapshotReader<'a> {
     ///
     /// Returns an error if the header is unreadable or corrupt.
     pub fn begin(snapshot: &'a mut dyn Read) -> io::Result<Self> {
-        let mut snapshot = Summed {
+        let mut snapshot = Checksummed {
             inner: snapshot,
             crc: 0,
         };
@@ -223,10 +223,10 @@ impl<'a> SnapshotReader<'a> {
             // The snapshot's checksum excludes the checksum field itself.
             self.snapshot.crc = expected;
             return if stored == expected {
-Ok(None)
-} else {
-Err(invalid("checksum mismatch"))
-};
+                Ok(None)
+            } else {
+                Err(invalid("checksum mismatch"))
+            };
         };
         if revision <= self.newest || revision.main > self.point.revision {
             return Err(invalid("records are out of order"));
@@ -249,7 +249,7 @@ impl Iterator for SnapshotReader<'_> {
     }
 }
 
-fn read_registry(snapshot: &mut Summed<&mut dyn Read>) -> io::Result<Registry> {
+fn read_registry(snapshot: &mut Checksummed<&mut dyn Read>) -> io::Result<Registry> {
     let length = u32::from_le_bytes(snapshot.array()?) as usize;
     if length > REGISTRY_BYTES_MAX {
         return Err(invalid("the members and leases record is too long"));
@@ -260,7 +260,9 @@ fn read_registry(snapshot: &mut Summed<&mut dyn Read>) -> io::Result<Registry> {
         .ok_or_else(|| invalid("checksum mismatch in the members and leases record"))
 }
 
-fn read_record(snapshot: &mut Summed<&mut dyn Read>) -> io::Result<Option<(Revision, Record)>> {
+fn read_record(
+    snapshot: &mut Checksummed<&mut dyn Read>,
+) -> io::Result<Option<(Revision, Record)>> {
     let length = u32::from_le_bytes(snapshot.array()?) as usize;
     if length == 0 {
         return Ok(None);
@@ -287,12 +289,12 @@ fn invalid(what: &str) -> io::Error {
 }
 
 /// A reader or writer that computes the CRC-32C of all bytes that pass through it.
-struct Summed<T> {
+struct Checksummed<T> {
     inner: T,
     crc: u32,
 }
 
-impl Summed<&mut dyn Read> {
+impl Checksummed<&mut dyn Read> {
     fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
         self.read_exact(&mut bytes)?;
@@ -300,7 +302,7 @@ impl Summed<&mut dyn Read> {
     }
 }
 
-impl Read for Summed<&mut dyn Read> {
+impl Read for Checksummed<&mut dyn Read> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.crc = crc32c::crc32c_append(self.crc, &buffer[..count]);
@@ -308,7 +310,7 @@ impl Read for Summed<&mut dyn Read> {
     }
 }
 
-impl Write for Summed<&mut dyn Write> {
+impl Write for Checksummed<&mut dyn Write> {
     fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
         let count = self.inner.write(buffer)?;
         self.crc = crc32c::crc32c_append(self.crc, &buffer[..count]);

@@ -123,7 +123,7 @@ impl Space {
         };
         let missing = reserve.missing();
         if missing > 0 && free >= missing + LEFT_BYTES {
-            reserve.set_aside();
+            reserve.replenish();
         } else {
             self.release_for_log();
         }
@@ -149,14 +149,14 @@ impl Space {
         if self.full.swap(full, Ordering::Relaxed) != full {
             let dir = self.dir.display();
             if full {
-tracing::error!(
+                tracing::error!(
                     %dir,
                     "the disk is full, so puts are rejected; free up space, or delete keys and \
                      compact"
                 )
-} else {
-tracing::info!(%dir, "disk space is available again")
-}
+            } else {
+                tracing::info!(%dir, "disk space is available again")
+            }
         }
     }
 }
@@ -197,7 +197,7 @@ impl Reserve {
 
     /// Restores the reserve to its target size. If allocation fails, the target is lowered to the
     /// current size, because puts would otherwise be rejected forever.
-    fn set_aside(&self) {
+    fn replenish(&self) {
         let held = self.held();
         if let Err(error) = allocate(&self.path, self.whole.load(Ordering::Relaxed)) {
             not_set_aside(&self.path, &error);

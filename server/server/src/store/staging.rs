@@ -29,11 +29,11 @@ const ARRIVING: &str = "arriving.redb";
 /// The staged snapshots in the store's directory.
 pub(super) struct Staging {
     dir: PathBuf,
-    received: Mutex<Vec<Received>>,
+    received: Mutex<Vec<ReceivedSnapshot>>,
 }
 
 /// A complete snapshot in its own file.
-struct Received {
+struct ReceivedSnapshot {
     name: String,
     /// The index of the last entry in the snapshot.
     index: u64,
@@ -50,14 +50,14 @@ pub(super) struct NewFile {
 
 impl Staging {
     /// Finds the received files next to the store file and removes any incomplete one.
-    pub(super) fn beside(store: &Path) -> Self {
+    pub(super) fn next_to(store: &Path) -> Self {
         let dir = store.with_file_name(".");
         // If this fails, the next snapshot fails too and reports the error.
         drop(remove(&dir.join(ARRIVING)));
         let files = fs::read_dir(&dir).into_iter().flatten().flatten();
         let names = files.filter_map(|file| file.file_name().into_string().ok());
         let received = names.filter_map(|name| {
-            Some(Received {
+            Some(ReceivedSnapshot {
                 index: index_in(&name)?,
                 name,
                 loaded: None,
@@ -75,13 +75,16 @@ impl Staging {
     pub(super) fn take(&self, name: &str) -> io::Result<NewFile> {
         let path = self.dir.join(name);
         let missing = |why| io::Error::new(ErrorKind::NotFound, why);
-        let found = self.received().extract_if(.., |file| file.name == name).next();
+        let found = self
+            .received()
+            .extract_if(.., |file| file.name == name)
+            .next();
         let found = found.ok_or_else(|| missing(format!("{} is missing", path.display())))?;
         match found.loaded.map_or_else(|| load(&path), Ok) {
             Ok((disk, state)) => Ok(NewFile { path, disk, state }),
-            Err(damage @ StoreError::Damaged { .. }) => {
+            Err(corruption @ StoreError::Corrupt { .. }) => {
                 remove(&path)?;
-                Err(missing(damage.to_string()))
+                Err(missing(corruption.to_string()))
             }
             Err(error) => Err(error.into()),
         }
@@ -92,14 +95,14 @@ impl Staging {
         self.remove_if(|file| file.index <= index);
     }
 
-    fn remove_if(&self, is_useless: impl Fn(&Received) -> bool) {
+    fn remove_if(&self, is_useless: impl Fn(&ReceivedSnapshot) -> bool) {
         for old in self.received().extract_if(.., |file| is_useless(file)) {
             // On failure, removal is retried after the next start.
             drop(remove(&self.dir.join(old.name)));
         }
     }
 
-    fn received(&self) -> MutexGuard<'_, Vec<Received>> {
+    fn received(&self) -> MutexGuard<'_, Vec<ReceivedSnapshot>> {
         self.received.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -117,7 +120,7 @@ impl Stager for Staging {
         let number = getrandom::u64().map_err(io::Error::other)?;
         let name = format!("{RECEIVED}-{}-{number:x}.redb", position.index);
         data_dir::rename(&arriving, &self.dir.join(&name))?;
-        self.received().push(Received {
+        self.received().push(ReceivedSnapshot {
             name: name.clone(),
             index: position.index,
             loaded: Some(loaded),

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use little_raft::raw::{LibraryState, Position};
 
+use super::checkpoint::{Checkpoint, NEVER_COMPACTED};
 use super::disk::{Disk, DiskView};
 use super::error::StoreError;
 use super::index::{Index, KeyRange, Version};
 use super::leases::Leases;
-use super::checkpoint::{NEVER_COMPACTED, Checkpoint};
 use super::record::{Record, Revision};
 use super::registry::{Attributes, Registry};
 use crate::command::Auth;
@@ -59,7 +59,7 @@ impl State {
                     "found revision {revision}, but the latest revision is {}",
                     state.revision
                 );
-                return Err(disk.health().damaged(text));
+                return Err(disk.health().corrupt(text));
             }
             state.insert(revision, &record);
         }
@@ -192,7 +192,7 @@ impl State {
 
     /// Drops up to about `count_max` versions made obsolete by the durable compaction from the
     /// index. Returns the revision up to which cleanup is complete.
-    pub fn clean_some(&mut self, count_max: usize, dropped: &mut Vec<Revision>) -> i64 {
+    pub fn clean_batch(&mut self, count_max: usize, dropped: &mut Vec<Revision>) -> i64 {
         let bytes = &mut self.bytes;
         let compacted = self.durable.compacted;
         self.index.compact(compacted, count_max, |version| {

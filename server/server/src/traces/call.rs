@@ -90,7 +90,7 @@ impl CallSpan {
 }
 
 /// Attaches `work` to the current request's span, even if it runs on another task.
-pub(crate) fn in_this_call<F: Future>(work: F) -> impl Future<Output = F::Output> {
+pub(crate) fn in_current_span<F: Future>(work: F) -> impl Future<Output = F::Output> {
     let call = CallSpan::current();
     async move {
         match call {
@@ -105,7 +105,10 @@ struct Headers<'a>(&'a HeaderMap);
 
 impl Extractor for Headers<'_> {
     fn get(&self, key: &str) -> Option<&str> {
-        let value = self.0.get(key).filter(|header| header.len() <= HEADER_BYTES_MAX);
+        let value = self
+            .0
+            .get(key)
+            .filter(|header| header.len() <= HEADER_BYTES_MAX);
         value?.to_str().ok()
     }
 

@@ -67,7 +67,8 @@ impl SpanExporter for Exporter {
     }
 
     fn set_resource(&mut self, resource: &Resource) {
-        let otlp = Arc::get_mut(&mut self.otlp).expect("resource should be set before the first export");
+        let otlp =
+            Arc::get_mut(&mut self.otlp).expect("resource should be set before the first export");
         otlp.set_resource(resource);
     }
 }

@@ -14,7 +14,7 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider};
 
 use crate::config::TraceConfig;
-pub(crate) use call::{CallSpan, in_this_call};
+pub(crate) use call::{CallSpan, in_current_span};
 use export::Exporter;
 pub(crate) use stages::propose;
 
@@ -33,8 +33,10 @@ impl Traces {
     /// `None`, so that the server runs without tracing.
     pub(crate) fn start(config: &TraceConfig) -> Option<Self> {
         let exporter = Exporter::new(config.collector.clone()).inspect_err(|error| {
-            tracing::error!("tracing is disabled: {error}; correct the OTEL_* environment variables and \
-                 restart the server");
+            tracing::error!(
+                "tracing is disabled: {error}; correct the OTEL_* environment variables and \
+                 restart the server"
+            );
         });
         let instance = config.instance.clone();
         let resource = Resource::builder()

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use little_raft::status::Event;
-use little_raft_page::frame::Figures;
+use little_raft_page::frame::ReplicaMetrics;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The maximum number of latency samples per stage and second. This is enough for a representative
@@ -18,7 +18,7 @@ pub struct Samples {
     /// Indexed by [`Stage`](little_raft::status::Stage).
     stages: [Vec<Duration>; 4],
     answered: Vec<Duration>,
-    before: Option<Figures>,
+    before: Option<ReplicaMetrics>,
 }
 
 impl Samples {
@@ -39,7 +39,7 @@ impl Samples {
     }
 
     /// Returns the statistics of the last full second. `committed` is the current commit index.
-    pub fn figures(&mut self, committed: u64) -> Option<Figures> {
+    pub fn figures(&mut self, committed: u64) -> Option<ReplicaMetrics> {
         let now = Instant::now();
         let Some((begun, before)) = self.begun else {
             self.begun = Some((now, committed));
@@ -51,7 +51,7 @@ impl Samples {
             let mut answered = std::mem::take(&mut self.answered);
             // Samples are collected only while a dashboard is open, so discard the result after a
             // long gap.
-            self.before = (time < 2 * SECOND).then(|| Figures {
+            self.before = (time < 2 * SECOND).then(|| ReplicaMetrics {
                 writes: a_second(committed.saturating_sub(before)),
                 flushes: a_second(self.flushes),
                 stages: std::array::from_fn(|stage| quantile(&mut self.stages[stage], 0.5)),

@@ -12,8 +12,8 @@ use std::time::{Duration, SystemTime};
 use futures_util::{Stream, StreamExt};
 use little_raft::cluster::{Member, ReplicaId, Role};
 use little_raft::status::{Event, Follower, State, Status};
-use little_raft_page::frame::{self, Frame, Log, PageEvent, Part, Replica, Timer};
-use little_raft_page::moments::{Moments, now};
+use little_raft_page::feed::{FrameFeed, now};
+use little_raft_page::frame::{self, Frame, Log, MemberRole, PageEvent, Replica, Timer};
 use tokio::sync::{Notify, watch};
 
 use self::figures::Samples;
@@ -33,7 +33,7 @@ pub struct Views {
     is_watched: AtomicBool,
     noted: Mutex<PendingEvents>,
     has_events: Notify,
-    moments: Moments,
+    feed: FrameFeed,
     is_over: watch::Sender<bool>,
 }
 
@@ -53,7 +53,7 @@ impl Views {
             is_watched: AtomicBool::new(false),
             noted: Mutex::default(),
             has_events: Notify::new(),
-            moments: Moments::keeping(PAST_MAX),
+            feed: FrameFeed::with_history(PAST_MAX),
             is_over: watch::Sender::new(false),
         })
     }
@@ -83,7 +83,7 @@ impl Views {
         Vec<Arc<Frame>>,
         impl Stream<Item = Arc<Frame>> + Send + use<>,
     ) {
-        let (past, now) = self.moments.watch();
+        let (past, now) = self.feed.watch();
         // Wake the sampling task, which sleeps while no dashboard is open.
         self.has_events.notify_one();
         let mut is_over = self.is_over.subscribe();
@@ -111,13 +111,13 @@ impl Views {
 
     async fn sample_loop(&self, status: impl Fn() -> (Status, Option<SystemTime>)) {
         loop {
-            let is_watched = self.moments.watchers() > 0;
+            let is_watched = self.feed.watchers() > 0;
             self.is_watched.store(is_watched, Ordering::Relaxed);
             if is_watched {
-drop(tokio::time::timeout(INTERVAL, self.has_events.notified()).await)
-} else {
-self.has_events.notified().await
-}
+                drop(tokio::time::timeout(INTERVAL, self.has_events.notified()).await)
+            } else {
+                self.has_events.notified().await
+            }
             let (status, behind_since) = status();
             let behind_since =
                 behind_since.and_then(|since| since.duration_since(SystemTime::UNIX_EPOCH).ok());
@@ -126,7 +126,7 @@ self.has_events.notified().await
                 let figures = noted.measured.figures(status.committed);
                 (std::mem::take(&mut noted.events), figures)
             };
-            self.moments.tell(Frame {
+            self.feed.publish(Frame {
                 time: now(),
                 replicas: vec![Replica {
                     figures,
@@ -150,7 +150,7 @@ fn seen(status: &Status) -> Replica {
     Replica {
         id: status.id.to_string(),
         state: state(status.state),
-        part: own.map_or(Part::None, part),
+        part: own.map_or(MemberRole::None, part),
         term: status.term,
         leader: status.leader.map(|leader| leader.to_string()),
         log: Log {
@@ -180,11 +180,11 @@ pub fn state(state: State) -> frame::State {
 }
 
 /// Returns a member's role in the cluster.
-pub fn part(member: &Member) -> Part {
+pub fn part(member: &Member) -> MemberRole {
     match member.role {
-        _ if member.witness => Part::Witness,
-        Some(Role::Voter) => Part::Voter,
-        _ => Part::Learner,
+        _ if member.witness => MemberRole::Witness,
+        Some(Role::Voter) => MemberRole::Voter,
+        _ => MemberRole::Learner,
     }
 }
 

@@ -13,7 +13,7 @@ use crate::store::EventFilter;
 const WATCH: i64 = 0;
 
 /// Yields matching events in order.
-pub struct Follow {
+pub struct EventFollower {
     hub: Arc<Hub>,
     mailbox: Arc<Mailbox>,
     wanted: EventFilter,
@@ -21,7 +21,7 @@ pub struct Follow {
     next: i64,
 }
 
-impl Follow {
+impl EventFollower {
     /// Starts watching at revision `from`.
     ///
     /// # Panics
@@ -62,7 +62,7 @@ impl Follow {
     }
 }
 
-impl Drop for Follow {
+impl Drop for EventFollower {
     fn drop(&mut self) {
         self.hub.remove(&self.wanted, WATCH, &self.mailbox);
     }

@@ -15,7 +15,7 @@ use tonic::Status;
 use super::mailbox::Mailbox;
 use super::source::{Source, WatchMemoryPermit};
 use crate::command::Caller;
-use crate::store::{Edge, Events, Reader, Refusal, EventFilter, one_key, span};
+use crate::store::{Edge, EventFilter, Events, Reader, Rejection, one_key, span};
 
 /// The registry of all watches.
 pub struct Hub {
@@ -119,9 +119,10 @@ impl Hub {
     /// # Errors
     ///
     /// Returns an error unless the caller may read the entire range.
-    pub fn permit(&self, caller: &Caller, wanted: &EventFilter) -> Result<(), Refusal> {
+    pub fn permit(&self, caller: &Caller, wanted: &EventFilter) -> Result<(), Rejection> {
         let auth = self.reader.auth();
-        auth.rights(caller)?.read(&wanted.key, &wanted.range_end)
+        auth.effective_permissions(caller)?
+            .read(&wanted.key, &wanted.range_end)
     }
 
     /// Reads a watch's next events, starting at the later of `next` and `due`. Advances `next`, and

@@ -10,13 +10,13 @@ use tokio::sync::Notify;
 pub struct Mailbox {
     /// The stream ID.
     pub stream: u64,
-    due: Mutex<Due>,
+    due: Mutex<DueRevisions>,
     arrived: Notify,
 }
 
 /// Invariant: `revisions` and `by_revision` contain the same pairs.
 #[derive(Default)]
-struct Due {
+struct DueRevisions {
     /// The first unread revision of each watch.
     revisions: BTreeMap<i64, i64>,
     /// The same pairs as (revision, watch).
@@ -25,7 +25,7 @@ struct Due {
     last: i64,
 }
 
-impl Due {
+impl DueRevisions {
     /// Takes the next watch in round-robin order.
     fn take(&mut self) -> Option<(i64, i64)> {
         let mut after = self.revisions.range((Excluded(self.last), Unbounded));
@@ -62,7 +62,7 @@ impl Mailbox {
         }
     }
 
-    fn due(&self) -> MutexGuard<'_, Due> {
+    fn due(&self) -> MutexGuard<'_, DueRevisions> {
         self.due.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -16,6 +16,6 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-pub use follow::Follow;
+pub use follow::EventFollower;
 pub use hub::Hub;
 pub use stream::{Answers, Stream};

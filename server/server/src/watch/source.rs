@@ -8,8 +8,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::status::{refused, too_much_unread};
-use crate::store::{Events, Reader, Refusal, EventFilter};
+use crate::status::{rejected, too_much_unread};
+use crate::store::{EventFilter, Events, Reader, Rejection};
 use crate::work::offload;
 
 /// The maximum number of streams that read old events from disk concurrently. Each occupies a
@@ -89,10 +89,15 @@ impl Source {
         };
         let is_short = self.reader.is_short(wanted, from);
         let _turn = if is_short {
-None
-} else {
-Some(turns.acquire().await.expect("semaphore should never be closed"))
-};
+            None
+        } else {
+            Some(
+                turns
+                    .acquire()
+                    .await
+                    .expect("semaphore should never be closed"),
+            )
+        };
         self.page(wanted, from, may_be_large, is_short).await
     }
 
@@ -122,13 +127,13 @@ Some(turns.acquire().await.expect("semaphore should never be closed"))
         let (reader, wanted) = (self.reader.clone(), wanted.clone());
         let read = move || match reader.events(&wanted, from, may_be_large) {
             Ok(events) => Ok(Some(events)),
-            Err(Refusal::Compacted) => Ok(None),
-            Err(refusal) => Err(refusal),
+            Err(Rejection::Compacted) => Ok(None),
+            Err(rejection) => Err(rejection),
         };
         if is_short {
-read().map_err(refused)
-} else {
-offload(read).await
-}
+            read().map_err(rejected)
+        } else {
+            offload(read).await
+        }
     }
 }

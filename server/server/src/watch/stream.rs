@@ -172,7 +172,7 @@ impl Stream {
         let wanted = wanted(&request);
         let denied = (self.permit)(&wanted).err();
         let denied = denied.as_ref().map(reason);
-        let refusal = if request.start_revision < 0 {
+        let rejection = if request.start_revision < 0 {
             Some("etcdserver: mvcc: required revision has been compacted")
         } else if let Some(reason) = &denied {
             Some(&reason[..])
@@ -187,12 +187,12 @@ impl Stream {
         let (revision, _) = self.hub.revisions();
         self.answers.push_back(WatchResponse {
             created: true,
-            watch_id: if refusal.is_some() { NO_WATCH } else { id },
-            canceled: refusal.is_some(),
-            cancel_reason: refusal.unwrap_or_default().to_owned(),
+            watch_id: if rejection.is_some() { NO_WATCH } else { id },
+            canceled: rejection.is_some(),
+            cancel_reason: rejection.unwrap_or_default().to_owned(),
             ..self.answer(revision)
         });
-        if refusal.is_none() {
+        if rejection.is_none() {
             let next = match request.start_revision {
                 0 => revision + 1,
                 start => start,
@@ -270,10 +270,10 @@ impl Stream {
         watch.is_idle = false;
         self.memory = memory;
         let parts = if watch.may_split {
-split(events)
-} else {
-vec![events]
-};
+            split(events)
+        } else {
+            vec![events]
+        };
         let last = parts.len() - 1;
         for (number, events) in parts.into_iter().enumerate() {
             self.answers.push_back(WatchResponse {
@@ -356,17 +356,17 @@ fn reason(status: &Status) -> String {
 }
 
 fn wanted(request: &WatchCreateRequest) -> EventFilter {
-    let leaves_out = |filter: FilterType| request.filters.contains(&(filter as i32));
+    let check_coverage = |filter: FilterType| request.filters.contains(&(filter as i32));
     let key = if request.key.is_empty() {
-Bytes::from_static(&[0])
-} else {
-request.key.clone()
-};
+        Bytes::from_static(&[0])
+    } else {
+        request.key.clone()
+    };
     EventFilter {
         key,
         range_end: request.range_end.clone(),
-        puts: !leaves_out(FilterType::Noput),
-        deletions: !leaves_out(FilterType::Nodelete),
+        puts: !check_coverage(FilterType::Noput),
+        deletions: !check_coverage(FilterType::Nodelete),
         prev_kv: request.prev_kv,
     }
 }
@@ -380,7 +380,10 @@ fn split(events: Vec<Event>) -> Vec<Vec<Event>> {
             bytes = 0;
         }
         bytes += length;
-        parts.last_mut().expect("list of parts should not be empty").push(event);
+        parts
+            .last_mut()
+            .expect("list of parts should not be empty")
+            .push(event);
     }
     parts
 }

@@ -7,7 +7,7 @@ use little_raft_api::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRe
 use super::hub::Hub;
 use super::mailbox::Mailbox;
 use crate::command::command::Kind;
-use crate::store::{Store, EventFilter, encode};
+use crate::store::{EventFilter, Store, encode};
 
 /// A replica's store.
 struct Copy {
@@ -46,9 +46,16 @@ impl Copy {
     /// Installs a snapshot of another replica's store.
     fn restore(&mut self, other: &Self) {
         let mut bytes = Vec::new();
-        let snapshot = other.store.snapshot().expect("in-memory store should not fail");
-        { snapshot }.write_to(&mut bytes).expect("writing to a Vec should not fail");
-        self.store.restore(&mut &bytes[..]).expect("snapshot should be valid");
+        let snapshot = other
+            .store
+            .snapshot()
+            .expect("in-memory store should not fail");
+        { snapshot }
+            .write_to(&mut bytes)
+            .expect("writing to a Vec should not fail");
+        self.store
+            .restore(&mut &bytes[..])
+            .expect("snapshot should be valid");
         self.index = other.index;
         self.commit();
     }
@@ -151,16 +158,16 @@ async fn watch_reads_events_dispatched_before_seen_is_updated() {
     for revision in 2..=6 {
         mailbox.put(0, revision);
     }
-    let (mut heard, mut next) = (Vec::new(), 2);
+    let (mut received, mut next) = (Vec::new(), 2);
     while mailbox.has(0) {
         let due = mailbox.take().await;
         let read = hub.read(&mailbox, due, &wanted, &mut next).await.unwrap();
         let (events, ..) = read.expect("events should not be compacted");
-        heard.extend(
+        received.extend(
             events
                 .into_iter()
                 .map(|event| event.kv.unwrap().mod_revision),
         );
     }
-    assert_eq!(heard, [2, 3, 4, 5, 6]);
+    assert_eq!(received, [2, 3, 4, 5, 6]);
 }

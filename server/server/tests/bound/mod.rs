@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 pub const BOUND: Duration = Duration::from_secs(150);
 
 /// Runs a test's future, and panics if it takes longer than `BOUND`.
-pub fn block_on<T>(story: impl Future<Output = T>) -> T {
+pub fn block_on<T>(scenario: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
-    let told = runtime.block_on(async { tokio::time::timeout(BOUND, story).await });
+    let told = runtime.block_on(async { tokio::time::timeout(BOUND, scenario).await });
     // Waiting for the remaining tasks could hang as well.
     runtime.shutdown_background();
     told.unwrap_or_else(|_| panic!("test timed out after {BOUND:?}"))
@@ -41,8 +41,10 @@ pub fn ended(mut child: Child, bound: Duration) -> Output {
         if begun.elapsed() > bound {
             drop(child.kill());
             drop(child.wait());
-            let said = String::from_utf8_lossy(&stderr.join().expect("reader thread should not panic")).into_owned();
-            panic!("process is still running after {bound:?}; stderr: {said}");
+            let logged =
+                String::from_utf8_lossy(&stderr.join().expect("reader thread should not panic"))
+                    .into_owned();
+            panic!("process is still running after {bound:?}; stderr: {logged}");
         }
         std::thread::sleep(Duration::from_millis(10));
     };
@@ -56,10 +58,10 @@ pub fn ended(mut child: Child, bound: Duration) -> Output {
 /// Drains a pipe on a separate thread, so that the process never blocks on it.
 fn collect(pipe: Option<impl Read + Send + 'static>) -> JoinHandle<Vec<u8>> {
     std::thread::spawn(move || {
-        let mut said = Vec::new();
+        let mut logged = Vec::new();
         if let Some(mut pipe) = pipe {
-            drop(pipe.read_to_end(&mut said));
+            drop(pipe.read_to_end(&mut logged));
         }
-        said
+        logged
     })
 }

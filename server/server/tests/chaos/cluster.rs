@@ -103,10 +103,10 @@ impl Cluster {
     /// witness.
     fn speaker(&self, place: usize) -> Client {
         if self.members[place].is_witness {
-self.readers().swap_remove(0)
-} else {
-self.client(place)
-}
+            self.readers().swap_remove(0)
+        } else {
+            self.client(place)
+        }
     }
 
     pub fn name(&self, place: usize) -> &str {
@@ -164,7 +164,7 @@ self.client(place)
     /// Restarts the servers that are down. Fails if one of them exited unexpectedly.
     pub fn start_all(&mut self) -> Result<(), String> {
         for place in 0..COUNT {
-            self.look_at(place)?;
+            self.check_member_alive(place)?;
             if !self.members[place].runs() {
                 self.members[place].start();
             }
@@ -173,11 +173,11 @@ self.client(place)
     }
 
     /// Fails if a server exited unexpectedly.
-    pub fn look(&mut self) -> Result<(), String> {
-        (0..COUNT).try_for_each(|place| self.look_at(place))
+    pub fn check_alive(&mut self) -> Result<(), String> {
+        (0..COUNT).try_for_each(|place| self.check_member_alive(place))
     }
 
-    fn look_at(&mut self, place: usize) -> Result<(), String> {
+    fn check_member_alive(&mut self, place: usize) -> Result<(), String> {
         match self.members[place].ended() {
             Some(Ok(status)) => {
                 let name = self.name(place);
@@ -213,10 +213,10 @@ self.client(place)
     async fn serves(&self, place: usize) -> Result<(), Status> {
         let client = self.client(place);
         if self.members[place].is_witness {
-client.status(STATUS_TIMEOUT).await.map(drop)
-} else {
-client.get("any", STATUS_TIMEOUT).await.map(drop)
-}
+            client.status(STATUS_TIMEOUT).await.map(drop)
+        } else {
+            client.get("any", STATUS_TIMEOUT).await.map(drop)
+        }
     }
 
     /// Replaces the server in slot `place` with one that has a new name and an empty disk.
@@ -236,10 +236,10 @@ client.get("any", STATUS_TIMEOUT).await.map(drop)
             let (name, peer) = (address.name.clone(), peer.clone());
             async move {
                 if by_witness {
-client.add_witness(&name, &peer).await
-} else {
-client.add_member(&peer).await
-}
+                    client.add_witness(&name, &peer).await
+                } else {
+                    client.add_member(&peer).await
+                }
             }
         });
         added.await?;
@@ -247,12 +247,11 @@ client.add_member(&peer).await
             let peer = peer.clone();
             async move { client.member_at(&peer).await }
         });
-        let id = listed
-            .await?
-            .ok_or("the added member is not listed")?
-            .id;
+        let id = listed.await?.ok_or("the added member is not listed")?.id;
         let others = (0..COUNT).filter(|other| *other != place);
-        let mut entries: Vec<String> = others.map(|other| self.members[other].address.entry()).collect();
+        let mut entries: Vec<String> = others
+            .map(|other| self.members[other].address.entry())
+            .collect();
         entries.push(address.entry());
         let name = address.name.clone();
         let (cluster, witness) = (entries.join(","), by_witness.then_some(&name[..]));
@@ -271,14 +270,16 @@ client.add_member(&peer).await
         let peer = self.members[place].address.peer();
         let begun = Instant::now();
         loop {
-            self.look()?;
+            self.check_alive()?;
             let listed = self.speaker(place).member_at(&peer).await;
             if matches!(&listed, Ok(Some(member)) if !member.is_learner) {
                 return Ok(());
             }
             if begun.elapsed() > RECOVERY_TIMEOUT {
                 let name = self.name(place);
-                return Err(format!("{name} joined but did not become a voter: {listed:?}"));
+                return Err(format!(
+                    "{name} joined but did not become a voter: {listed:?}"
+                ));
             }
             tokio::time::sleep(POLL).await;
         }

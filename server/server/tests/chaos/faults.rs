@@ -76,7 +76,10 @@ impl Fault {
         let one = places[0];
         let leader = cluster.leader().await.unwrap_or(one);
         let prominent = if random.chance(500) { leader } else { one };
-        let rest: Vec<usize> = EVERYONE.into_iter().filter(|other| *other != prominent).collect();
+        let rest: Vec<usize> = EVERYONE
+            .into_iter()
+            .filter(|other| *other != prominent)
+            .collect();
         match self {
             Self::Kill => kill(cluster, &places[..random.between(1, COUNT as u64) as usize]),
             Self::KillAgain => kill_again(cluster, prominent, random).await,
@@ -149,7 +152,10 @@ impl Fault {
                 ..worse
             };
         });
-        format!("links from {} degraded ({self:?}): {worse:?}", named(cluster, from))
+        format!(
+            "links from {} degraded ({self:?}): {worse:?}",
+            named(cluster, from)
+        )
     }
 }
 
@@ -181,7 +187,10 @@ async fn kill_again(cluster: &mut Cluster, place: usize, random: &mut Random) ->
         member.start();
         tokio::time::sleep(Duration::from_millis(random.below(150))).await;
     }
-    format!("{} killed {times} times during startup", cluster.name(place))
+    format!(
+        "{} killed {times} times during startup",
+        cluster.name(place)
+    )
 }
 
 fn pause(cluster: &mut Cluster, places: &[usize]) -> String {
@@ -232,12 +241,12 @@ fn fill(cluster: &mut Cluster) -> String {
 fn limit_files(cluster: &mut Cluster, place: usize, random: &mut Random) -> String {
     let member = &mut cluster.members[place];
     let bytes = if random.chance(500) {
-// Either the store can't grow, or no new log segment can be created.
-member.largest_file()
-} else {
-// Most writes exceed this limit.
-random.between(4, 64) << 10
-};
+        // Either the store can't grow, or no new log segment can be created.
+        member.largest_file()
+    } else {
+        // Most writes exceed this limit.
+        random.between(4, 64) << 10
+    };
     member.limit_files(bytes);
     format!(
         "{} cannot write files beyond {bytes} bytes",

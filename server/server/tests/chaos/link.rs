@@ -108,14 +108,14 @@ impl Flow {
 
     /// Applies the link's faults to a chunk and returns its arrival time. Fails if the chunk breaks
     /// the connection.
-    pub fn carry(&mut self, piece: &mut [u8]) -> io::Result<Instant> {
+    pub fn carry(&mut self, chunk: &mut [u8]) -> io::Result<Instant> {
         let link = self.way.link();
         if self.random.chance(link.broken_permille) {
             return Err(io::ErrorKind::ConnectionReset.into());
         }
-        if !piece.is_empty() && self.random.chance(link.flipped_permille) {
-            let place = self.random.below(piece.len() as u64) as usize;
-            piece[place] ^= 1 << self.random.below(8);
+        if !chunk.is_empty() && self.random.chance(link.flipped_permille) {
+            let place = self.random.below(chunk.len() as u64) as usize;
+            chunk[place] ^= 1 << self.random.below(8);
         }
         let mut late = self.random.between(link.delay_ms.0, link.delay_ms.1);
         if self.random.chance(link.lost_permille) {
@@ -124,7 +124,7 @@ impl Flow {
                 .between(RETRANSMISSION_MS.0, RETRANSMISSION_MS.1);
         }
         let arrives = Instant::now() + Duration::from_millis(late);
-        self.last = self.last.max(arrives) + transfer_time(&link, piece.len());
+        self.last = self.last.max(arrives) + transfer_time(&link, chunk.len());
         Ok(self.last)
     }
 }

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use clients::Clients;
 use cluster::{COUNT, Cluster};
-use common::Folder;
+use common::TestDir;
 use journal::Journal;
 use nemesis::Nemesis;
 use random::Random;
@@ -43,7 +43,7 @@ const AFTERWARDS: Duration = Duration::from_secs(240);
 #[test]
 fn five_servers_stay_linearizable_under_faults() {
     let settings = Settings::from_environment();
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let journal = Arc::new(Journal::new());
     let run = run(&settings, &folder, &journal);
     let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
@@ -67,7 +67,7 @@ fn five_servers_stay_linearizable_under_faults() {
 
 async fn run(
     settings: &Settings,
-    folder: &Folder,
+    folder: &TestDir,
     journal: &Arc<Journal>,
 ) -> Result<String, String> {
     let mut random = Random::new(settings.seed);
@@ -83,9 +83,9 @@ async fn run(
     let clients = Clients::start(&nemesis.cluster.clients(), journal, &mut random);
     nemesis.inject_faults(settings.time).await?;
     nemesis.recover_all().await?;
-    let told = workload.stop().await;
-    let counts = told.counts;
+    let observations = workload.stop().await;
+    let counts = observations.counts;
     let seen = clients.judge(&nemesis.cluster).await?;
-    judge(&nemesis.cluster, told).await?;
+    judge(&nemesis.cluster, observations).await?;
     Ok(format!("{counts:?}, {seen}"))
 }

@@ -105,7 +105,11 @@ impl Member {
     }
 
     pub fn start(&mut self) {
-        assert!(self.child.is_none(), "{} is already running", self.address.name);
+        assert!(
+            self.child.is_none(),
+            "{} is already running",
+            self.address.name
+        );
         let log = File::options().create(true).append(true).open(self.log());
         // The shell ignores SIGXFSZ, so a write beyond the file size limit is an error and does not kill the server.
         let mut command = Command::new("sh");
@@ -257,8 +261,8 @@ impl Member {
     }
 
     fn log_tail(&self) -> String {
-        let said = fs::read_to_string(self.log()).unwrap_or_default();
-        let lines: Vec<&str> = said.lines().rev().take(5).collect();
+        let logged = fs::read_to_string(self.log()).unwrap_or_default();
+        let lines: Vec<&str> = logged.lines().rev().take(5).collect();
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")
     }
 

@@ -52,7 +52,7 @@ impl Nemesis {
                 self.faults().await?;
             }
             self.wait(QUIET_MS).await;
-            self.cluster.look()?;
+            self.cluster.check_alive()?;
             if self.rounds.is_multiple_of(ROUNDS_PER_CHECK) {
                 self.cluster.all_serve().await?;
                 self.note("all servers are available");
@@ -73,10 +73,10 @@ impl Nemesis {
         self.begin(hard).await;
         if self.random.chance(400) {
             let other = if self.random.chance(500) {
-self.random.pick(HARD)
-} else {
-self.random.pick(SOFT)
-};
+                self.random.pick(HARD)
+            } else {
+                self.random.pick(SOFT)
+            };
             self.wait((0, 1_000)).await;
             self.begin(other).await;
         }
@@ -121,7 +121,10 @@ self.random.pick(SOFT)
             let (from, to) = (self.cluster.name(leader), self.cluster.name(to));
             self.note(&match moved {
                 Ok(()) => format!("{from} transferred leadership to {to}"),
-                Err(status) => format!("{from} failed to transfer leadership to {to}: {}", status.message()),
+                Err(status) => format!(
+                    "{from} failed to transfer leadership to {to}: {}",
+                    status.message()
+                ),
             });
         }
     }
@@ -130,10 +133,10 @@ self.random.pick(SOFT)
         let orderly = self.random.chance(500);
         for place in 0..COUNT {
             if orderly {
-self.cluster.members[place].stop().await?
-} else {
-self.cluster.members[place].kill()
-}
+                self.cluster.members[place].stop().await?
+            } else {
+                self.cluster.members[place].kill()
+            }
             let how = if orderly { "stopped" } else { "killed" };
             self.wait((0, 300)).await;
             self.cluster.members[place].start();

@@ -15,13 +15,13 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-use crate::link::{Flow, Link, Links, LinkWatch};
+use crate::link::{Flow, Link, LinkWatch, Links};
 use crate::random::Random;
 
 /// The maximum number of chunks in flight in one direction, which provides backpressure like a TCP
 /// window.
-const PIECES_MAX: usize = 64;
-const PIECE_BYTES_MAX: usize = 16 << 10;
+const CHUNKS_MAX: usize = 64;
+const CHUNK_BYTES_MAX: usize = 16 << 10;
 
 pub struct Network {
     links: Arc<watch::Sender<Links>>,
@@ -90,18 +90,24 @@ async fn relay(
     }
     let there = LinkWatch::new(greeting.from, greeting.to, links.clone());
     let back = LinkWatch::new(greeting.to, greeting.from, links);
-    let (dialer_says, to_dialer) = dialer.into_split();
-    let (acceptor_says, to_acceptor) = acceptor.into_split();
+    let (dialer_greeting, to_dialer) = dialer.into_split();
+    let (acceptor_greeting, to_acceptor) = acceptor.into_split();
     let asks = Flow::new(there.clone(), random.branch());
     let answers = Flow::new(back.clone(), random.branch());
     let asking = carry(
         greeting.bytes,
-        dialer_says,
+        dialer_greeting,
         asks,
         to_acceptor,
         there.clone(),
     );
-    let answering = carry(Vec::new(), acceptor_says, answers, to_dialer, back.clone());
+    let answering = carry(
+        Vec::new(),
+        acceptor_greeting,
+        answers,
+        to_dialer,
+        back.clone(),
+    );
     tokio::select! {
         () = there.refused() => Ok(()),
         () = back.refused() => Ok(()),
@@ -118,28 +124,28 @@ async fn carry(
     mut to: OwnedWriteHalf,
     mut way: LinkWatch,
 ) -> io::Result<()> {
-    let (sender, mut receiver) = mpsc::channel::<(Instant, Vec<u8>)>(PIECES_MAX);
+    let (sender, mut receiver) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS_MAX);
     let read = async move {
-        let mut piece = first;
+        let mut chunk = first;
         loop {
-            let arrives = flow.carry(&mut piece)?;
-            if sender.send((arrives, piece)).await.is_err() {
+            let arrives = flow.carry(&mut chunk)?;
+            if sender.send((arrives, chunk)).await.is_err() {
                 return Ok(());
             }
-            piece = vec![0; PIECE_BYTES_MAX];
-            let bytes = from.read(&mut piece).await?;
+            chunk = vec![0; CHUNK_BYTES_MAX];
+            let bytes = from.read(&mut chunk).await?;
             if bytes == 0 {
                 // Chunks in flight are still delivered.
                 return Ok(());
             }
-            piece.truncate(bytes);
+            chunk.truncate(bytes);
         }
     };
     let write = async {
-        while let Some((arrives, piece)) = receiver.recv().await {
+        while let Some((arrives, chunk)) = receiver.recv().await {
             sleep_until(arrives).await;
             way.opened().await;
-            to.write_all(&piece).await?;
+            to.write_all(&chunk).await?;
         }
         Ok(())
     };

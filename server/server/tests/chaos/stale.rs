@@ -7,7 +7,7 @@ use std::time::Duration;
 use little_raft_history::{Call, Operation, check};
 
 use crate::cluster::{COUNT, Cluster};
-use crate::common::Folder;
+use crate::common::TestDir;
 use crate::journal::Journal;
 use crate::link::LinkState;
 use crate::random::Random;
@@ -20,17 +20,20 @@ const KEY: &str = "register";
 #[test]
 fn stale_read_is_detected() {
     let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
-    let found =
-        runtime.block_on(async { tokio::time::timeout(Duration::from_secs(120), story()).await });
+    let found = runtime
+        .block_on(async { tokio::time::timeout(Duration::from_secs(120), scenario()).await });
     runtime.shutdown_background();
     found.expect("test timed out");
 }
 
-async fn story() {
-    let folder = Folder::new();
+async fn scenario() {
+    let folder = TestDir::new();
     let journal = Arc::new(Journal::new());
     let cluster = Cluster::start(&folder.0, Arc::clone(&journal), Random::new(0), None).await;
-    let leader = cluster.leader().await.expect("cluster should have a leader");
+    let leader = cluster
+        .leader()
+        .await
+        .expect("cluster should have a leader");
     let (other, cut_off) = ((leader + 1) % COUNT, (leader + 2) % COUNT);
     let recorder = Recorder { cluster, journal };
     let mut history = vec![recorder.call(other, Call::Put { value: 1 }).await];

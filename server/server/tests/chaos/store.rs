@@ -38,7 +38,12 @@ impl Value {
             .ok()
             .and_then(|text| text.parse().ok());
         let value = number.map(Self).filter(|value| value.bytes() == bytes);
-        value.unwrap_or_else(|| panic!("read a value that was never written: {}", bytes.escape_ascii()))
+        value.unwrap_or_else(|| {
+            panic!(
+                "read a value that was never written: {}",
+                bytes.escape_ascii()
+            )
+        })
     }
 }
 
@@ -123,7 +128,7 @@ impl Store {
 
 fn failed(status: &Status) -> Answer {
     match Outcome::of_failed(status) {
-        Outcome::Refused | Outcome::Unsent => Answer::NotDone,
+        Outcome::Rejected | Outcome::Unsent => Answer::NotDone,
         _ => Answer::Unknown,
     }
 }

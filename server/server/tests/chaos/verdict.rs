@@ -17,15 +17,15 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// Reads every register one last time, checks the history, and verifies that no acknowledged key
 /// was lost.
-pub async fn judge(cluster: &Cluster, told: Observations) -> Result<(), String> {
-    let mut history = told.history;
+pub async fn judge(cluster: &Cluster, observations: Observations) -> Result<(), String> {
+    let mut history = observations.history;
     history.extend(last_reads(cluster, &history).await?);
     check_each(history).map_err(|violations| {
         let texts: Vec<String> = violations.iter().map(ToString::to_string).collect();
         texts.join("\n")
     })?;
     let readers = cluster.readers();
-    all_kept(&readers[0], &told.kept).await?;
+    all_kept(&readers[0], &observations.kept).await?;
     all_agree(&readers).await
 }
 
@@ -63,7 +63,8 @@ async fn read(client: &Client, key: &str, journal: &Journal) -> Result<Operation
 
 async fn all_kept(client: &Client, kept: &[(String, crate::store::Value)]) -> Result<(), String> {
     let found = client.get_all("kept/", None).await;
-    let (_, found) = found.map_err(|status| format!("cannot read the acknowledged keys: {status}"))?;
+    let (_, found) =
+        found.map_err(|status| format!("cannot read the acknowledged keys: {status}"))?;
     let found: BTreeMap<_, _> = found.into_iter().map(|kv| (kv.key, kv.value)).collect();
     let lost = kept.iter().find(|(key, value)| {
         let key = key.as_bytes();

@@ -18,7 +18,7 @@ const CLIENTS: u64 = 8;
 const REGISTERS: u64 = 4;
 const REGISTERS_TIME: Duration = Duration::from_secs(10);
 /// The range of request timeouts.
-const PATIENCE_MS: (u64, u64) = (300, 3_000);
+const TIMEOUT_MS: (u64, u64) = (300, 3_000);
 const PAUSE_MS: (u64, u64) = (2, 20);
 /// The fraction of requests after which a client switches servers, in thousandths.
 const SWITCH_PERMILLE: u64 = 100;
@@ -41,14 +41,14 @@ pub struct Counts {
 }
 
 pub struct Workload {
-    told: Arc<Mutex<Observations>>,
+    observations: Arc<Mutex<Observations>>,
     stops: Arc<AtomicBool>,
     clients: Vec<JoinHandle<()>>,
 }
 
 impl Workload {
     pub fn start(servers: &[Client], journal: &Arc<Journal>, random: &mut Random) -> Self {
-        let told = Arc::new(Mutex::new(Observations::default()));
+        let observations = Arc::new(Mutex::new(Observations::default()));
         let stops = Arc::new(AtomicBool::new(false));
         let client = |number| {
             let caller = Caller {
@@ -59,13 +59,13 @@ impl Workload {
                 last: Held(None),
                 journal: Arc::clone(journal),
                 random: random.branch(),
-                told: Arc::clone(&told),
+                observations: Arc::clone(&observations),
             };
             tokio::spawn(caller.call_until(Arc::clone(&stops)))
         };
         let clients = (1..=CLIENTS).map(client).collect();
         Self {
-            told,
+            observations,
             stops,
             clients,
         }
@@ -77,8 +77,11 @@ impl Workload {
         for client in self.clients {
             client.await.expect("client should not panic");
         }
-        let mut told = self.told.lock().expect("lock should not be poisoned");
-        std::mem::take(&mut *told)
+        let mut observations = self
+            .observations
+            .lock()
+            .expect("lock should not be poisoned");
+        std::mem::take(&mut *observations)
     }
 }
 
@@ -97,7 +100,7 @@ struct Caller {
     last: Held,
     journal: Arc<Journal>,
     random: Random,
-    told: Arc<Mutex<Observations>>,
+    observations: Arc<Mutex<Observations>>,
 }
 
 impl Caller {
@@ -120,7 +123,7 @@ impl Caller {
     }
 
     fn store(&mut self) -> Store {
-        let patience = self.random.between(PATIENCE_MS.0, PATIENCE_MS.1);
+        let patience = self.random.between(TIMEOUT_MS.0, TIMEOUT_MS.1);
         let client = self.servers[self.at].clone();
         Store::new(client, Duration::from_millis(patience))
     }
@@ -139,8 +142,11 @@ impl Caller {
         let answer = self.store().call(&key, put, false).await;
         self.count(answer);
         if let Answer::Done(_) = answer {
-            let mut told = self.told.lock().expect("lock should not be poisoned");
-            told.kept.push((key, value));
+            let mut observations = self
+                .observations
+                .lock()
+                .expect("lock should not be poisoned");
+            observations.kept.push((key, value));
         }
     }
 
@@ -162,8 +168,11 @@ impl Caller {
         if let Some(found) = found {
             self.last = found;
         }
-        let mut told = self.told.lock().expect("lock should not be poisoned");
-        told.history.push(Operation {
+        let mut observations = self
+            .observations
+            .lock()
+            .expect("lock should not be poisoned");
+        observations.history.push(Operation {
             client: self.number,
             key,
             call,
@@ -187,14 +196,17 @@ impl Caller {
     }
 
     fn count(&mut self, answer: Answer) {
-        let mut told = self.told.lock().expect("lock should not be poisoned");
+        let mut observations = self
+            .observations
+            .lock()
+            .expect("lock should not be poisoned");
         let count = match answer {
-            Answer::Done(_) => &mut told.counts.answered,
-            Answer::Unknown => &mut told.counts.unknown,
-            Answer::NotDone => &mut told.counts.refused,
+            Answer::Done(_) => &mut observations.counts.answered,
+            Answer::Unknown => &mut observations.counts.unknown,
+            Answer::NotDone => &mut observations.counts.refused,
         };
         *count += 1;
-        drop(told);
+        drop(observations);
         if !matches!(answer, Answer::Done(_)) {
             self.switch_server();
         }

@@ -47,14 +47,16 @@ pub fn http(address: &str, path: &str) -> String {
     )
     .expect("request should be sent");
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("server should respond");
+    stream
+        .read_to_string(&mut answer)
+        .expect("server should respond");
     answer
 }
 
 /// A temporary directory that is deleted on drop.
-pub struct Folder(pub PathBuf);
+pub struct TestDir(pub PathBuf);
 
-impl Folder {
+impl TestDir {
     pub fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -65,7 +67,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDir {
     fn drop(&mut self) {
         drop(std::fs::remove_dir_all(&self.0));
     }
@@ -90,7 +92,9 @@ pub fn free_port() -> u16 {
     });
     let is_free = |port: &u16| {
         let socket = tokio::net::TcpSocket::new_v4().expect("socket should be created");
-        socket.set_reuseaddr(true).expect("SO_REUSEADDR should be supported");
+        socket
+            .set_reuseaddr(true)
+            .expect("SO_REUSEADDR should be supported");
         socket.bind(([127, 0, 0, 1], *port).into()).is_ok()
     };
     ports.find(is_free).expect("a loopback port should be free")
@@ -107,7 +111,7 @@ fn url(flags: &[&str], of_tls: [&str; 2]) -> String {
 pub struct Server {
     pub child: Child,
     pub client_url: String,
-    pub folder: Folder,
+    pub folder: TestDir,
     program: PathBuf,
     args: Vec<String>,
 }
@@ -117,7 +121,7 @@ impl Drop for Server {
         drop(self.child.kill());
         drop(self.child.wait());
         if std::thread::panicking() {
-            eprintln!("log of {}:\n{}", self.client_url, self.said());
+            eprintln!("log of {}:\n{}", self.client_url, self.logged());
         }
     }
 }
@@ -166,7 +170,7 @@ impl Server {
     }
 
     fn start_member(program: &Path, first: &[&str], peer_url: &str, cluster: &str) -> Self {
-        let folder = Folder::new();
+        let folder = TestDir::new();
         let client_url = url(first, ["--cert-file", "--auto-tls"]);
         let data_dir = folder.0.join("data").display().to_string();
         let flags = [
@@ -288,7 +292,9 @@ impl Server {
 
     /// Returns the exit status if the server has exited.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().expect("failed to wait for the process")
+        self.child
+            .try_wait()
+            .expect("failed to wait for the process")
     }
 
     /// Returns the server's resident memory in bytes.
@@ -298,7 +304,10 @@ impl Server {
         let status = status.expect("process should be running");
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
-        kib.expect("status should contain VmRSS").parse::<u64>().expect("value should be a number") << 10
+        kib.expect("status should contain VmRSS")
+            .parse::<u64>()
+            .expect("value should be a number")
+            << 10
     }
 
     /// Returns the server's arguments.
@@ -312,7 +321,7 @@ impl Server {
     }
 
     /// Returns the log output since its first start.
-    pub fn said(&self) -> String {
+    pub fn logged(&self) -> String {
         std::fs::read_to_string(log(&self.folder)).unwrap_or_default()
     }
 
@@ -345,7 +354,7 @@ impl Server {
     }
 }
 
-fn spawn(program: &Path, args: &[String], folder: &Folder) -> Child {
+fn spawn(program: &Path, args: &[String], folder: &TestDir) -> Child {
     let log = std::fs::File::options()
         .create(true)
         .append(true)
@@ -356,6 +365,6 @@ fn spawn(program: &Path, args: &[String], folder: &Folder) -> Child {
     command.spawn().expect("process should start")
 }
 
-fn log(folder: &Folder) -> PathBuf {
+fn log(folder: &TestDir) -> PathBuf {
     folder.0.join("log")
 }

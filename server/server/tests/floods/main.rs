@@ -4,11 +4,11 @@
 //! `.ci/floods` runs this test. The flood comes from a second process at the lowest priority, to
 //! approximate an attacker on a separate host.
 
+mod attacks;
 #[path = "../common/mod.rs"]
 mod common;
 #[path = "../hostile/mod.rs"]
 mod hostile;
-mod attacks;
 
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
@@ -18,9 +18,9 @@ use little_raft_api::etcdserverpb::{PutRequest, RangeRequest};
 use tonic::Status;
 use tonic::transport::Channel;
 
+use attacks::{Target, WAYS};
 use common::{Server, free_port};
 use hostile::{add_users, fill, log_in, with_token};
-use attacks::{Target, WAYS};
 
 const SLOWER_MAX: f64 = 5.0;
 const MEMORY_MAX: u64 = 2 << 30;
@@ -48,8 +48,10 @@ async fn main() -> ExitCode {
     let seconds = args.first().map_or(Ok(30), |arg| arg.parse());
     let time = Duration::from_secs(seconds.expect("first argument should be a number"));
     let is_wanted = |way: &&str| args.len() < 2 || args.iter().any(|arg| arg == way);
-    println!("attack: median read latency; median write latency (baseline -> flood); maximum \
-         latency; peak memory");
+    println!(
+        "attack: median read latency; median write latency (baseline -> flood); maximum \
+         latency; peak memory"
+    );
     let mut holds = true;
     for way in WAYS.into_iter().filter(is_wanted) {
         holds &= withstands(way, time).await;
@@ -134,7 +136,7 @@ fn start_flood(way: &str, target: &Target) -> Child {
     command.spawn().expect("process should start")
 }
 
-struct Measured {
+struct Measurements {
     /// The median read and write latencies.
     medians: [Duration; 2],
     slowest: Duration,
@@ -144,7 +146,7 @@ struct Measured {
 
 /// Reads and writes for `time`, then checks that a new client can connect, authenticate and do the
 /// same.
-async fn measure(server: &Server, time: Duration) -> Result<Measured, Status> {
+async fn measure(server: &Server, time: Duration) -> Result<Measurements, Status> {
     let (mut client, begun) = (WellBehavedClient::connect(server).await?, Instant::now());
     let (mut rounds, mut memory) = (Vec::new(), 0);
     while begun.elapsed() < time {
@@ -153,12 +155,16 @@ async fn measure(server: &Server, time: Duration) -> Result<Measured, Status> {
         tokio::time::sleep(PAUSE).await;
     }
     rounds.push(WellBehavedClient::connect(server).await?.round().await?);
-    let slowest = *rounds.iter().flatten().max().expect("there should be at least one round");
+    let slowest = *rounds
+        .iter()
+        .flatten()
+        .max()
+        .expect("there should be at least one round");
     let medians = [0, 1].map(|kind| {
         rounds.sort_by_key(|round| round[kind]);
         rounds[rounds.len() / 2][kind]
     });
-    Ok(Measured {
+    Ok(Measurements {
         medians,
         slowest,
         memory,

@@ -65,7 +65,10 @@ pub async fn add_users(channel: &Channel) {
 pub async fn log_in(channel: &Channel, name: &str) -> String {
     let login = login(name, PASSWORD);
     let answer = AuthClient::new(channel.clone()).authenticate(login).await;
-    answer.expect("authentication should succeed").into_inner().token
+    answer
+        .expect("authentication should succeed")
+        .into_inner()
+        .token
 }
 
 pub fn login(name: &str, password: &str) -> AuthenticateRequest {
@@ -160,10 +163,12 @@ pub async fn call(
     let lost = |error| Status::unavailable(format!("{error:?}"));
     let ready = std::future::poll_fn(|context| channel.poll_ready(context));
     ready.await.map_err(lost)?;
-    let answer = channel.call(request.expect("request should be valid")).await;
+    let answer = channel
+        .call(request.expect("request should be valid"))
+        .await;
     let answer = answer.map_err(lost)?;
     match Status::from_header_map(answer.headers()) {
-        Some(refusal) => Err(refusal),
+        Some(rejection) => Err(rejection),
         None => Ok(answer.into_body()),
     }
 }

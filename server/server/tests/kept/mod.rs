@@ -12,29 +12,33 @@ use little_raft_cli::demo::client::{Client, Outcome};
 
 use crate::bound::{block_on, ended};
 use crate::common::skipped::skipped;
-use crate::common::{Folder, Server};
+use crate::common::{Server, TestDir};
 
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
 pub const TIMEOUT: Duration = Duration::from_secs(20);
 pub const WRITES: usize = 30;
 
 /// The exit code and the output of a program that refused to start.
-pub struct Ended {
+pub struct FailedStart {
     pub code: Option<i32>,
-    pub said: String,
+    pub logged: String,
 }
 
-impl Ended {
+impl FailedStart {
     pub fn with(&self, code: i32, texts: &[&str]) {
         for text in texts {
-            assert!(self.said.contains(text), "no {text:?} in: {}", self.said);
+            assert!(
+                self.logged.contains(text),
+                "no {text:?} in: {}",
+                self.logged
+            );
         }
-        assert_eq!(self.code, Some(code), "{}", self.said);
+        assert_eq!(self.code, Some(code), "{}", self.logged);
     }
 }
 
 /// Runs the binary until it exits.
-pub fn run(args: &[String]) -> Ended {
+pub fn run(args: &[String]) -> FailedStart {
     let child = Command::new(PROGRAM)
         .args(args)
         .stdin(Stdio::null())
@@ -43,9 +47,9 @@ pub fn run(args: &[String]) -> Ended {
         .spawn()
         .expect("process should start");
     let output = ended(child, TIMEOUT);
-    Ended {
+    FailedStart {
         code: output.status.code(),
-        said: String::from_utf8_lossy(&output.stderr).into_owned(),
+        logged: String::from_utf8_lossy(&output.stderr).into_owned(),
     }
 }
 
@@ -117,7 +121,7 @@ impl SeededServer {
         args
     }
 
-    pub fn refused_with(&self, changes: &[(&str, &str)]) -> Ended {
+    pub fn refused_with(&self, changes: &[(&str, &str)]) -> FailedStart {
         run(&self.args_with(changes))
     }
 
@@ -155,12 +159,12 @@ impl SeededServer {
 /// A small tmpfs. Mounting it requires privileges.
 pub struct Disk {
     pub path: PathBuf,
-    _folder: Option<Folder>,
+    _folder: Option<TestDir>,
 }
 
 impl Disk {
     pub fn mount(options: &str) -> Option<Self> {
-        let folder = Folder::new();
+        let folder = TestDir::new();
         let path = folder.0.join("disk");
         let mut disk = Self::at(&path, options)?;
         disk._folder = Some(folder);

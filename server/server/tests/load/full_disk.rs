@@ -9,14 +9,14 @@ use little_raft_cli::demo::client::Outcome;
 use little_raft_cli::demo::replicas::COUNT;
 use tonic::Code;
 
+use crate::concurrency::block_on;
 use crate::kept::Disk;
-use crate::three::Three;
-use crate::turns::block_on;
+use crate::three::TestCluster;
 
 #[test]
 fn p60_leader_with_full_disk_transfers_leadership_and_recovers() {
     block_on(async {
-        let mut three = Three::described(&[]);
+        let mut three = TestCluster::described(&[]);
         let disks: Vec<Disk> = (0..COUNT)
             .map_while(|which| Disk::at(&three.replicas.data_dir(which), "size=24m"))
             .collect();
@@ -63,7 +63,7 @@ fn p60_leader_with_full_disk_transfers_leadership_and_recovers() {
 #[test]
 fn p60_writes_are_rejected_until_full_disks_have_space() {
     block_on(async {
-        let mut three = Three::described(&[]);
+        let mut three = TestCluster::described(&[]);
         let disks: Vec<Disk> = (0..COUNT)
             .map_while(|which| Disk::at(&three.replicas.data_dir(which), "size=24m"))
             .collect();
@@ -76,7 +76,7 @@ fn p60_writes_are_rejected_until_full_disks_have_space() {
         disks.iter().for_each(Disk::fill);
         let channel = three.channel(0).await;
         let mut number = 0;
-        let refused = three
+        let rejected = three
             .until("a write to be rejected for lack of space", async |_| {
                 number += 1;
                 let request = PutRequest {
@@ -92,7 +92,7 @@ fn p60_writes_are_rejected_until_full_disks_have_space() {
             })
             .await;
         assert_eq!(
-            refused.message(),
+            rejected.message(),
             "etcdserver: mvcc: database space exceeded"
         );
         three
@@ -107,7 +107,10 @@ fn p60_writes_are_rejected_until_full_disks_have_space() {
             .await;
         let ledger = writer.stop().await;
         for client in &three.clients[..COUNT] {
-            let found = client.get_all_local("write/").await.expect("reads should still succeed");
+            let found = client
+                .get_all_local("write/")
+                .await
+                .expect("reads should still succeed");
             assert!(found.len() > 50);
         }
         disks.iter().for_each(Disk::empty);

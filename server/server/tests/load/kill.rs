@@ -9,8 +9,8 @@ use little_raft_cli::demo::ledger::value_of;
 use little_raft_cli::demo::replicas::COUNT;
 use tonic::Code;
 
-use crate::three::{OFTEN_KILLED, Three};
-use crate::turns::block_on;
+use crate::concurrency::block_on;
+use crate::three::{OFTEN_KILLED, TestCluster};
 
 const CYCLES: usize = 20;
 const LANES: usize = 8;
@@ -27,7 +27,7 @@ fn victims(cycle: usize, leader: usize) -> Vec<usize> {
 #[test]
 fn twenty_kills_lose_no_writes() {
     block_on(async {
-        let mut three = Three::start(&OFTEN_KILLED).await;
+        let mut three = TestCluster::start(&OFTEN_KILLED).await;
         let writer = three.write(LANES);
         let mut failovers = Vec::new();
         for cycle in 0..CYCLES {
@@ -60,7 +60,7 @@ fn twenty_kills_lose_no_writes() {
 #[test]
 fn p57_paused_leader_is_replaced_and_becomes_follower() {
     block_on(async {
-        let mut three = Three::start(&[]).await;
+        let mut three = TestCluster::start(&[]).await;
         let writer = three.write(LANES);
         three.more(&writer, 100).await;
         let paused = three.all_follow().await;
@@ -95,7 +95,7 @@ fn p57_paused_leader_is_replaced_and_becomes_follower() {
 #[test]
 fn write_without_quorum_times_out_with_unknown_outcome() {
     block_on(async {
-        let mut three = Three::start(&[]).await;
+        let mut three = TestCluster::start(&[]).await;
         let leader = three.all_follow().await;
         let channel = three.channel(leader).await;
         for which in (0..COUNT).filter(|which| *which != leader) {
@@ -121,7 +121,7 @@ fn write_without_quorum_times_out_with_unknown_outcome() {
     });
 }
 
-async fn write_elsewhere(three: &mut Three, paused: usize) -> String {
+async fn write_elsewhere(three: &mut TestCluster, paused: usize) -> String {
     let mut attempt = 0;
     three
         .until("a write without the old leader", async |three| {
@@ -140,17 +140,17 @@ async fn write_elsewhere(three: &mut Three, paused: usize) -> String {
 #[test]
 fn p10_transfer_to_dead_member_is_tried_once() {
     block_on(async {
-        let mut three = Three::start(&[]).await;
+        let mut three = TestCluster::start(&[]).await;
         let leader = three.all_follow().await;
         let dead = (leader + 1) % COUNT;
         let id = three.id(dead).await;
         three.replicas.kill(dead);
         let asked = Instant::now();
-        let refused = three.clients[leader].move_leader(id).await;
-        let refused = refused.expect_err("transfer to a dead member should fail");
-        assert!(refused.message().contains("took too long"), "{refused}");
+        let rejected = three.clients[leader].move_leader(id).await;
+        let rejected = rejected.expect_err("transfer to a dead member should fail");
+        assert!(rejected.message().contains("took too long"), "{rejected}");
         // The election timeout is 400 ms.
-        assert!(asked.elapsed() < Duration::from_secs(4), "{refused}");
+        assert!(asked.elapsed() < Duration::from_secs(4), "{rejected}");
         let writer = three.write(LANES);
         three.more(&writer, 20).await;
     });

@@ -5,6 +5,7 @@
 mod bound;
 #[path = "../common/mod.rs"]
 mod common;
+mod concurrency;
 mod full_disk;
 #[path = "../kept/mod.rs"]
 mod kept;
@@ -15,7 +16,6 @@ mod renewals;
 mod slow_watchers;
 mod survivors;
 mod three;
-mod turns;
 mod unknown_peers;
 mod unread;
 mod watch_failover;

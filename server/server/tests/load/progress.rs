@@ -9,7 +9,7 @@ use little_raft_cli::demo::client::Client;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::common::Server;
-use crate::turns::block_on;
+use crate::concurrency::block_on;
 use crate::watches::{Watches, revision, watch};
 
 const PREFIXES: usize = 200;
@@ -43,7 +43,7 @@ async fn write(server: &Server, prefixes: Vec<usize>) {
 }
 
 /// A pending progress request.
-struct Asked {
+struct ProgressRequest {
     begun: Instant,
     /// The minimum revision that the response must report.
     newest: i64,
@@ -51,7 +51,7 @@ struct Asked {
 
 /// Requests progress periodically and returns the maximum response time.
 async fn listen(mut watches: Watches, client: Client) -> Duration {
-    let (mut asked, mut told) = (VecDeque::<Asked>::new(), 0);
+    let (mut asked, mut told) = (VecDeque::<ProgressRequest>::new(), 0);
     let (mut answers, mut longest) = (0, Duration::ZERO);
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -60,15 +60,18 @@ async fn listen(mut watches: Watches, client: Client) -> Duration {
             answer = watches.next() => answer,
             _ = ticks.tick() => {
                 let (newest, _) = client.get_all("none", None).await.expect("read should succeed");
-                watches.ask_for_progress().await;
+                watches.request_progress().await;
                 let begun = Instant::now();
-                asked.push_back(Asked { begun, newest });
+                asked.push_back(ProgressRequest { begun, newest });
                 continue;
             }
         };
         let written = answer.events.iter().filter_map(|event| event.kv.as_ref());
         if let Some(first) = written.map(|kv| kv.mod_revision).min() {
-            assert!(first > told, "revision {first} arrived after progress {told}");
+            assert!(
+                first > told,
+                "revision {first} arrived after progress {told}"
+            );
         } else {
             told = revision(&answer);
             answers += 1;

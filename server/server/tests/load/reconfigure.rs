@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use little_raft_cli::demo::replicas::{COUNT, SEATS, State};
 use little_raft_cli::demo::writer::Writer;
 
+use crate::concurrency::block_on;
 use crate::three::change::Change;
-use crate::three::{OFTEN_KILLED, Three};
-use crate::turns::block_on;
+use crate::three::{OFTEN_KILLED, TestCluster};
 
 const LANES: usize = 8;
 const KILLS: usize = 20;
@@ -19,20 +19,26 @@ const JOINING: u32 = 50;
 #[test]
 fn rolling_replacement_of_five_members_under_load() {
     block_on(async {
-        let mut three = Three::start(&OFTEN_KILLED).await;
+        let mut three = TestCluster::start(&OFTEN_KILLED).await;
         let writer = three.write(LANES);
         three.more(&writer, 100).await;
         let mut members = vec![0, 1, 2];
         for new in 3..10 {
             let joins = three.newcomer(new, &members);
-            three.ask_for(joins, members[0]).await.expect("replica should join");
+            three
+                .ask_for(joins, members[0])
+                .await
+                .expect("replica should join");
             writer.set_enabled(new, true);
             members.push(new);
             if members.len() > 5 {
                 let old = members.remove(0);
                 writer.set_enabled(old, false);
                 let leaves = three.leaver(old).await;
-                three.ask_for(leaves, members[0]).await.expect("replica should leave");
+                three
+                    .ask_for(leaves, members[0])
+                    .await
+                    .expect("replica should leave");
                 three.gone(old).await;
             }
             three.more(&writer, 40).await;
@@ -40,7 +46,10 @@ fn rolling_replacement_of_five_members_under_load() {
         assert_eq!(members, [5, 6, 7, 8, 9]);
         let ledger = writer.stop().await;
         three.prove_at(&ledger, &members).await;
-        let listed = three.clients[7].members().await.expect("server should respond");
+        let listed = three.clients[7]
+            .members()
+            .await
+            .expect("server should respond");
         assert_eq!(listed.len(), 5);
         // They restart on their own, although all initial members are gone.
         three.replicas.kill_all();
@@ -56,7 +65,7 @@ fn rolling_replacement_of_five_members_under_load() {
 #[test]
 fn twenty_kills_during_reconfiguration_lose_no_writes() {
     block_on(async {
-        let mut three = Three::start(&OFTEN_KILLED).await;
+        let mut three = TestCluster::start(&OFTEN_KILLED).await;
         let writer = three.write(LANES);
         let (mut cycle, mut kills, mut lasts) = (0, 0, CHANGE);
         while kills < KILLS {
@@ -74,17 +83,19 @@ fn twenty_kills_during_reconfiguration_lose_no_writes() {
             // The kill happens at a different moment of the step each time.
             tokio::time::sleep(lasts * times * (cycle as u32 % 5) / 4).await;
             if change.is_finished() {
-// The step finished before the kill, so do not count it, and kill sooner next time.
-lasts /= 2
-} else {
-kills += 1
-}
+                // The step finished before the kill, so do not count it, and kill sooner next time.
+                lasts /= 2
+            } else {
+                kills += 1
+            }
             match cycle % 3 {
                 0 => kill_one(&mut three, leader, &writer).await,
                 1 => kill_one(&mut three, follower, &writer).await,
                 _ => kill_all(&mut three).await,
             }
-            change.await.expect("change should complete despite the kill");
+            change
+                .await
+                .expect("change should complete despite the kill");
             if cycle % 4 == 2 {
                 three.gone(guest).await;
             }
@@ -95,14 +106,14 @@ kills += 1
     });
 }
 
-async fn kill_one(three: &mut Three, victim: usize, writer: &Writer) {
+async fn kill_one(three: &mut TestCluster, victim: usize, writer: &Writer) {
     let killed = Instant::now();
     three.replicas.kill(victim);
     three.acknowledged_since(writer, killed).await;
     three.replicas.start(victim).expect("process should start");
 }
 
-async fn kill_all(three: &mut Three) {
+async fn kill_all(three: &mut TestCluster) {
     let states = three.states();
     let running = (0..SEATS).filter(|which| states[*which] == State::Running);
     three.replicas.kill_all();

@@ -8,8 +8,8 @@ use little_raft_cli::demo::replicas::COUNT;
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 
-use crate::three::Three;
-use crate::turns::block_on;
+use crate::concurrency::block_on;
+use crate::three::TestCluster;
 
 const LEASES: i64 = 3000;
 const TTL: i64 = 3600;
@@ -31,7 +31,7 @@ async fn keep_alive(lease: &mut LeaseClient<Channel>) {
 #[test]
 fn p76_lease_renewals_write_no_log_entries() {
     block_on(async {
-        let mut three = Three::start(&[]).await;
+        let mut three = TestCluster::start(&[]).await;
         let leader = three.all_follow().await;
         let follower = (leader + 1) % COUNT;
         let mut lease = LeaseClient::new(three.channel(follower).await);

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
 use crate::common::Server;
-use crate::turns::block_on;
+use crate::concurrency::block_on;
 use crate::watches::{Watches, watch};
 
 const CONNECTIONS: usize = 20;
@@ -69,13 +69,19 @@ fn unread_watches_use_little_memory_and_delay_nothing() {
             let begun = Instant::now();
             put(&mut kv, number).await;
             // This panics if the response does not arrive in time.
-            let heard = read.next().await;
-            let event = heard.events[0].kv.as_ref().expect("event should have a key");
+            let received = read.next().await;
+            let event = received.events[0]
+                .kv
+                .as_ref()
+                .expect("event should have a key");
             assert_eq!(event.value[0], number as u8);
             slowest = slowest.max(begun.elapsed());
         }
         let more = server.memory().saturating_sub(before);
-        println!("{} MiB of additional memory; maximum latency {slowest:?}", more >> 20);
+        println!(
+            "{} MiB of additional memory; maximum latency {slowest:?}",
+            more >> 20
+        );
         assert!(more < MEMORY_MAX, "{} MiB of additional memory", more >> 20);
         drop(unread);
     });

@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::three::Three;
-use crate::turns::block_on;
+use crate::concurrency::block_on;
+use crate::three::TestCluster;
 
 const KILLS: usize = 3;
 const CLIENTS: usize = 16;
@@ -27,13 +27,16 @@ struct Round {
 #[test]
 fn puts_survive_leader_failover_and_apply_exactly_once() {
     block_on(async {
-        let mut three = Three::start(&[]).await;
+        let mut three = TestCluster::start(&[]).await;
         for kill in 0..KILLS {
             let leader = three.all_follow().await;
             let prefix = format!("{kill}/");
             let puts = write_while_killed(&mut three, leader, &prefix).await;
             let survivor = &three.clients[(leader + 1) % COUNT];
-            let (_, keys) = survivor.get_all(&prefix, None).await.expect("read should succeed with two members");
+            let (_, keys) = survivor
+                .get_all(&prefix, None)
+                .await
+                .expect("read should succeed with two members");
             let versions: Vec<_> = keys.iter().map(|kv| (&kv.key[..], kv.version)).collect();
             let puts: Vec<_> = puts.iter().map(|(key, n)| (key.as_bytes(), *n)).collect();
             assert_eq!(versions, puts);
@@ -43,7 +46,11 @@ fn puts_survive_leader_failover_and_apply_exactly_once() {
 }
 
 /// Kills the leader while clients write through the others. Returns each key with its acknowledged puts, sorted.
-async fn write_while_killed(three: &mut Three, leader: usize, prefix: &str) -> Vec<(String, i64)> {
+async fn write_while_killed(
+    three: &mut TestCluster,
+    leader: usize,
+    prefix: &str,
+) -> Vec<(String, i64)> {
     let round = Arc::new(Round::default());
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS {

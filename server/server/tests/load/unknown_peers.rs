@@ -15,10 +15,10 @@ use little_raft_cli::demo::replicas::COUNT;
 use little_raft_cli::demo::writer::Writer;
 use tonic::{Code, Status};
 
-use crate::common::{Folder, disable_elections, free_port};
+use crate::common::{TestDir, disable_elections, free_port};
+use crate::concurrency::block_on;
 use crate::kept::PROGRAM;
-use crate::three::Three;
-use crate::turns::block_on;
+use crate::three::TestCluster;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -36,18 +36,18 @@ fn garbage() -> Vec<Vec<u8>> {
     ]
 }
 
-async fn unhurried() -> Three {
-    let three = Three::start(&[]).await;
+async fn unhurried() -> TestCluster {
+    let three = TestCluster::start(&[]).await;
     disable_elections(three.clients[..COUNT].iter().cloned()).await;
     three
 }
 
-async fn term(three: &Three) -> u64 {
+async fn term(three: &TestCluster) -> u64 {
     let status = three.clients[0].status(TIMEOUT).await;
     status.expect("server should respond").raft_term
 }
 
-async fn ends_well(three: &mut Three, writer: Writer) {
+async fn ends_well(three: &mut TestCluster, writer: Writer) {
     three.more(&writer, 50).await;
     let ledger: Ledger = writer.stop().await;
     assert_eq!(ledger.unknown(), 0, "every write should get a response");
@@ -68,7 +68,8 @@ fn garbage_on_both_ports_changes_nothing() {
                 three.replicas.client_address(which),
             ] {
                 for bytes in garbage() {
-                    let mut stream = TcpStream::connect(&address).expect("server should accept connections");
+                    let mut stream =
+                        TcpStream::connect(&address).expect("server should accept connections");
                     // The replica may close the connection at any byte.
                     drop(stream.write_all(&bytes));
                     open.push(stream);
@@ -86,8 +87,8 @@ fn garbage_on_both_ports_changes_nothing() {
             for text in ["not a Little Raft greeting", "not completed in time"] {
                 three
                     .until(text, async |three| {
-                        let said = fs::read_to_string(three.replicas.log(which)).ok()?;
-                        said.contains(text).then_some(())
+                        let logged = fs::read_to_string(three.replicas.log(which)).ok()?;
+                        logged.contains(text).then_some(())
                     })
                     .await;
             }
@@ -103,7 +104,7 @@ fn replica_of_another_cluster_is_rejected() {
         let mut three = unhurried().await;
         let writer = three.write_patiently(4);
         let before = term(&three).await;
-        let folder = Folder::new();
+        let folder = TestDir::new();
         let own = format!("http://127.0.0.1:{}", free_port());
         let client = format!("http://127.0.0.1:{}", free_port());
         let mut initial_members = vec![format!("unknown={own}")];
@@ -130,14 +131,14 @@ fn replica_of_another_cluster_is_rejected() {
         let text = "belongs to cluster ";
         three
             .until("a log message about the other cluster", async |three| {
-                let said = fs::read_to_string(three.replicas.log(0)).ok()?;
-                said.contains(text).then_some(())
+                let logged = fs::read_to_string(three.replicas.log(0)).ok()?;
+                logged.contains(text).then_some(())
             })
             .await;
         three
             .until("the rejected peer to log the reason", async |_| {
-                let said = fs::read_to_string(folder.0.join("log")).ok()?;
-                said.contains("cluster").then_some(())
+                let logged = fs::read_to_string(folder.0.join("log")).ok()?;
+                logged.contains("cluster").then_some(())
             })
             .await;
         three.more(&writer, 50).await;
@@ -152,7 +153,7 @@ fn replica_of_another_cluster_is_rejected() {
 #[test]
 fn proposals_beyond_queue_limit_are_rejected() {
     block_on(async {
-        let mut three = Three::start(&[]).await;
+        let mut three = TestCluster::start(&[]).await;
         let leader = three.all_follow().await;
         let alone = (leader + 1) % COUNT;
         for which in (0..COUNT).filter(|which| *which != alone) {
@@ -184,35 +185,40 @@ fn proposals_beyond_queue_limit_are_rejected() {
             .await
             .expect("puts should be pending")
             .expect("task should not panic");
-        let refused = first.1.expect_err("put should be rejected without a leader");
-        assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
-        assert_eq!(refused.message(), "etcdserver: too many requests");
+        let rejected = first
+            .1
+            .expect_err("put should be rejected without a leader");
+        assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
+        assert_eq!(rejected.message(), "etcdserver: too many requests");
         for which in (0..COUNT).filter(|which| *which != alone) {
             three.replicas.start(which).expect("process should start");
         }
         // Every write completes, even if the first leader appends it and is then replaced.
-        let (mut done, mut refused, begun) = (Vec::new(), vec![first.0], Instant::now());
+        let (mut done, mut rejected, begun) = (Vec::new(), vec![first.0], Instant::now());
         while let Some(put) = puts.join_next().await {
             let (key, answer) = put.expect("task should not panic");
             match answer {
                 Ok(_) => done.push(key),
-                Err(status) if is_definite(&status) => refused.push(key),
+                Err(status) if is_definite(&status) => rejected.push(key),
                 Err(status) => println!("{key}: {status}"),
             }
         }
         println!(
             "{} applied, {} rejected, in {:?}",
             done.len(),
-            refused.len(),
+            rejected.len(),
             begun.elapsed()
         );
-        assert!(!done.is_empty(), "queued writes should be applied once there is a leader");
+        assert!(
+            !done.is_empty(),
+            "queued writes should be applied once there is a leader"
+        );
         for which in 0..COUNT {
             for key in &done {
                 let found = found(&mut three, which, key).await;
                 assert!(found.is_some(), "{key} was acknowledged");
             }
-            for key in &refused {
+            for key in &rejected {
                 let found = found(&mut three, which, key).await;
                 assert!(found.is_none(), "{key} was rejected but exists");
             }
@@ -226,7 +232,7 @@ fn is_definite(status: &Status) -> bool {
     status.code() == Code::ResourceExhausted || known.contains(&status.message())
 }
 
-async fn found(three: &mut Three, which: usize, key: &str) -> Option<KeyValue> {
-    let read = async |three: &Three| three.clients[which].get(key, TIMEOUT).await.ok();
+async fn found(three: &mut TestCluster, which: usize, key: &str) -> Option<KeyValue> {
+    let read = async |three: &TestCluster| three.clients[which].get(key, TIMEOUT).await.ok();
     three.until("a read", read).await
 }

@@ -14,7 +14,7 @@ use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::common::Server;
-use crate::turns::block_on;
+use crate::concurrency::block_on;
 
 /// The responses total 1.3 GiB, which exceeds the 1 GiB limit.
 const CLIENTS: usize = 45;
@@ -32,7 +32,12 @@ fn all() -> RangeRequest {
 async fn zero_window_client(server: &Server) -> Grpc<Channel> {
     let endpoint = Channel::from_shared(server.client_url.clone()).expect("URL should be valid");
     let endpoint = endpoint.initial_stream_window_size(0);
-    Grpc::new(endpoint.connect().await.expect("server should accept connections"))
+    Grpc::new(
+        endpoint
+            .connect()
+            .await
+            .expect("server should accept connections"),
+    )
 }
 
 async fn ask(mut client: Grpc<Channel>, request: RangeRequest) -> Streaming<RangeResponse> {
@@ -77,7 +82,12 @@ fn single_key_responses_count_toward_global_limit() {
             value: vec![b'x'; 1 << 20].into(),
             ..PutRequest::default()
         };
-        server.kv().await.put(put).await.expect("write should succeed");
+        server
+            .kv()
+            .await
+            .put(put)
+            .await
+            .expect("write should succeed");
         let key = RangeRequest {
             key: "key".into(),
             ..RangeRequest::default()

@@ -15,8 +15,8 @@ use little_raft_cli::demo::replicas::COUNT;
 use tokio::task::JoinHandle;
 use tonic::Status;
 
-use crate::three::{OFTEN_KILLED, Three};
-use crate::turns::block_on;
+use crate::concurrency::block_on;
+use crate::three::{OFTEN_KILLED, TestCluster};
 use crate::watches::{Watches, watch};
 
 const PREFIX: &str = "key/";
@@ -58,7 +58,10 @@ fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
             let mut kv = KvClient::new(clients[number % COUNT].channel());
             // Whether failed requests took effect is determined at the end.
             if let Ok(Ok(answer)) = tokio::time::timeout(REQUEST_TIMEOUT, kv.txn(txn)).await {
-                let header = answer.into_inner().header.expect("response should have a header");
+                let header = answer
+                    .into_inner()
+                    .header
+                    .expect("response should have a header");
                 told.fetch_max(header.revision, Ordering::Relaxed);
             }
             tokio::time::sleep(PAUSE).await;
@@ -68,10 +71,11 @@ fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
 }
 
 /// Writes the last key. Returns its revision.
-async fn write_last(three: &mut Three) -> i64 {
-    let put = async |three: &Three| {
+async fn write_last(three: &mut TestCluster) -> i64 {
+    let put = async |three: &TestCluster| {
         for client in &three.clients[..COUNT] {
-            if let Outcome::Acknowledged { revision } = client.put(LAST, "", REQUEST_TIMEOUT).await {
+            if let Outcome::Acknowledged { revision } = client.put(LAST, "", REQUEST_TIMEOUT).await
+            {
                 return Some(revision);
             }
         }
@@ -80,27 +84,31 @@ async fn write_last(three: &mut Three) -> i64 {
     three.until("the last write", put).await
 }
 
-fn next(heard: &ReceivedEvents) -> i64 {
-    heard.last_key_value().map_or(1, |(last, _)| *last) + 1
+fn next(received: &ReceivedEvents) -> i64 {
+    received.last_key_value().map_or(1, |(last, _)| *last) + 1
 }
 
 /// Watches one member until it fails or has sent `ANSWERS` responses, and returns whether the last
 /// write was received. Each revision must be new and complete.
-async fn listen(client: &Client, heard: &mut ReceivedEvents) -> Result<bool, Status> {
-    let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(heard)));
+async fn listen(client: &Client, received: &mut ReceivedEvents) -> Result<bool, Status> {
+    let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(received)));
     let mut watches = Watches::open_with(client.channel(), first, false).await?;
     for _ in 0..ANSWERS {
         let Some(answer) = watches.next_or_end().await? else {
             return Ok(false);
         };
         assert!(!answer.canceled, "{answer:?}");
-        let next = next(heard);
+        let next = next(received);
         for event in answer.events {
             let kv = event.kv.expect("event should have a key");
-            assert!(kv.mod_revision >= next, "revision {} was repeated", kv.mod_revision);
+            assert!(
+                kv.mod_revision >= next,
+                "revision {} was repeated",
+                kv.mod_revision
+            );
             let key = String::from_utf8(kv.key.into()).expect("value should be UTF-8");
             let is_last = key == LAST;
-            heard.entry(kv.mod_revision).or_default().push(key);
+            received.entry(kv.mod_revision).or_default().push(key);
             if is_last {
                 return Ok(true);
             }
@@ -110,8 +118,8 @@ async fn listen(client: &Client, heard: &mut ReceivedEvents) -> Result<bool, Sta
 }
 
 /// Returns all written keys, by revision.
-async fn written(three: &mut Three) -> ReceivedEvents {
-    let ask = async |three: &Three| three.clients[0].get_all(PREFIX, None).await.ok();
+async fn written(three: &mut TestCluster) -> ReceivedEvents {
+    let ask = async |three: &TestCluster| three.clients[0].get_all(PREFIX, None).await.ok();
     let (_, keys) = three.until("all keys", ask).await;
     let mut written = ReceivedEvents::new();
     for kv in keys {
@@ -123,48 +131,58 @@ async fn written(three: &mut Three) -> ReceivedEvents {
 
 /// Asserts that every event up to the last write was received. A write that was in flight when the
 /// writer stopped may come after it.
-async fn assert_complete(heard: &ReceivedEvents, three: &mut Three) {
+async fn assert_complete(received: &ReceivedEvents, three: &mut TestCluster) {
     let written = written(three).await;
-    let revisions = 0..next(heard);
-    let wrong = revisions.filter(|revision| heard.get(revision) != written.get(revision));
+    let revisions = 0..next(received);
+    let wrong = revisions.filter(|revision| received.get(revision) != written.get(revision));
     let wrong: Vec<_> = wrong
-        .map(|revision| (revision, heard.get(&revision), written.get(&revision)))
+        .map(|revision| (revision, received.get(&revision), written.get(&revision)))
         .collect();
-    assert!(wrong.is_empty(), "mismatches (revision, received, written): {wrong:?}");
+    assert!(
+        wrong.is_empty(),
+        "mismatches (revision, received, written): {wrong:?}"
+    );
 }
 
 #[test]
 fn watcher_switching_members_receives_each_revision_once() {
     block_on(async {
-        let mut three = Three::start(&OFTEN_KILLED).await;
+        let mut three = TestCluster::start(&OFTEN_KILLED).await;
         let (writing, newest) = write(&three.clients);
         let clients = three.clients.clone();
         let watcher = tokio::spawn(async move {
-            let (mut heard, mut moves) = (ReceivedEvents::new(), 0);
+            let (mut received, mut moves) = (ReceivedEvents::new(), 0);
             // If the member was killed, move on to the next one.
-            while !matches!(listen(&clients[moves % COUNT], &mut heard).await, Ok(true)) {
+            while !matches!(
+                listen(&clients[moves % COUNT], &mut received).await,
+                Ok(true)
+            ) {
                 moves += 1;
             }
-            (heard, moves)
+            (received, moves)
         });
         for _ in 0..KILLS {
             let goal = newest.load(Ordering::Relaxed) + 60;
-            let has_more = async |_: &Three| (newest.load(Ordering::Relaxed) >= goal).then_some(());
+            let has_more =
+                async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= goal).then_some(());
             three.until("more writes", has_more).await;
             let leader = three.all_follow().await;
             three.replicas.kill(leader);
             let goal = newest.load(Ordering::Relaxed) + 5;
-            let has_more = async |_: &Three| (newest.load(Ordering::Relaxed) >= goal).then_some(());
-            three.until("writes while the member is down", has_more).await;
+            let has_more =
+                async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= goal).then_some(());
+            three
+                .until("writes while the member is down", has_more)
+                .await;
             three.replicas.start(leader).expect("process should start");
         }
         three.all_follow().await;
         writing.abort();
         drop(writing.await);
         write_last(&mut three).await;
-        let (heard, moves) = watcher.await.expect("watcher should receive no duplicates");
-        assert_complete(&heard, &mut three).await;
-        println!("{} revisions at {moves} members", heard.len());
+        let (received, moves) = watcher.await.expect("watcher should receive no duplicates");
+        assert_complete(&received, &mut three).await;
+        println!("{} revisions at {moves} members", received.len());
     });
 }
 
@@ -173,15 +191,18 @@ fn watcher_switching_members_receives_each_revision_once() {
 #[test]
 fn watch_across_snapshot_misses_nothing_or_is_canceled() {
     block_on(async {
-        let mut three = Three::start(&["--snapshot-count=20"]).await;
+        let mut three = TestCluster::start(&["--snapshot-count=20"]).await;
         for is_compacted in [false, true] {
             let behind = (three.all_follow().await + 1) % COUNT;
-            let mut heard = written(&mut three).await;
+            let mut received = written(&mut three).await;
             three.replicas.kill(behind);
             let (writing, newest) = write(&three.clients);
-            let goal = next(&heard) + 200;
-            let has_more = async |_: &Three| (newest.load(Ordering::Relaxed) >= goal).then_some(());
-            three.until("writes while the member is down", has_more).await;
+            let goal = next(&received) + 200;
+            let has_more =
+                async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= goal).then_some(());
+            three
+                .until("writes while the member is down", has_more)
+                .await;
             writing.abort();
             drop(writing.await);
             let revision = write_last(&mut three).await;
@@ -191,13 +212,15 @@ fn watch_across_snapshot_misses_nothing_or_is_canceled() {
                     physical: false,
                 };
                 let mut kv = KvClient::new(three.clients[(behind + 1) % COUNT].channel());
-                kv.compact(request).await.expect("compaction should succeed");
+                kv.compact(request)
+                    .await
+                    .expect("compaction should succeed");
             }
             three.replicas.start(behind).expect("process should start");
             let client = three.clients[behind].clone();
             if is_compacted {
-                let open = async |_: &Three| {
-                    let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(&heard)));
+                let open = async |_: &TestCluster| {
+                    let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(&received)));
                     let opened = Watches::open_with(client.channel(), first, false);
                     opened.await.ok()
                 };
@@ -206,8 +229,8 @@ fn watch_across_snapshot_misses_nothing_or_is_canceled() {
                 let told = watches.next().await;
                 assert_eq!((told.canceled, told.compact_revision), (true, revision));
             } else {
-                while !matches!(listen(&client, &mut heard).await, Ok(true)) {}
-                assert_complete(&heard, &mut three).await;
+                while !matches!(listen(&client, &mut received).await, Ok(true)) {}
+                assert_complete(&received, &mut three).await;
             }
         }
     });

@@ -67,7 +67,10 @@ fn duplicate_address_in_another_spelling_is_rejected() {
         "http://[::1]:1",
     ];
     let added = soon(&server, &add);
-    let id = added.split_whitespace().nth(1).expect("output should contain the ID");
+    let id = added
+        .split_whitespace()
+        .nth(1)
+        .expect("output should contain the ID");
     let own = server.flag("--initial-advertise-peer-urls");
     let own = own.replace("127.0.0.1:", "LOCALHOST:0");
     for args in [
@@ -81,10 +84,10 @@ fn duplicate_address_in_another_spelling_is_rejected() {
         ["member", "add", "three", "--peer-urls", &own],
         ["member", "update", id, "--peer-urls", &own],
     ] {
-        let said = String::from_utf8_lossy(&ctl(&server, &args).stderr).into_owned();
+        let logged = String::from_utf8_lossy(&ctl(&server, &args).stderr).into_owned();
         assert!(
-            said.contains("Peer URLs already exists"),
-            "{args:?}: {said}"
+            logged.contains("Peer URLs already exists"),
+            "{args:?}: {logged}"
         );
     }
 }

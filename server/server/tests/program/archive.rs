@@ -9,8 +9,8 @@ use std::time::SystemTime;
 use little_raft_archive::time::Utc;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::backup::{identity, remove_data, said};
-use crate::common::{Folder, Server, free_port, http};
+use crate::backup::{identity, logged, remove_data};
+use crate::common::{Server, TestDir, free_port, http};
 use crate::ctl::{after, revision, soon, until};
 use crate::page::frames;
 
@@ -20,13 +20,14 @@ const BUMP: i64 = 1_000_000_000;
 struct Archive {
     url: String,
     key: String,
-    _folder: Folder,
+    _folder: TestDir,
 }
 
 impl Archive {
     fn new() -> Self {
-        let folder = Folder::new();
-        let [url, key] = ["store/archive", "key"].map(|name| folder.0.join(name).display().to_string());
+        let folder = TestDir::new();
+        let [url, key] =
+            ["store/archive", "key"].map(|name| folder.0.join(name).display().to_string());
         fs::write(&key, "0123456789abcdef0123456789abcdef\n").expect("write should succeed");
         Self {
             url,
@@ -80,14 +81,17 @@ impl Archive {
 }
 
 fn ended(args: &[&str]) -> Result<String, String> {
-    match said(args) {
+    match logged(args) {
         (Some(0), out, _) => Ok(out),
         (_, _, error) => Err(error),
     }
 }
 
 fn endpoints(servers: &[Server]) -> String {
-    let urls: Vec<&str> = servers.iter().map(|server| &server.client_url[..]).collect();
+    let urls: Vec<&str> = servers
+        .iter()
+        .map(|server| &server.client_url[..])
+        .collect();
     urls.join(",")
 }
 
@@ -106,12 +110,16 @@ fn restore_undoes_accidental_deletion_of_all_keys() {
     let snapshots = || {
         let list = archive.look(&["list"]).expect("listing should succeed");
         let count = after(&list, ": ").split(' ').next().map(str::parse::<u32>);
-        count.expect("list should contain a snapshot count").expect("value should be a number")
+        count
+            .expect("list should contain a snapshot count")
+            .expect("value should be a number")
     };
     let so_far = snapshots();
     until("a snapshot after the deletion", || snapshots() > so_far + 1);
 
-    let deletions = archive.look(&["deletions"]).expect("listing should succeed");
+    let deletions = archive
+        .look(&["deletions"])
+        .expect("listing should succeed");
     let the_one = format!(": 1 key \"key\"; the preceding state is --revision {good_revision}\n");
     assert!(
         deletions.ends_with(&the_one) && deletions.lines().count() == 2,
@@ -137,7 +145,8 @@ fn restore_undoes_accidental_deletion_of_all_keys() {
         &good,
         "--dry-run",
     ];
-    let proof = ended(&[&dry_run, &archive.flags()[2..4]].concat()).expect("dry run should succeed");
+    let proof =
+        ended(&[&dry_run, &archive.flags()[2..4]].concat()).expect("dry run should succeed");
     assert!(
         proof.starts_with(&format!(
             "can be restored: revision {good_revision} at {good}"
@@ -163,7 +172,10 @@ fn restore_undoes_accidental_deletion_of_all_keys() {
     let again = archive
         .restore(&three[1], &["--at", &good])
         .expect_err("second restore should require --timeline");
-    assert!(again.contains(&format!("`--timeline {history}`")), "{again}");
+    assert!(
+        again.contains(&format!("`--timeline {history}`")),
+        "{again}"
+    );
     for server in &three[1..] {
         archive
             .restore(server, &["--timeline", history])
@@ -198,7 +210,9 @@ fn restore_to_the_revision_before_a_deletion_keeps_authentication() {
     soon(&url, &["auth", "enable"]);
     soon(&url, &["--user=root:password", "del", "key"]);
     until("the deletion", || {
-        archive.look(&["get", "key"]).is_ok_and(|output| output.is_empty())
+        archive
+            .look(&["get", "key"])
+            .is_ok_and(|output| output.is_empty())
     });
     server.kill();
     remove_data(&server);
@@ -240,7 +254,9 @@ fn recovered_cluster_continues_above_all_archived_revisions() {
     let highest = revision(&three[0].client_url);
     three.iter_mut().for_each(Server::kill);
     remove_data(&three[1]);
-    archive.restore(&three[1], &[]).expect("restore should succeed");
+    archive
+        .restore(&three[1], &[])
+        .expect("restore should succeed");
 
     let recover = [
         "recover",
@@ -268,7 +284,8 @@ fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
     let in_the_way = std::path::Path::new(&archive.url)
         .parent()
         .expect("path should have a parent");
-    fs::write(in_the_way, "a file in place of the store's directory").expect("write should succeed");
+    fs::write(in_the_way, "a file in place of the store's directory")
+        .expect("write should succeed");
     let page_url = format!("--listen-dashboard-urls=http://{page}");
     let server = Server::ours_with(&[&archive.flags()[..], &[&page_url]].concat());
     soon(&server.client_url, &["put", "key", "it is taken"]);
@@ -283,9 +300,12 @@ fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
     };
     until("status and metrics", || told() == [true; 2]);
     until("a warning", || {
-        server.said().contains("still accepts writes: request to object store")
+        server
+            .logged()
+            .contains("still accepts writes: request to object store")
     });
-    let is_shown = |replica: &little_raft_page::frame::Replica| replica.archive_behind_since.is_some();
+    let is_shown =
+        |replica: &little_raft_page::frame::Replica| replica.archive_behind_since.is_some();
     assert!(
         frames(&page, "")
             .take(600)
@@ -296,7 +316,7 @@ fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
     archive.put(&server.client_url, "it is archived");
     until("status and metrics", || told() == [false; 2]);
     until("the recovery to be logged", || {
-        server.said().contains("the archive is up to date again")
+        server.logged().contains("the archive is up to date again")
     });
 }
 
@@ -313,7 +333,7 @@ fn member_without_archive_key_warns_before_becoming_leader() {
     three[2].drop_flag("--archive-key-file");
     three[2].restart();
     let warning = "if it led: the archive is encrypted";
-    until(warning, || three[2].said().contains(warning));
+    until(warning, || three[2].logged().contains(warning));
 }
 
 #[test]
@@ -324,13 +344,16 @@ fn invalid_restore_reports_error_and_leaves_no_files() {
     server.stop();
     remove_data(&server);
     for (moment, says) in [
-        (["--at", "2001-01-01 00:00"], "is before the oldest restorable time"),
+        (
+            ["--at", "2001-01-01 00:00"],
+            "is before the oldest restorable time",
+        ),
         (["--at", "yesterday"], "expected a time such as"),
         (["--revision", "77"], "no timeline contains this revision"),
         (["--timeline", "abc"], "timeline 0000000000000abc not found"),
     ] {
-        let refused = archive.restore(&server, &moment).expect_err(says);
-        assert!(refused.contains(says), "{refused}");
+        let rejected = archive.restore(&server, &moment).expect_err(says);
+        assert!(rejected.contains(says), "{rejected}");
     }
     let data_dir = server.flag("--data-dir");
     assert!(
@@ -351,8 +374,8 @@ fn invalid_restore_reports_error_and_leaves_no_files() {
             "expected s3://bucket/prefix",
         ),
     ] {
-        let refused = ended(args).expect_err(says);
-        assert!(refused.contains(says), "{refused}");
+        let rejected = ended(args).expect_err(says);
+        assert!(rejected.contains(says), "{rejected}");
     }
 }
 
@@ -385,7 +408,7 @@ fn interrupt_removes_the_temporary_directory() {
         &["snapshot", "restore", "s3://bucket"],
         &["snapshot", "restore", "s3://bucket", "--dry-run"],
     ] {
-        let folder = Folder::new();
+        let folder = TestDir::new();
         let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
         command.args(args).current_dir(&folder.0).env_clear();
         command
@@ -413,7 +436,7 @@ fn hangup_removes_the_temporary_directory_unless_it_is_ignored() {
         ("--default-signal=HUP", false),
         ("--ignore-signal=HUP", true),
     ] {
-        let folder = Folder::new();
+        let folder = TestDir::new();
         let mut child = Command::new("/usr/bin/env")
             .args([disposition, env!("CARGO_BIN_EXE_little-raft")])
             .args(["archive", "get", "key", "--archive-url=s3://bucket"])
@@ -455,7 +478,9 @@ fn deletions_fall_back_to_an_older_snapshot() {
         &after(&list, "timeline ")[..16]
     );
     let snapshots = || {
-        let paths = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
+        let paths = fs::read_dir(&folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
         // An unfinished upload has a `#` in its name.
         Vec::from_iter(paths.filter(|path| !path.to_string_lossy().contains('#')))
     };
@@ -470,21 +495,24 @@ fn deletions_fall_back_to_an_older_snapshot() {
 
 #[test]
 fn archive_does_not_contain_token_signing_key() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let url = folder.0.join("archive").display().to_string();
     let mut server = Server::ours_with(&["--archive-url", &url, "--archive-max-lag=100ms"]);
-    let has_published = || server.said().contains("published this member's name");
+    let has_published = || server.logged().contains("published this member's name");
     until("the member's key to be in the log", has_published);
     soon(&server.client_url, &["put", "key", "value"]);
-    let has_begun =
-        || ended(&["archive", "get", "key", "--archive-url", &url]).is_ok_and(|output| !output.is_empty());
+    let has_begun = || {
+        ended(&["archive", "get", "key", "--archive-url", &url])
+            .is_ok_and(|output| !output.is_empty())
+    };
     until("the archive", has_begun);
     server.stop();
 
     let mut unpacked = Vec::new();
     unpack(&folder.0, &mut unpacked);
     let has = |bytes: &[u8]| unpacked.windows(bytes.len()).any(|window| window == bytes);
-    let pem = fs::read_to_string(server.folder.0.join("data/token.key")).expect("path should exist");
+    let pem =
+        fs::read_to_string(server.folder.0.join("data/token.key")).expect("path should exist");
     let key = rcgen::KeyPair::from_pem(&pem).expect("key should parse");
     // In PKCS #8, the Ed25519 private key starts at offset 16.
     let secret = &key.serialized_der()[16..48];
@@ -511,7 +539,7 @@ fn member_without_an_archive_url_warns_and_reports_the_lag() {
     let archive = Archive::new();
     let mut three = Server::group(&[&archive.flags()[..], &[], &[]]);
     until("the warning", || {
-        three[1].said().contains("has no --archive-url")
+        three[1].logged().contains("has no --archive-url")
     });
     three[0].kill();
     until("the lag to be reported", || {

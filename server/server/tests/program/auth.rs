@@ -24,7 +24,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::bound::block_on;
 use crate::common::Server;
-use crate::told::{CHEAP_PASSWORDS, Transcript, compare};
+use crate::transcript::{CHEAP_PASSWORDS, Transcript, compare};
 use crate::watches::{Watches, watch};
 
 /// Wraps `message` in a request that carries `token`.
@@ -111,17 +111,17 @@ fn txn(ops: Vec<Op>) -> TxnRequest {
 
 /// Adds `root` and a user `ann` with the role `reader`, and enables authentication. Returns both
 /// users' tokens.
-async fn prepare(auth: &mut AuthClient<Channel>, told: &mut Transcript) -> (String, String) {
-    told.tell("status", auth.auth_status(AuthStatusRequest {}).await);
-    told.tell("enable", auth.auth_enable(AuthEnableRequest {}).await);
-    told.tell("login", auth.authenticate(login("root", "r")).await);
-    told.tell("add root", auth.user_add(user("root", "r")).await);
-    told.tell("enable", auth.auth_enable(AuthEnableRequest {}).await);
+async fn prepare(auth: &mut AuthClient<Channel>, transcript: &mut Transcript) -> (String, String) {
+    transcript.record("status", auth.auth_status(AuthStatusRequest {}).await);
+    transcript.record("enable", auth.auth_enable(AuthEnableRequest {}).await);
+    transcript.record("login", auth.authenticate(login("root", "r")).await);
+    transcript.record("add root", auth.user_add(user("root", "r")).await);
+    transcript.record("enable", auth.auth_enable(AuthEnableRequest {}).await);
     for name in ["", "reader", "reader", "spare"] {
-        told.tell("add role", auth.role_add(role(name)).await);
+        transcript.record("add role", auth.role_add(role(name)).await);
     }
     for name in ["", "ann", "ann"] {
-        told.tell("add user", auth.user_add(user(name, "a")).await);
+        transcript.record("add user", auth.user_add(user(name, "a")).await);
     }
     for (user, role) in [
         ("root", "root"),
@@ -132,7 +132,7 @@ async fn prepare(auth: &mut AuthClient<Channel>, told: &mut Transcript) -> (Stri
         ("ann", "spare"),
     ] {
         let granted = auth.user_grant_role(grant(user, role)).await;
-        told.tell("grant role", granted);
+        transcript.record("grant role", granted);
     }
     for request in [
         permit("reader", Type::Read, "a", "c"),
@@ -147,39 +147,42 @@ async fn prepare(auth: &mut AuthClient<Channel>, told: &mut Transcript) -> (Stri
         },
     ] {
         let granted = auth.role_grant_permission(request).await;
-        told.tell("grant permission", granted);
+        transcript.record("grant permission", granted);
     }
-    told.tell("enable", auth.auth_enable(AuthEnableRequest {}).await);
+    transcript.record("enable", auth.auth_enable(AuthEnableRequest {}).await);
     let root = auth.authenticate(login("root", "r")).await;
     let ann = auth.authenticate(login("ann", "a")).await;
     let token = |answer: Result<Response<AuthenticateResponse>, Status>| {
-        answer.expect("authentication should succeed").into_inner().token
+        answer
+            .expect("authentication should succeed")
+            .into_inner()
+            .token
     };
     (token(root), token(ann))
 }
 
-async fn story(channel: Channel) -> Vec<String> {
-    let mut told = Transcript::default();
+async fn scenario(channel: Channel) -> Vec<String> {
+    let mut transcript = Transcript::default();
     let mut auth = AuthClient::new(channel.clone());
     let (mut kv, mut lease) = (KvClient::new(channel.clone()), LeaseClient::new(channel));
-    let (root, ann) = prepare(&mut auth, &mut told).await;
+    let (root, ann) = prepare(&mut auth, &mut transcript).await;
     for (name, password) in [("ann", "b"), ("nobody", "a"), ("", "")] {
         let answer = auth.authenticate(login(name, password)).await;
-        told.tell("login", answer);
+        transcript.record("login", answer);
     }
 
     let again = auth.authenticate(by("wrong.1", login("ann", "b"))).await;
-    told.tell("login with an old token", again);
+    transcript.record("login with an old token", again);
 
     // Reads and writes by ann, and by clients with a missing or invalid token.
-    told.tell("nobody reads", kv.range(range("a", "")).await);
-    told.tell("nobody puts", kv.put(put("a")).await);
+    transcript.record("nobody reads", kv.range(range("a", "")).await);
+    transcript.record("nobody puts", kv.put(put("a")).await);
     let wrong = kv.range(by("wrong.1", range("a", ""))).await;
-    told.tell("wrong token", wrong);
+    transcript.record("wrong token", wrong);
     for key in ["a", "b", "c", "x", "z"] {
-        told.tell("ann puts", kv.put(by(&ann, put(key))).await);
+        transcript.record("ann puts", kv.put(by(&ann, put(key))).await);
     }
-    told.tell("root puts", kv.put(by(&root, put("z"))).await);
+    transcript.record("root puts", kv.put(by(&root, put("z"))).await);
     for (key, end) in [
         ("a", ""),
         ("a", "c"),
@@ -191,17 +194,17 @@ async fn story(channel: Channel) -> Vec<String> {
         ("z", ""),
     ] {
         let read = kv.range(by(&ann, range(key, end))).await;
-        told.tell("ann reads", read);
+        transcript.record("ann reads", read);
     }
     for (key, end) in [("a", ""), ("a", "c"), ("c", "e"), ("x", "")] {
         let deleted = kv.delete_range(by(&ann, delete(key, end))).await;
-        told.tell("ann deletes", deleted);
+        transcript.record("ann deletes", deleted);
     }
     let previous = PutRequest {
         prev_kv: true,
         ..put("x")
     };
-    told.tell("ann puts", kv.put(by(&ann, previous)).await);
+    transcript.record("ann puts", kv.put(by(&ann, previous)).await);
     for ops in [
         vec![Op::RequestPut(put("x")), Op::RequestRange(range("a", "c"))],
         vec![Op::RequestPut(put("x")), Op::RequestRange(range("z", ""))],
@@ -210,45 +213,45 @@ async fn story(channel: Channel) -> Vec<String> {
         vec![Op::RequestRange(range("z", ""))],
     ] {
         let answer = kv.txn(by(&ann, txn(ops))).await;
-        told.tell("ann's transaction", answer);
+        transcript.record("ann's transaction", answer);
     }
 
     // Revoking a lease deletes its keys, so it requires permission on them.
     let granted = lease.lease_grant(by(&ann, LeaseGrantRequest { ttl: 60, id: 5 }));
-    told.tell("ann's lease", granted.await);
+    transcript.record("ann's lease", granted.await);
     let bound = |key| PutRequest {
         lease: 5,
         ..put(key)
     };
-    told.tell("root puts", kv.put(by(&root, bound("z"))).await);
-    told.tell("ann puts", kv.put(by(&ann, bound("x"))).await);
+    transcript.record("root puts", kv.put(by(&root, bound("z"))).await);
+    transcript.record("ann puts", kv.put(by(&ann, bound("x"))).await);
     let revoke = LeaseRevokeRequest { id: 5 };
-    told.tell("ann revokes", lease.lease_revoke(by(&ann, revoke)).await);
-    told.tell("root revokes", lease.lease_revoke(by(&root, revoke)).await);
+    transcript.record("ann revokes", lease.lease_revoke(by(&ann, revoke)).await);
+    transcript.record("root revokes", lease.lease_revoke(by(&root, revoke)).await);
 
     // Only root can manage users and roles, but users can view their own.
-    told.tell("add user", auth.user_add(by(&ann, user("eve", "e"))).await);
+    transcript.record("add user", auth.user_add(by(&ann, user("eve", "e"))).await);
     let status = auth.auth_status(by(&root, AuthStatusRequest {})).await;
-    told.tell("status", status);
+    transcript.record("status", status);
     for name in ["ann", "root"] {
         let get = AuthUserGetRequest { name: name.into() };
-        told.tell("get user", auth.user_get(by(&ann, get.clone())).await);
-        told.tell("get user", auth.user_get(by(&root, get)).await);
+        transcript.record("get user", auth.user_get(by(&ann, get.clone())).await);
+        transcript.record("get user", auth.user_get(by(&root, get)).await);
     }
     for role in ["reader", "root", "nothing"] {
         let get = AuthRoleGetRequest { role: role.into() };
-        told.tell("get role", auth.role_get(by(&ann, get.clone())).await);
-        told.tell("get role", auth.role_get(by(&root, get)).await);
+        transcript.record("get role", auth.role_get(by(&ann, get.clone())).await);
+        transcript.record("get role", auth.role_get(by(&root, get)).await);
     }
-    told.tell(
+    transcript.record(
         "users",
         auth.user_list(by(&root, AuthUserListRequest {})).await,
     );
-    told.tell(
+    transcript.record(
         "roles",
         auth.role_list(by(&root, AuthRoleListRequest {})).await,
     );
-    told.tell(
+    transcript.record(
         "roles",
         auth.role_list(by(&ann, AuthRoleListRequest {})).await,
     );
@@ -262,15 +265,15 @@ async fn story(channel: Channel) -> Vec<String> {
     };
     for name in ["root", "nobody"] {
         let deleted = auth.user_delete(by(&root, delete_user(name))).await;
-        told.tell("delete user", deleted);
+        transcript.record("delete user", deleted);
     }
     for role in ["root", "nothing", "spare"] {
         let deleted = auth.role_delete(by(&root, delete_role(role))).await;
-        told.tell("delete role", deleted);
+        transcript.record("delete role", deleted);
     }
     for (name, role) in [("root", "root"), ("ann", "spare"), ("nobody", "reader")] {
         let taken = auth.user_revoke_role(by(&root, take(name, role))).await;
-        told.tell("revoke role", taken);
+        transcript.record("revoke role", taken);
     }
 
     // Overlapping permissions are combined.
@@ -279,15 +282,15 @@ async fn story(channel: Channel) -> Vec<String> {
         permit("reader", Type::Read, "d", "g"),
     ] {
         let granted = auth.role_grant_permission(by(&root, request)).await;
-        told.tell("grant permission", granted);
+        transcript.record("grant permission", granted);
     }
     for (key, end) in [("b", "e"), ("a", "e"), ("b", "f")] {
         let deleted = kv.delete_range(by(&ann, delete(key, end))).await;
-        told.tell("ann deletes", deleted);
+        transcript.record("ann deletes", deleted);
     }
     for (key, end) in [("a", "g"), ("b", "f"), ("a", "h"), ("f", "\0")] {
         let read = kv.range(by(&ann, range(key, end))).await;
-        told.tell("ann reads", read);
+        transcript.record("ann reads", read);
     }
 
     // Changes take effect immediately.
@@ -298,35 +301,35 @@ async fn story(channel: Channel) -> Vec<String> {
     };
     for key in ["x", "x"] {
         let revoked = auth.role_revoke_permission(by(&root, forbid(key))).await;
-        told.tell("revoke permission", revoked);
+        transcript.record("revoke permission", revoked);
     }
-    told.tell("ann reads", kv.range(by(&ann, range("x", ""))).await);
-    told.tell("ann reads", kv.range(by(&ann, range("a", ""))).await);
+    transcript.record("ann reads", kv.range(by(&ann, range("x", ""))).await);
+    transcript.record("ann reads", kv.range(by(&ann, range("a", ""))).await);
     let changed = AuthUserChangePasswordRequest {
         name: "ann".into(),
         password: "other".into(),
         hashed_password: String::new(),
     };
     let changed = auth.user_change_password(by(&root, changed)).await;
-    told.tell("change password", changed);
-    told.tell("old token", kv.range(by(&ann, range("a", ""))).await);
-    told.tell("old password", auth.authenticate(login("ann", "a")).await);
-    told.tell(
+    transcript.record("change password", changed);
+    transcript.record("old token", kv.range(by(&ann, range("a", ""))).await);
+    transcript.record("old password", auth.authenticate(login("ann", "a")).await);
+    transcript.record(
         "disable",
         auth.auth_disable(by(&root, AuthDisableRequest {})).await,
     );
-    told.tell("nobody reads", kv.range(range("a", "\0")).await);
-    told.tell("status", auth.auth_status(AuthStatusRequest {}).await);
-    told.answers
+    transcript.record("nobody reads", kv.range(range("a", "\0")).await);
+    transcript.record("status", auth.auth_status(AuthStatusRequest {}).await);
+    transcript.answers
 }
 
 #[test]
 fn user_and_role_responses_match_etcd() {
-    compare(story);
+    compare(scenario);
 }
 
 /// Returns the reason why a watch was rejected, or an empty string.
-fn refusal(first: &WatchResponse) -> &str {
+fn rejection(first: &WatchResponse) -> &str {
     assert!(
         first.created && first.canceled == (first.watch_id == -1),
         "{first:?}"
@@ -354,20 +357,20 @@ fn new_watch_on_old_stream_uses_current_permissions() {
             (stream.next().await, stream)
         };
         let (first, mut early) = open(None).await;
-        assert_eq!(refusal(&first), "", "authentication is not enabled yet");
+        assert_eq!(rejection(&first), "", "authentication is not enabled yet");
         let (root, ann) = prepare(&mut auth, &mut Transcript::default()).await;
-        assert_eq!(refusal(&early.watch(watch("x", "", 0)).await), NOBODY);
-        assert_eq!(refusal(&open(None).await.0), NOBODY);
+        assert_eq!(rejection(&early.watch(watch("x", "", 0)).await), NOBODY);
+        assert_eq!(rejection(&open(None).await.0), NOBODY);
         let wrong = open(Some(("token", "wrong.1"))).await.0;
-        assert_eq!(refusal(&wrong), BAD_TOKEN);
+        assert_eq!(rejection(&wrong), BAD_TOKEN);
         let (first, mut stream) = open(Some(("token", &ann))).await;
-        assert_eq!(refusal(&first), "");
+        assert_eq!(rejection(&first), "");
 
         let changed = auth.role_add(by(&root, role("other"))).await;
         changed.expect("root should be allowed");
         for (key, end, expected) in [("a", "c", ""), ("z", "", DENIED), ("x", "", "")] {
             let first = stream.watch(watch(key, end, 0)).await;
-            assert_eq!(refusal(&first), expected, "{key}");
+            assert_eq!(rejection(&first), expected, "{key}");
         }
         // Revoking a permission does not affect existing watches.
         let forbid = AuthRoleRevokePermissionRequest {
@@ -377,8 +380,10 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         };
         let changed = auth.role_revoke_permission(by(&root, forbid)).await;
         changed.expect("root should be allowed");
-        assert_eq!(refusal(&stream.watch(watch("x", "", 0)).await), DENIED);
-        kv.put(by(&root, put("x"))).await.expect("root should be allowed");
+        assert_eq!(rejection(&stream.watch(watch("x", "", 0)).await), DENIED);
+        kv.put(by(&root, put("x")))
+            .await
+            .expect("root should be allowed");
         for _ in 0..2 {
             assert_eq!(stream.next().await.events.len(), 1);
         }
@@ -390,10 +395,10 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         };
         let changed = auth.user_change_password(by(&root, changed)).await;
         changed.expect("root should be allowed");
-        assert_eq!(refusal(&stream.watch(watch("a", "", 0)).await), BAD_TOKEN);
+        assert_eq!(rejection(&stream.watch(watch("a", "", 0)).await), BAD_TOKEN);
         let changed = auth.auth_disable(by(&root, AuthDisableRequest {})).await;
         changed.expect("root should be allowed");
-        assert_eq!(refusal(&stream.watch(watch("z", "", 0)).await), "");
+        assert_eq!(rejection(&stream.watch(watch("z", "", 0)).await), "");
     });
 }
 
@@ -415,7 +420,10 @@ fn stream_outlives_its_token() {
         // On a busy host, the token may expire even before the first watch.
         let (ann, mut stream) = loop {
             let ann = auth.authenticate(login("ann", "a")).await;
-            let ann = ann.expect("authentication should succeed").into_inner().token;
+            let ann = ann
+                .expect("authentication should succeed")
+                .into_inner()
+                .token;
             let (first, stream) = open(&ann).await;
             if !first.canceled {
                 break (ann, stream);
@@ -427,10 +435,10 @@ fn stream_outlives_its_token() {
             stream.watch(watch("z", "", 0)).await.canceled,
             "ann has no permission on this key"
         );
-        let (refused, _) = open(&ann).await;
+        let (rejected, _) = open(&ann).await;
         assert!(
-            refused.cancel_reason.contains("invalid auth token"),
-            "{refused:?}"
+            rejected.cancel_reason.contains("invalid auth token"),
+            "{rejected:?}"
         );
     });
 }
@@ -455,7 +463,9 @@ fn requests_from_etcd_advisories_are_denied() {
             lease: 5,
             ..put("z")
         };
-        kv.put(by(&root, secret)).await.expect("root should be allowed");
+        kv.put(by(&root, secret))
+            .await
+            .expect("root should be allowed");
         let denied = |what: &str, answer: Result<(), Status>| {
             let status = answer.expect_err(what);
             assert_eq!(status.code(), Code::PermissionDenied, "{what}: {status}");
@@ -522,8 +532,8 @@ fn requests_from_etcd_advisories_are_denied() {
         nobody("revoke", revoked.map(drop));
         let compacted = kv.compact(CompactionRequest::default()).await;
         nobody("compact", compacted.map(drop));
-        let pieces = kv.range_stream(by(&ann, range("z", ""))).await;
-        denied("streamed range", pieces.map(drop));
+        let chunks = kv.range_stream(by(&ann, range("z", ""))).await;
+        denied("streamed range", chunks.map(drop));
         let saved = maintenance.snapshot(by(&ann, SnapshotRequest {})).await;
         denied("a backup", saved.map(drop));
     });
@@ -536,29 +546,35 @@ fn user_without_password_cannot_authenticate() {
         let mut auth = AuthClient::new(server.channel().await);
         prepare(&mut auth, &mut Transcript::default()).await;
         let root = auth.authenticate(login("root", "r")).await;
-        let root = root.expect("authentication should succeed").into_inner().token;
+        let root = root
+            .expect("authentication should succeed")
+            .into_inner()
+            .token;
         let eve = AuthUserAddRequest {
             options: Some(UserAddOptions { no_password: true }),
             ..user("eve", "")
         };
-        auth.user_add(by(&root, eve)).await.expect("root should be allowed");
-        let refused = auth.authenticate(login("eve", "")).await;
-        let refused = refused.expect_err("authentication should fail");
-        assert!(refused.message().contains("authentication failed"));
+        auth.user_add(by(&root, eve))
+            .await
+            .expect("root should be allowed");
+        let rejected = auth.authenticate(login("eve", "")).await;
+        let rejected = rejected.expect_err("authentication should fail");
+        assert!(rejected.message().contains("authentication failed"));
     });
 }
 
 #[test]
 fn unusual_passwords_and_permissions_match_etcd() {
     compare(async |channel: Channel| {
-        let (mut auth, mut told) = (AuthClient::new(channel.clone()), Transcript::default());
+        let (mut auth, mut transcript) = (AuthClient::new(channel.clone()), Transcript::default());
         let (root, _) = prepare(&mut auth, &mut Transcript::default()).await;
         let eve = AuthUserAddRequest {
             options: Some(UserAddOptions { no_password: true }),
             ..user("eve", "")
         };
-        told.tell("add", auth.user_add(by(&root, eve)).await);
-        let hash = BASE64_STANDARD.encode(bcrypt::hash("strong", 4).expect("length should be within the limit"));
+        transcript.record("add", auth.user_add(by(&root, eve)).await);
+        let hash = BASE64_STANDARD
+            .encode(bcrypt::hash("strong", 4).expect("length should be within the limit"));
         let too_long = "x".repeat(73);
         for (name, password, hashed_password) in [
             ("ann", "", &hash[..]),
@@ -572,25 +588,34 @@ fn unusual_passwords_and_permissions_match_etcd() {
                 password: password.into(),
                 hashed_password: hashed_password.into(),
             };
-            told.tell("change", auth.user_change_password(by(&root, change)).await);
+            transcript.record("change", auth.user_change_password(by(&root, change)).await);
             for guess in ["", "strong"] {
                 let is_in = auth.authenticate(login(name, guess)).await.is_ok();
-                told.answers.push(format!("{name} with {guess:?}: {is_in}"));
+                transcript
+                    .answers
+                    .push(format!("{name} with {guess:?}: {is_in}"));
             }
         }
 
         let mut unknown = permit("reader", Type::Read, "m", "");
-        unknown.perm.as_mut().expect("permission should be set").perm_type = 3;
-        told.tell(
+        unknown
+            .perm
+            .as_mut()
+            .expect("permission should be set")
+            .perm_type = 3;
+        transcript.record(
             "grant",
             auth.role_grant_permission(by(&root, unknown)).await,
         );
         let ann = auth.authenticate(login("ann", "a")).await;
-        let ann = ann.expect("authentication should succeed").into_inner().token;
+        let ann = ann
+            .expect("authentication should succeed")
+            .into_inner()
+            .token;
         let mut kv = KvClient::new(channel);
-        told.tell("unknown type", kv.range(by(&ann, range("m", ""))).await);
-        told.tell("no keys", kv.delete_range(by(&ann, delete("z", "y"))).await);
-        told.answers
+        transcript.record("unknown type", kv.range(by(&ann, range("m", ""))).await);
+        transcript.record("no keys", kv.delete_range(by(&ann, delete("z", "y"))).await);
+        transcript.answers
     });
 }
 
@@ -616,7 +641,9 @@ fn keep_alive_stream_fails_after_password_change() {
         keep().await.expect("renewal should succeed");
         let other = auth.user_add(by(&root, user("eve", "e"))).await;
         other.expect("root should be allowed");
-        keep().await.expect("other users' changes should not affect the stream");
+        keep()
+            .await
+            .expect("other users' changes should not affect the stream");
         let changed = AuthUserChangePasswordRequest {
             name: "ann".into(),
             password: "b".into(),
@@ -624,7 +651,9 @@ fn keep_alive_stream_fails_after_password_change() {
         };
         let changed = auth.user_change_password(by(&root, changed)).await;
         changed.expect("root should be allowed");
-        let refused = keep().await.expect_err("renewal should fail after the password change");
-        assert!(refused.message().contains("revision of auth store is old"));
+        let rejected = keep()
+            .await
+            .expect_err("renewal should fail after the password change");
+        assert!(rejected.message().contains("revision of auth store is old"));
     });
 }

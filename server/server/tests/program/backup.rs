@@ -8,13 +8,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::bound::{BOUND, ended};
-use crate::common::{Folder, Server, free_port};
+use crate::common::{Server, TestDir, free_port};
 use crate::ctl::{after, ctl, members, revision, soon, text, until};
 use crate::terminal::terminal;
 
 const BUMP: i64 = 1_000_000_000;
 
-pub fn said(args: &[&str]) -> (Option<i32>, String, String) {
+pub fn logged(args: &[&str]) -> (Option<i32>, String, String) {
     let ended = ctl(args);
     let (out, error) = (text(&ended.stdout), text(&ended.stderr));
     (ended.status.code(), out, error)
@@ -39,7 +39,7 @@ fn restore(file: &str, server: &Server) -> (Option<i32>, String, String) {
         .into_iter()
         .chain(flags)
         .collect();
-    said(&args)
+    logged(&args)
 }
 
 /// Returns the new cluster's ID from the output of a restore, zero-padded as in logs.
@@ -67,25 +67,28 @@ pub fn remove_data(server: &Server) {
 
 fn gets(endpoint: &str, key: &str, revision: i64) -> (Option<i32>, String, String) {
     let revision = format!("--rev={revision}");
-    said(&["--endpoints", endpoint, "get", key, &revision])
+    logged(&["--endpoints", endpoint, "get", key, &revision])
 }
 
 #[test]
 fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
     let mut three = Server::three();
-    let urls: Vec<String> = three.iter().map(|server| server.client_url.clone()).collect();
+    let urls: Vec<String> = three
+        .iter()
+        .map(|server| server.client_url.clone())
+        .collect();
     let all = urls.join(",");
     for n in 0..30 {
         soon(&all, &["put", &format!("key{n}"), &format!("value{n}")]);
     }
     soon(&urls[0], &["get", "key29"]);
     let saved_at = revision(&urls[0]);
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let file = folder.0.join("copy").display().to_string();
     let saved = soon(&urls[0], &["snapshot", "save", &file]);
     assert_eq!(saved, format!("Snapshot saved at {file}\n"));
     assert!(shown_in_terminal(&["snapshot", "status", &file]).contains("checking"));
-    let (_, status, _) = said(&["snapshot", "status", &file, "--write-out=json"]);
+    let (_, status, _) = logged(&["snapshot", "status", &file, "--write-out=json"]);
     assert_eq!(
         after(&status, "\"revision\":").split(',').next(),
         Some(&*saved_at.to_string())
@@ -117,15 +120,15 @@ fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
     three[0].restart();
     until("the restored server to be rejected", || {
         three[1]
-            .said()
+            .logged()
             .contains(&format!("it belongs to cluster {new}, this replica to"))
             || three[0]
-                .said()
+                .logged()
                 .contains(&format!(", this replica to {new}"))
     });
     let others = urls[1..].join(",");
     soon(&others, &["put", "key0", "of the old"]);
-    let (code, _, _) = said(&[
+    let (code, _, _) = logged(&[
         "--endpoints",
         &urls[0],
         "--command-timeout=1s",
@@ -135,7 +138,7 @@ fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
     assert_eq!(code, Some(1), "the restored server should have no quorum");
 
     // The other servers are restored from the same file.
-    let kept = Folder::new();
+    let kept = TestDir::new();
     for server in &mut three[1..] {
         server.kill();
     }
@@ -185,16 +188,18 @@ fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
     // An old server returns with its old data. The new servers reject it and continue.
     three[2].kill();
     remove_data(&three[2]);
-    fs::rename(kept.0.join("data"), three[2].flag("--data-dir")).expect("directory should be moved back");
-    let before = three[2].said().len();
+    fs::rename(kept.0.join("data"), three[2].flag("--data-dir"))
+        .expect("directory should be moved back");
+    let before = three[2].logged().len();
     three[2].restart();
     until("the old server to be rejected", || {
-        three[2].said()[before..].contains(&format!("it belongs to cluster {new}, this replica to"))
+        three[2].logged()[before..]
+            .contains(&format!("it belongs to cluster {new}, this replica to"))
             || three[1]
-                .said()
+                .logged()
                 .contains(&format!(", this replica to {new}"))
     });
-    let (code, _, _) = said(&[
+    let (code, _, _) = logged(&[
         "--endpoints",
         &urls[2],
         "--command-timeout=1s",
@@ -208,10 +213,10 @@ fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
 
 /// Writes one key, takes a backup and kills the server. Returns the server and the backup's
 /// directory and path.
-fn saved() -> (Server, Folder, String) {
+fn saved() -> (Server, TestDir, String) {
     let mut one = Server::ours_with(&["--name", "default"]);
     soon(&one.client_url, &["put", "key", "value"]);
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let file = folder.0.join("copy").display().to_string();
     soon(&one.client_url, &["snapshot", "save", &file]);
     one.kill();
@@ -249,7 +254,11 @@ fn restore_into_existing_empty_directory() {
     assert_eq!(fs::metadata(&dir).expect("path should exist").ino(), before);
     assert!(!Path::new(&dir).join("restoring").exists());
     let (code, _, _) = restore(&file, &one);
-    assert_eq!(code, Some(1), "a second restore should not overwrite the data");
+    assert_eq!(
+        code,
+        Some(1),
+        "a second restore should not overwrite the data"
+    );
     one.restart();
     assert_eq!(soon(&one.client_url, &["get", "key"]), "key\nvalue\n");
 }
@@ -260,37 +269,34 @@ fn truncated_or_corrupt_backup_is_rejected() {
     for n in 0..20 {
         soon(&one.client_url, &["put", &format!("key{n}"), "value"]);
     }
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let file = folder.0.join("copy").display().to_string();
     soon(&one.client_url, &["snapshot", "save", &file]);
     let sound = fs::read(&file).expect("path should exist");
     assert_eq!(sound.len() % 512, 32);
     let data_dir = folder.0.join("new").display().to_string();
-    let refused = |bytes: &[u8], what: &str| {
+    let rejected = |bytes: &[u8], what: &str| {
         fs::write(&file, bytes).expect("write should succeed");
         let restore = ["snapshot", "restore", &file, "--data-dir", &data_dir];
         for args in [&["snapshot", "status", &file][..], &restore] {
-            let (code, out, error) = said(args);
+            let (code, out, error) = logged(args);
             assert_eq!((code, out), (Some(3), String::new()), "{error}");
             assert!(error.contains(what), "{error}");
         }
         assert!(!Path::new(&data_dir).exists());
     };
-    refused(b"", "not a backup, or truncated");
-    refused(
-        &sound[..sound.len() - 1],
-        "not a backup, or truncated",
-    );
-    refused(&sound[..544], "SHA-256 checksum mismatch");
+    rejected(b"", "not a backup, or truncated");
+    rejected(&sound[..sound.len() - 1], "not a backup, or truncated");
+    rejected(&sound[..544], "SHA-256 checksum mismatch");
     for at in (0..sound.len()).step_by(97) {
         let mut other = sound.clone();
         other[at] ^= 4;
-        refused(&other, "SHA-256 checksum mismatch");
+        rejected(&other, "SHA-256 checksum mismatch");
     }
     let nowhere = folder.0.join("nowhere").display().to_string();
-    let (code, _, error) = said(&["snapshot", "status", &nowhere]);
+    let (code, _, error) = logged(&["snapshot", "status", &nowhere]);
     assert_eq!(code, Some(1), "{error}");
-    let (code, _, _) = said(&[
+    let (code, _, _) = logged(&[
         "snapshot",
         "restore",
         &file,
@@ -301,7 +307,7 @@ fn truncated_or_corrupt_backup_is_rejected() {
     ]);
     assert_eq!(code, Some(2));
     // If the server can't be reached, no file is created.
-    let (code, _, _) = said(&["--endpoints", "127.0.0.1:1", "snapshot", "save", &nowhere]);
+    let (code, _, _) = logged(&["--endpoints", "127.0.0.1:1", "snapshot", "save", &nowhere]);
     assert_eq!(code, Some(1));
     assert!(!Path::new(&nowhere).exists() && !Path::new(&format!("{nowhere}.part")).exists());
 }

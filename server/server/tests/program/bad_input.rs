@@ -12,7 +12,7 @@ use little_raft_cli::demo::client::Outcome;
 use crate::bound::{block_on, ended};
 use crate::common::skipped::skipped;
 use crate::common::{Server, disable_elections, free_port};
-use crate::kept::{Disk, Ended, SeededServer, PROGRAM, TIMEOUT, WRITES, value};
+use crate::kept::{Disk, FailedStart, PROGRAM, SeededServer, TIMEOUT, WRITES, value};
 
 #[test]
 fn port_in_use_is_reported() {
@@ -87,9 +87,9 @@ fn data_directory_overrides_initial_flags() {
         kept.is_intact();
         kept.0.kill();
     }
-    let (said, data) = (kept.0.said(), kept.data());
+    let (logged, data) = (kept.0.logged(), kept.data());
     let decides = format!("{} already contains the data of member ", data.display());
-    assert_eq!(said.matches(&decides).count(), 7, "{said}");
+    assert_eq!(logged.matches(&decides).count(), 7, "{logged}");
 }
 
 #[test]
@@ -166,8 +166,12 @@ fn flipped_byte_in_log_is_reported_as_corruption() {
             "remove it from the cluster, move the directory aside and add it as a new member",
         ],
     );
-    let said = offset(&ended.said);
-    assert!(said <= at && at - said < 1_000, "{at}: {}", ended.said);
+    let logged = offset(&ended.logged);
+    assert!(
+        logged <= at && at - logged < 1_000,
+        "{at}: {}",
+        ended.logged
+    );
     assert_eq!(
         fs::read(&path).expect("path should exist"),
         flipped,
@@ -188,18 +192,18 @@ fn torn_tail_is_truncated() {
     torn[end..end + begun.len()].copy_from_slice(&begun);
     fs::write(&path, torn).expect("file should be writable");
     kept.is_intact();
-    let (path, said) = (path.display(), kept.0.said());
-    let cut = format!(
-        "truncated a torn write at byte {end} of {path}; it was never acknowledged"
-    );
-    assert!(said.contains(&cut), "no {cut:?} in: {said}");
+    let (path, logged) = (path.display(), kept.0.logged());
+    let cut = format!("truncated a torn write at byte {end} of {path}; it was never acknowledged");
+    assert!(logged.contains(&cut), "no {cut:?} in: {logged}");
 }
 
 /// Returns the end of the last batch. Each batch header contains its length (see the log's FORMAT.md).
 fn end_of_log(segment: &[u8]) -> usize {
     let mut end = 64;
     while segment[end..].starts_with(b"RLTB") {
-        let length = segment[end + 24..end + 28].try_into().expect("slice should have four bytes");
+        let length = segment[end + 24..end + 28]
+            .try_into()
+            .expect("slice should have four bytes");
         end += (40 + u32::from_le_bytes(length) as usize).next_multiple_of(8);
     }
     end
@@ -303,14 +307,17 @@ fn a_log_that_fails_ends_the_replica(call: &str) {
             .await
         {
             acknowledged += 1;
-            assert!(acknowledged < 1_000, "writes are still acknowledged although syncs fail");
+            assert!(
+                acknowledged < 1_000,
+                "writes are still acknowledged although syncs fail"
+            );
         }
         acknowledged
     });
     let output = ended(strace, TIMEOUT);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let logged = String::from_utf8_lossy(&output.stderr).into_owned();
     let code = output.status.code();
-    Ended { code, said }.with(1, &["the replica stopped", "Input/output error"]);
+    FailedStart { code, logged }.with(1, &["the replica stopped", "Input/output error"]);
     kept.is_intact();
     let more = block_on(async { kept.client().get_all("more/", None).await });
     let (_, more) = more.expect("server should respond");
@@ -339,8 +346,8 @@ fn place(bytes: &[u8], of: &[u8]) -> usize {
     found.expect("log should contain the value")
 }
 
-fn offset(said: &str) -> usize {
-    let (_, rest) = said
+fn offset(logged: &str) -> usize {
+    let (_, rest) = logged
         .split_once("is corrupt at byte ")
         .expect("message should contain the offset");
     let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();

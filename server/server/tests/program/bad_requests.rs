@@ -19,7 +19,7 @@ use tonic::{Code, Request};
 
 use crate::bound::block_on;
 use crate::common::Server;
-use crate::told::{CHEAP_PASSWORDS, Transcript, compare};
+use crate::transcript::{CHEAP_PASSWORDS, Transcript, compare};
 
 fn put(key: &'static str) -> PutRequest {
     PutRequest {
@@ -37,79 +37,79 @@ fn range(key: &'static str, end: &'static str) -> RangeRequest {
 }
 
 /// Sends all invalid requests to a store at revision 4 that is compacted at revision 3.
-async fn story(channel: Channel) -> Vec<String> {
-    let mut told = Transcript::default();
+async fn scenario(channel: Channel) -> Vec<String> {
+    let mut transcript = Transcript::default();
     let mut kv = KvClient::new(channel.clone());
     for key in ["a", "a", "b"] {
-        told.tell("put", kv.put(put(key)).await);
+        transcript.record("put", kv.put(put(key)).await);
     }
     for revision in [3, 3, 2, 0, -1, 99] {
         let compaction = CompactionRequest {
             revision,
             physical: true,
         };
-        told.tell("compact", kv.compact(compaction).await);
+        transcript.record("compact", kv.compact(compaction).await);
     }
-    ranges(&mut kv, &mut told).await;
-    leases(channel.clone(), &mut told).await;
-    queues(channel.clone(), &mut told).await;
-    members(channel.clone(), &mut told).await;
-    users(channel, &mut told).await;
+    ranges(&mut kv, &mut transcript).await;
+    leases(channel.clone(), &mut transcript).await;
+    queues(channel.clone(), &mut transcript).await;
+    members(channel.clone(), &mut transcript).await;
+    users(channel, &mut transcript).await;
     // Nothing has changed.
-    told.tell("all", kv.range(range("\0", "\0")).await);
-    told.answers
+    transcript.record("all", kv.range(range("\0", "\0")).await);
+    transcript.answers
 }
 
-async fn ranges(kv: &mut KvClient<Channel>, told: &mut Transcript) {
+async fn ranges(kv: &mut KvClient<Channel>, transcript: &mut Transcript) {
     for (key, end) in [("", ""), ("", "\0"), ("", "z"), ("b", "a"), ("a", "a")] {
-        told.tell("range", kv.range(range(key, end)).await);
+        transcript.record("range", kv.range(range(key, end)).await);
         let delete = DeleteRangeRequest {
             key: key.into(),
             range_end: end.into(),
             prev_kv: true,
         };
-        told.tell("delete", kv.delete_range(delete).await);
+        transcript.record("delete", kv.delete_range(delete).await);
     }
     for revision in [1, 2, -1, 99] {
         let read = RangeRequest {
             revision,
             ..range("a", "")
         };
-        told.tell("range", kv.range(read).await);
+        transcript.record("range", kv.range(read).await);
     }
     let negative = RangeRequest {
         limit: -1,
         ..range("a", "c")
     };
-    told.tell("range", kv.range(negative).await);
+    transcript.record("range", kv.range(negative).await);
 }
 
-async fn leases(channel: Channel, told: &mut Transcript) {
+async fn leases(channel: Channel, transcript: &mut Transcript) {
     let (mut lease, mut kv) = (LeaseClient::new(channel.clone()), KvClient::new(channel));
     for id in [0, 5, -5] {
-        told.tell(
+        transcript.record(
             "revoke",
             lease.lease_revoke(LeaseRevokeRequest { id }).await,
         );
         let left = LeaseTimeToLiveRequest { id, keys: true };
-        told.tell("time to live", lease.lease_time_to_live(left).await);
+        transcript.record("time to live", lease.lease_time_to_live(left).await);
     }
     for lease in [5, -5] {
-        told.tell("put", kv.put(PutRequest { lease, ..put("c") }).await);
+        transcript.record("put", kv.put(PutRequest { lease, ..put("c") }).await);
     }
 }
 
 /// Locks and elections without a name, or with leases and keys that don't exist.
-async fn queues(channel: Channel, told: &mut Transcript) {
-    told.without_codes = true;
+async fn queues(channel: Channel, transcript: &mut Transcript) {
+    transcript.without_codes = true;
     let mut lock = LockClient::new(channel.clone());
     let locked = lock.lock(LockRequest {
         name: "lock".into(),
         lease: 5,
     });
-    told.tell("lock", locked.await);
+    transcript.record("lock", locked.await);
     for key in ["", "nothing"] {
-        told.tell(
+        transcript.record(
             "unlock",
             lock.unlock(UnlockRequest { key: key.into() }).await,
         );
@@ -120,21 +120,21 @@ async fn queues(channel: Channel, told: &mut Transcript) {
         lease: 5,
         value: "x".into(),
     };
-    told.tell("campaign", election.campaign(campaign).await);
+    transcript.record("campaign", election.campaign(campaign).await);
     for leader in [None, Some(LeaderKey::default())] {
         let proclaim = ProclaimRequest {
             leader,
             value: "x".into(),
         };
-        told.tell("proclaim", election.proclaim(proclaim).await);
+        transcript.record("proclaim", election.proclaim(proclaim).await);
     }
-    told.without_codes = false;
+    transcript.without_codes = false;
 }
 
 /// etcd responds to a membership change before its Raft core has marked it as applied, and silently
 /// drops a second change that arrives in between. Each change is therefore followed by a
 /// linearizable read, which waits for the core.
-async fn members(channel: Channel, told: &mut Transcript) {
+async fn members(channel: Channel, transcript: &mut Transcript) {
     let mut kv = KvClient::new(channel.clone());
     let mut cluster = ClusterClient::new(channel.clone());
     for urls in [&[][..], &["nonsense"], &["http://"], &["ftp://h:1"]] {
@@ -143,55 +143,55 @@ async fn members(channel: Channel, told: &mut Transcript) {
             peer_ur_ls: peer_ur_ls.clone(),
             is_learner: false,
         };
-        told.tell("add a member", cluster.member_add(add).await);
-        told.tell("read", kv.range(range("a", "")).await);
+        transcript.record("add a member", cluster.member_add(add).await);
+        transcript.record("read", kv.range(range("a", "")).await);
         let update = MemberUpdateRequest { id: 5, peer_ur_ls };
-        told.tell("update a member", cluster.member_update(update).await);
-        told.tell("read", kv.range(range("a", "")).await);
+        transcript.record("update a member", cluster.member_update(update).await);
+        transcript.record("read", kv.range(range("a", "")).await);
     }
-    told.tell(
+    transcript.record(
         "remove a member",
         cluster.member_remove(MemberRemoveRequest { id: 5 }).await,
     );
-    told.tell("read", kv.range(range("a", "")).await);
-    told.tell(
+    transcript.record("read", kv.range(range("a", "")).await);
+    transcript.record(
         "promote a member",
         cluster.member_promote(MemberPromoteRequest { id: 5 }).await,
     );
     let mut maintenance = MaintenanceClient::new(channel);
     for target_id in [0, 5] {
         let moved = maintenance.move_leader(MoveLeaderRequest { target_id });
-        told.tell("move the leader", moved.await);
+        transcript.record("move the leader", moved.await);
     }
     for revision in [1, 99] {
-        told.tell(
+        transcript.record(
             "hash",
             maintenance.hash_kv(HashKvRequest { revision }).await,
         );
     }
 }
 
-async fn users(channel: Channel, told: &mut Transcript) {
+async fn users(channel: Channel, transcript: &mut Transcript) {
     let mut auth = AuthClient::new(channel);
     let name = String::from("nobody");
     let get = AuthUserGetRequest { name: name.clone() };
-    told.tell("get a user", auth.user_get(get).await);
+    transcript.record("get a user", auth.user_get(get).await);
     let delete = AuthUserDeleteRequest { name: name.clone() };
-    told.tell("delete a user", auth.user_delete(delete).await);
+    transcript.record("delete a user", auth.user_delete(delete).await);
     let get = AuthRoleGetRequest { role: name.clone() };
-    told.tell("get a role", auth.role_get(get).await);
+    transcript.record("get a role", auth.role_get(get).await);
     let delete = AuthRoleDeleteRequest { role: name.clone() };
-    told.tell("delete a role", auth.role_delete(delete).await);
+    transcript.record("delete a role", auth.role_delete(delete).await);
     let login = AuthenticateRequest {
         name,
         password: String::new(),
     };
-    told.tell("login", auth.authenticate(login).await);
+    transcript.record("login", auth.authenticate(login).await);
 }
 
 #[test]
 fn invalid_request_responses_match_etcd() {
-    compare(story);
+    compare(scenario);
 }
 
 /// etcd 3.5.1 panics on these requests.
@@ -206,8 +206,11 @@ fn unknown_sort_order_is_rejected() {
                 sort_target,
                 ..range("a", "c")
             };
-            let refused = kv.range(read).await.expect_err("invalid sort option should be rejected");
-            assert_eq!(refused.message(), "etcdserver: invalid sort option");
+            let rejected = kv
+                .range(read)
+                .await
+                .expect_err("invalid sort option should be rejected");
+            assert_eq!(rejected.message(), "etcdserver: invalid sort option");
         }
     });
 }
@@ -261,7 +264,9 @@ fn expired_token_is_rejected() {
             user: "root".into(),
             role: "root".into(),
         };
-        auth.user_grant_role(grant).await.expect("role should be granted");
+        auth.user_grant_role(grant)
+            .await
+            .expect("role should be granted");
         auth.auth_enable(AuthEnableRequest {})
             .await
             .expect("authentication should be enabled");
@@ -279,8 +284,8 @@ fn expired_token_is_rejected() {
         let mut read = Request::new(range("a", ""));
         let token = token.parse().expect("value should be valid metadata");
         read.metadata_mut().insert("token", token);
-        let refused = kv.range(read).await.expect_err("token should have expired");
-        assert_eq!(refused.code(), Code::Unauthenticated);
-        assert_eq!(refused.message(), "etcdserver: invalid auth token");
+        let rejected = kv.range(read).await.expect_err("token should have expired");
+        assert_eq!(rejected.code(), Code::Unauthenticated);
+        assert_eq!(rejected.message(), "etcdserver: invalid auth token");
     });
 }

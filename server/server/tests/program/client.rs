@@ -38,18 +38,23 @@ fn hex_flag_prints_keys_and_values_in_hexadecimal() {
 fn unanswered_membership_change_has_unknown_outcome() {
     for hangs_up in [false, true] {
         let server = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
-        let address = server.local_addr().expect("listener should have an address").to_string();
+        let address = server
+            .local_addr()
+            .expect("listener should have an address")
+            .to_string();
         let asked = std::thread::spawn(move || {
             let (mut client, _) = server.accept().expect("client should connect");
-            client.read_exact(&mut [0; 100]).expect("client should send a request");
+            client
+                .read_exact(&mut [0; 100])
+                .expect("client should send a request");
             (!hangs_up).then_some(client)
         });
         let asks = ["--endpoints", &address, "--command-timeout=1s"];
         let add = ["member", "add", "x", "--peer-urls=http://h:1"];
-        let said = text(&ctl(&[&asks[..], &add].concat()).stderr);
+        let logged = text(&ctl(&[&asks[..], &add].concat()).stderr);
         drop(asked.join().expect("server thread should not panic"));
         for doubt in ["the outcome is unknown", "check with `member list`"] {
-            assert!(said.contains(doubt), "{said}");
+            assert!(logged.contains(doubt), "{logged}");
         }
     }
 }
@@ -57,7 +62,10 @@ fn unanswered_membership_change_has_unknown_outcome() {
 #[test]
 fn only_timed_out_writes_have_unknown_outcome() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
-    let address = silent.local_addr().expect("listener should have an address").to_string();
+    let address = silent
+        .local_addr()
+        .expect("listener should have an address")
+        .to_string();
     let asked = ["--endpoints", &address, "--command-timeout=200ms"];
     let get = ctl(&[&asked[..], &["get", "key"]].concat());
     let put = ctl(&[&asked[..], &["put", "key", "x"]].concat());
@@ -71,7 +79,9 @@ fn only_timed_out_writes_have_unknown_outcome() {
 #[test]
 fn read_fails_over_when_connection_breaks() {
     let breaks = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
-    let address = breaks.local_addr().expect("listener should have an address");
+    let address = breaks
+        .local_addr()
+        .expect("listener should have an address");
     std::thread::spawn(move || {
         for mut client in breaks.incoming().flatten() {
             // Ignore errors, because the connection is closed either way.

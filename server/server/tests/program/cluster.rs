@@ -112,7 +112,10 @@ fn status_reports_commit_index_as_raft_index() {
         let confirmed = tokio::time::timeout(Duration::from_secs(1), unconfirmed).await;
         confirmed.expect_err("write should not commit without a quorum");
         let mut client = MaintenanceClient::new(servers[alone].channel().await);
-        let status = client.status(StatusRequest {}).await.expect("server should respond");
+        let status = client
+            .status(StatusRequest {})
+            .await
+            .expect("server should respond");
         let status = status.into_inner();
         assert_eq!(status.raft_index, status.raft_applied_index);
     });
@@ -147,9 +150,10 @@ fn a_replica_listens_on_all_its_peer_urls() {
     server.set_flag("--listen-peer-urls", &format!("{first},{second}"));
     server.restart();
     block_on(count(&server));
-    let heard = [first, second].map(|url| {
+    let received = [first, second].map(|url| {
         let address = url.trim_start_matches("http://");
-        little_raft::internals::identify_peer(address, TIMEOUT, None).expect("server should respond")
+        little_raft::internals::identify_peer(address, TIMEOUT, None)
+            .expect("server should respond")
     });
-    assert_eq!(heard[0], heard[1]);
+    assert_eq!(received[0], received[1]);
 }

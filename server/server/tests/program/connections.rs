@@ -38,7 +38,9 @@ async fn put(kv: &mut KvClient<Channel>, key: String) {
         value: Bytes::from(vec![b'x'; 100 << 10]),
         ..PutRequest::default()
     };
-    kv.put(request).await.expect("put should succeed despite other connections");
+    kv.put(request)
+        .await
+        .expect("put should succeed despite other connections");
 }
 
 #[test]
@@ -51,7 +53,9 @@ fn incomplete_requests_block_neither_replica_nor_clients() {
         let half_sent: Vec<TcpStream> = (0..FLOOD)
             .map(|_| {
                 let mut stream = TcpStream::connect(&address).expect("connection should be queued");
-                stream.write_all(b"GET /hea").expect("request should be sent");
+                stream
+                    .write_all(b"GET /hea")
+                    .expect("request should be sent");
                 stream
             })
             .collect();
@@ -73,7 +77,7 @@ fn incomplete_requests_block_neither_replica_nor_clients() {
     let ended = server.child.try_wait().expect("failed to poll the process");
     assert_eq!(ended, None, "the server should still be running");
     let warning = "new clients must wait";
-    crate::ctl::until(warning, || server.said().contains(warning));
+    crate::ctl::until(warning, || server.logged().contains(warning));
 }
 
 /// The server inherits this test's open file limit.
@@ -99,7 +103,11 @@ fn idle_connections_use_little_memory_and_block_nothing() {
         // The server accepts connections in order, so it has now accepted all of them.
         put(&mut server.kv().await, "late".into()).await;
         let more = server.memory().saturating_sub(before);
-        println!("{} connections: {} KiB of additional memory", silent.len(), more >> 10);
+        println!(
+            "{} connections: {} KiB of additional memory",
+            silent.len(),
+            more >> 10
+        );
         assert!(more < silent.len() as u64 * SILENT_BYTES, "{more}");
     });
 }
@@ -117,13 +125,14 @@ fn open_file_exhaustion_is_reported_and_recoverable() {
             current: files,
             maximum,
         };
-        prlimit(Pid::from_raw(id), Resource::Nofile, limit).expect("prlimit should succeed on a child")
+        prlimit(Pid::from_raw(id), Resource::Nofile, limit)
+            .expect("prlimit should succeed on a child")
     };
     block_on(async {
         let mut kv = server.kv().await;
         put(&mut kv, "first".into()).await;
         let before = may_open(Some(10));
-        let refused = loop {
+        let rejected = loop {
             let request = PutRequest {
                 key: "key".into(),
                 value: Bytes::from(vec![b'x'; 100 << 10]),
@@ -134,8 +143,8 @@ fn open_file_exhaustion_is_reported_and_recoverable() {
             }
         };
         assert!(
-            refused.message().contains("too many open files"),
-            "{refused}"
+            rejected.message().contains("too many open files"),
+            "{rejected}"
         );
         may_open(before.current);
         while kv
@@ -159,7 +168,10 @@ fn replica_raises_open_file_limit() {
     let limits = fs::read_to_string(format!("/proc/{}/limits", server.child.id()));
     let limits = limits.expect("process should be running");
     let files = limits.lines().find(|line| line.contains("open files"));
-    let files: Vec<&str> = files.expect("field should be present").split_whitespace().collect();
+    let files: Vec<&str> = files
+        .expect("field should be present")
+        .split_whitespace()
+        .collect();
     assert_eq!(files[3..5], ["200", "200"], "soft and hard limits");
 }
 
@@ -176,10 +188,14 @@ fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
 /// Reads the next frame and returns its type and stream ID.
 fn read_frame(stream: &mut TcpStream) -> (u8, u8) {
     let mut header = [0; 9];
-    stream.read_exact(&mut header).expect("server should respond");
+    stream
+        .read_exact(&mut header)
+        .expect("server should respond");
     let [_, middle, low, kind, _, _, _, _, request] = header;
     let mut payload = vec![0; usize::from(u16::from_be_bytes([middle, low]))];
-    stream.read_exact(&mut payload).expect("server should respond");
+    stream
+        .read_exact(&mut payload)
+        .expect("server should respond");
     (kind, request)
 }
 
@@ -260,6 +276,6 @@ fn malformed_frames_close_only_their_connection() {
         }
         put(&mut kv, "after".into()).await;
     });
-    let said = server.said();
-    assert!(!said.contains("panicked"), "{said}");
+    let logged = server.logged();
+    assert!(!logged.contains("panicked"), "{logged}");
 }

@@ -25,13 +25,13 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// Repeats a command until it succeeds and returns its output.
 pub fn soon(endpoints: &str, args: &[&str]) -> String {
-    let mut said = None;
+    let mut logged = None;
     until(&format!("{args:?}"), || {
         let output = ctl(&[&["--endpoints", endpoints], args].concat());
-        said = output.status.success().then(|| text(&output.stdout));
-        said.is_some()
+        logged = output.status.success().then(|| text(&output.stdout));
+        logged.is_some()
     });
-    said.expect("wait should have set a value")
+    logged.expect("wait should have set a value")
 }
 
 /// Returns the rows of `member list`.
@@ -50,6 +50,12 @@ pub fn after<'a>(text: &'a str, label: &str) -> &'a str {
 pub fn revision(endpoint: &str) -> i64 {
     let shown = soon(endpoint, &["get", "key0", "--write-out=json"]);
     let number = after(&shown, "\"revision\":");
-    let number = number.split([',', '}']).next().expect("value should be a number");
-    number.trim_matches('"').parse().expect("value should be a number")
+    let number = number
+        .split([',', '}'])
+        .next()
+        .expect("value should be a number");
+    number
+        .trim_matches('"')
+        .parse()
+        .expect("value should be a number")
 }

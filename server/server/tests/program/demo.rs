@@ -32,8 +32,8 @@ impl Demo {
             .stdout(Stdio::piped())
             .spawn()
             .expect("process should start");
-        let story = process.stdout.take().expect("stream should be piped");
-        Self::told_by(process, story)
+        let scenario = process.stdout.take().expect("stream should be piped");
+        Self::from_process(process, scenario)
     }
 
     /// Starts the demo in a pseudoterminal, and returns the file for sending key presses.
@@ -43,13 +43,13 @@ impl Demo {
         demo.stdin(terminal.try_clone().expect("terminal should be cloned"));
         let process = demo.stdout(terminal).spawn().expect("process should start");
         let screen = keyboard.try_clone().expect("terminal should be cloned");
-        (Self::told_by(process, screen), keyboard)
+        (Self::from_process(process, screen), keyboard)
     }
 
-    fn told_by(process: Child, story: impl Read + Send + 'static) -> Self {
+    fn from_process(process: Child, scenario: impl Read + Send + 'static) -> Self {
         let (sender, lines) = channel();
         std::thread::spawn(move || {
-            let told = BufReader::new(story).lines().map_while(Result::ok);
+            let told = BufReader::new(scenario).lines().map_while(Result::ok);
             told.for_each(|line| drop(sender.send(line)));
         });
         Self { process, lines }
@@ -72,7 +72,10 @@ impl Demo {
     fn ended(&mut self) -> ExitStatus {
         let mut status = None;
         wait_until("the demo exits", || {
-            status = self.process.try_wait().expect("failed to wait for the process");
+            status = self
+                .process
+                .try_wait()
+                .expect("failed to wait for the process");
             status.is_some()
         });
         status.expect("wait should have set a value")
@@ -89,11 +92,11 @@ impl Drop for Demo {
 #[test]
 fn tour_succeeds_and_reports_json() {
     let output = output(&mut demo(&["--tour", "--json"]));
-    let story = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{story}");
+    let scenario = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{scenario}");
     let figures: serde_json::Value =
         serde_json::from_slice(&output.stdout).expect("stdout should be a single JSON object");
-    assert_eq!(figures["ok"], true, "{figures}\n{story}");
+    assert_eq!(figures["ok"], true, "{figures}\n{scenario}");
     assert_eq!(figures["lost"], 0);
     let number = |name: &str| figures[name].as_f64().expect("value should be a number");
     assert!(number("acknowledged") > 0.0);
@@ -108,7 +111,7 @@ fn tour_succeeds_and_reports_json() {
     ] {
         assert!(number(&format!("{step}_ms")) > 0.0, "{step}");
     }
-    let folder = folder_in(&story);
+    let folder = folder_in(&scenario);
     assert!(!folder.exists(), "{} is left behind", folder.display());
 }
 
@@ -160,7 +163,9 @@ fn keys_control_replicas_after_the_tour() {
         demo.tells(told);
     }
     let children = children(&demo.process);
-    keyboard.write_all(b"q").expect("key presses should be sent");
+    keyboard
+        .write_all(b"q")
+        .expect("key presses should be sent");
     assert!(demo.ended().success());
     assert!(children.iter().all(|pid| !lives(*pid)));
 }
@@ -175,17 +180,24 @@ fn unusable_directory_is_reported() {
         stderr.contains(&format!("cannot use {}", file.display())),
         "{stderr}"
     );
-    assert!(stderr.contains("use --dir to specify a different one"), "{stderr}");
+    assert!(
+        stderr.contains("use --dir to specify a different one"),
+        "{stderr}"
+    );
     assert_eq!(output.status.code(), Some(1));
     drop(fs::remove_file(file));
 }
 
 /// Extracts the demo's directory from the line that describes the first replica.
-fn folder_in(story: &str) -> PathBuf {
-    let line = story.lines().find(|line| line.starts_with("  1  http://"));
+fn folder_in(scenario: &str) -> PathBuf {
+    let line = scenario
+        .lines()
+        .find(|line| line.starts_with("  1  http://"));
     let data = line.and_then(|line| line.split_whitespace().last());
     let data = PathBuf::from(data.expect("output should contain the data directory"));
-    data.parent().expect("data directory should have a parent").into()
+    data.parent()
+        .expect("data directory should have a parent")
+        .into()
 }
 
 fn children(of: &Child) -> Vec<Pid> {

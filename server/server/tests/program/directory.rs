@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::bound::output;
 use crate::common::free_port;
 use crate::ctl::{self, soon};
-use crate::kept::{Ended, SeededServer, PROGRAM};
+use crate::kept::{FailedStart, PROGRAM, SeededServer};
 
 /// A leftover directory would be tied to members that never existed.
 #[test]
@@ -22,7 +22,10 @@ fn port_in_use_leaves_no_directory_behind() {
         let address = kept.flag(flag).replace("http://", "");
         let held = TcpListener::bind(&address).expect("port should be free");
         kept.refused_with(&[]).with(1, &[&address, " in use", flag]);
-        assert!(!kept.data().exists(), "{flag}: the directory should not exist");
+        assert!(
+            !kept.data().exists(),
+            "{flag}: the directory should not exist"
+        );
         let other = format!("http://127.0.0.1:{}", free_port());
         let initial_member = format!("default={other}");
         kept.0.set_flag("--listen-peer-urls", &other);
@@ -71,11 +74,11 @@ fn low_open_file_limit_is_not_blamed_on_disk_or_port() {
         let limited = format!("ulimit -n {files} && exec timeout 5 \"$0\" \"$@\"");
         let mut command = Command::new("/bin/sh");
         command.args(["-c", &limited, PROGRAM]).args(kept.0.args());
-        let said = ctl::text(&output(&mut command).stderr);
-        let is_blamed = |what: &&str| said.contains(what);
+        let logged = ctl::text(&output(&mut command).stderr);
+        let is_blamed = |what: &&str| logged.contains(what);
         let others = ["check the disk", "choose another"];
-        assert_eq!(others.iter().find(|hint| is_blamed(hint)), None, "{said}");
-        advice += usize::from(said.contains("raise the limit on open files (`ulimit -n`)"));
+        assert_eq!(others.iter().find(|hint| is_blamed(hint)), None, "{logged}");
+        advice += usize::from(logged.contains("raise the limit on open files (`ulimit -n`)"));
     }
     assert!(advice > 2, "{advice}");
     kept.is_intact();
@@ -87,8 +90,8 @@ fn etcd_data_directory_is_left_untouched() {
     let kept = SeededServer::killed();
     let etcds = kept.0.folder.0.join("etcds");
     fs::create_dir_all(etcds.join("member/snap")).expect("directory should be created");
-    let refused = kept.refused_with(&[("--data-dir", &etcds.display().to_string())]);
-    refused.with(1, &["contains etcd data", "use another --data-dir"]);
+    let rejected = kept.refused_with(&[("--data-dir", &etcds.display().to_string())]);
+    rejected.with(1, &["contains etcd data", "use another --data-dir"]);
     assert_eq!(fs::read_dir(&etcds).expect("path should exist").count(), 1);
 }
 
@@ -106,32 +109,35 @@ fn permission_error_includes_path_and_hint() {
         (closed.clone(), 0o500, &closed.join("new")),
     ];
     for (part, mode, data) in parts {
-        let before = fs::metadata(&part).expect("path should exist").permissions();
-        fs::set_permissions(&part, Permissions::from_mode(mode)).expect("permissions should be changed");
+        let before = fs::metadata(&part)
+            .expect("path should exist")
+            .permissions();
+        fs::set_permissions(&part, Permissions::from_mode(mode))
+            .expect("permissions should be changed");
         let data = data.display().to_string();
-        let refused = run_unprivileged(&kept.args_with(&[("--data-dir", &data)]));
+        let rejected = run_unprivileged(&kept.args_with(&[("--data-dir", &data)]));
         fs::set_permissions(&part, before).expect("permissions should be changed");
         let (part, advice) = (
             part.display().to_string(),
             "check its owner and permissions",
         );
-        refused.with(1, &[&part, "Permission denied", advice]);
+        rejected.with(1, &[&part, "Permission denied", advice]);
     }
     kept.is_intact();
 }
 
 /// Runs the program without privileges, since root could ignore file permissions.
-fn run_unprivileged(args: &[String]) -> Ended {
+fn run_unprivileged(args: &[String]) -> FailedStart {
     let around: &[&str] = if rustix::process::geteuid().is_root() {
-&["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
-} else {
-&["env"]
-};
+        &["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
+    } else {
+        &["env"]
+    };
     let mut command = Command::new(around[0]);
     command.args(&around[1..]).arg(PROGRAM).args(args);
-    let refused = output(command.stdin(Stdio::null()));
-    Ended {
-        code: refused.status.code(),
-        said: String::from_utf8_lossy(&refused.stderr).into_owned(),
+    let rejected = output(command.stdin(Stdio::null()));
+    FailedStart {
+        code: rejected.status.code(),
+        logged: String::from_utf8_lossy(&rejected.stderr).into_owned(),
     }
 }

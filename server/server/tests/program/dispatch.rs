@@ -24,12 +24,16 @@ const FRIEND: &str = "http://friend.example:8000";
 fn ask(address: &str, line: &str, headers: &[&str], body: &str) -> String {
     until("the port", || TcpStream::connect(address).is_ok());
     let mut stream = TcpStream::connect(address).expect("server should accept connections");
-    stream.set_read_timeout(Some(BOUND)).expect("timeout should be set");
+    stream
+        .set_read_timeout(Some(BOUND))
+        .expect("timeout should be set");
     let (headers, length) = (headers.join("\r\n"), body.len());
     let request = format!(
         "{line} HTTP/1.1\r\n{headers}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
     );
-    stream.write_all(request.as_bytes()).expect("request should be sent");
+    stream
+        .write_all(request.as_bytes())
+        .expect("request should be sent");
     let mut answer = Vec::new();
     // A server that has not read the body may reset the connection after responding.
     drop(stream.read_to_end(&mut answer));
@@ -51,7 +55,9 @@ fn put_by_http2(server: &Server, headers: &[(&str, &str)]) -> StatusCode {
         let mut channel = server.channel().await;
         let ready = std::future::poll_fn(|context| channel.poll_ready(context));
         ready.await.expect("channel should be ready");
-        let answer = channel.call(request.expect("request should be valid")).await;
+        let answer = channel
+            .call(request.expect("request should be valid"))
+            .await;
         answer.expect("request should succeed").status()
     })
 }
@@ -123,7 +129,10 @@ fn http_restrictions_match_etcd() {
     let evil = "Host: evil.example";
     let check = |start: &dyn Fn(&[&str]) -> Server| {
         let (restricted, open) = (start(&restricting), start(&open));
-        assert!(!has_key(&restricted) && !has_key(&open), "gRPC should be unrestricted");
+        assert!(
+            !has_key(&restricted) && !has_key(&open),
+            "gRPC should be unrestricted"
+        );
         for (server, line, headers, expected, reader) in [
             (&restricted, "GET /version", &[LOCAL][..], "200", None),
             (&restricted, "GET /version", &["Host: [::1]:1"], "200", None),
@@ -215,16 +224,27 @@ fn witness_restricts_its_ports_like_other_members() {
 #[test]
 fn stream_and_learner_limits_are_enforced() {
     let server = started(&["--max-concurrent-streams=7", "--max-learners=0"]);
-    let mut stream = TcpStream::connect(server.address()).expect("server should accept connections");
-    stream.set_read_timeout(Some(BOUND)).expect("timeout should be set");
+    let mut stream =
+        TcpStream::connect(server.address()).expect("server should accept connections");
+    stream
+        .set_read_timeout(Some(BOUND))
+        .expect("timeout should be set");
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     stream.write_all(preface).expect("request should be sent");
     let mut head = [0; 9];
-    stream.read_exact(&mut head).expect("SETTINGS frame should arrive");
+    stream
+        .read_exact(&mut head)
+        .expect("SETTINGS frame should arrive");
     let mut settings = vec![0; head[2].into()];
-    stream.read_exact(&mut settings).expect("SETTINGS frame should arrive");
+    stream
+        .read_exact(&mut settings)
+        .expect("SETTINGS frame should arrive");
     // SETTINGS_MAX_CONCURRENT_STREAMS has the identifier 3.
-    assert!(settings.chunks(6).any(|setting| setting == [0, 3, 0, 0, 0, 7]));
+    assert!(
+        settings
+            .chunks(6)
+            .any(|setting| setting == [0, 3, 0, 0, 0, 7])
+    );
 
     let add = [
         "member",
@@ -233,7 +253,7 @@ fn stream_and_learner_limits_are_enforced() {
         "--learner",
         "--peer-urls=http://127.0.0.1:9",
     ];
-    let refused = ctl(&[&["--endpoints", &server.client_url], &add[..]].concat());
-    assert!(!refused.status.success(), "{refused:?}");
-    assert!(text(&refused.stderr).contains("learner"), "{refused:?}");
+    let rejected = ctl(&[&["--endpoints", &server.client_url], &add[..]].concat());
+    assert!(!rejected.status.success(), "{rejected:?}");
+    assert!(text(&rejected.stderr).contains("learner"), "{rejected:?}");
 }

@@ -15,8 +15,11 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
 
 /// Returns the table rows in the section `title`, as a map from name to description.
 fn rows(title: &str) -> BTreeMap<String, String> {
-    let page = fs::read_to_string("../../docs/reference/etcd-compatibility.md").expect("path should exist");
-    let section = page.split("\n## ").find(|section| section.starts_with(title));
+    let page = fs::read_to_string("../../docs/reference/etcd-compatibility.md")
+        .expect("path should exist");
+    let section = page
+        .split("\n## ")
+        .find(|section| section.starts_with(title));
     let lines = section.expect("section should exist").lines();
     let rows = lines.filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     let rows = rows.map(|(name, says)| (name.to_owned(), says.to_owned()));
@@ -28,7 +31,10 @@ fn methods() -> Vec<String> {
     for file in fs::read_dir("../api/proto").expect("path should exist") {
         let file = file.expect("directory should be readable").path();
         let mut service = String::new();
-        for line in fs::read_to_string(file).expect("file should be readable").lines() {
+        for line in fs::read_to_string(file)
+            .expect("file should be readable")
+            .lines()
+        {
             let second = line
                 .split([' ', '('])
                 .filter(|word| !word.is_empty())
@@ -76,18 +82,18 @@ fn every_flag_is_documented_correctly() {
         let rows = rows.iter().filter(|(_, says)| says.starts_with(word));
         rows.map(|(flag, _)| flag.clone()).collect::<Vec<_>>()
     };
-    let (missing, refused) = (begins("ignored"), begins("rejected: "));
-    let mut without_effect = [&missing[..], &refused].concat();
+    let (missing, rejected) = (begins("ignored"), begins("rejected: "));
+    let mut without_effect = [&missing[..], &rejected].concat();
     without_effect.sort();
     assert_eq!(without_effect, flags(EtcdFlags::augment_args));
     let rest = ["same", "differs: ", "extension: "].map(|word| begins(word).len());
     assert_eq!(rest.iter().sum::<usize>() + without_effect.len(), all.len());
-    for flag in refused {
+    for flag in rejected {
         let serve = bound::output(Command::new(PROGRAM).args(["serve", &format!("{flag}=x")]));
-        let said = String::from_utf8_lossy(&serve.stderr).into_owned();
+        let logged = String::from_utf8_lossy(&serve.stderr).into_owned();
         assert!(
-            serve.status.code() == Some(2) && said.contains(&flag),
-            "{said}"
+            serve.status.code() == Some(2) && logged.contains(&flag),
+            "{logged}"
         );
     }
 }

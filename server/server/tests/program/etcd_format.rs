@@ -18,7 +18,7 @@ use little_raft_server::command::EnableAuth;
 use little_raft_server::command::command::Kind;
 use little_raft_server::store::{Record, Revision, SnapshotReader, Store, encode};
 
-use crate::common::Folder;
+use crate::common::TestDir;
 
 const PAGE_BYTES: usize = 4096;
 const HASH_BYTES: usize = 32;
@@ -80,12 +80,13 @@ fn store(keys: usize, value_bytes: usize) -> Vec<u8> {
     committed.expect("in-memory store should not fail");
     let mut stored = Vec::new();
     let mut view = store.snapshot().expect("in-memory store should not fail");
-    view.write_to(&mut stored).expect("in-memory store should not fail");
+    view.write_to(&mut stored)
+        .expect("in-memory store should not fail");
     stored
 }
 
 /// Writes a store in etcd's snapshot format.
-fn etcds(folder: &Folder, mut store: &[u8]) -> (File, usize) {
+fn etcds(folder: &TestDir, mut store: &[u8]) -> (File, usize) {
     let path = folder.0.join("etcds");
     let mut options = File::options();
     let options = options.read(true).write(true).create(true).truncate(true);
@@ -104,11 +105,12 @@ fn read(file: &File, bytes: usize) -> io::Result<(Snapshot, Vec<(Revision, Recor
 /// Two levels of branch pages require more than 100 pages.
 #[test]
 fn store_round_trips_through_etcd_format() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     for (keys, value_bytes) in [(3, 10), (200, 3000), (5, 100_000)] {
         let store = store(keys, value_bytes);
         let (file, bytes) = etcds(&folder, &store);
-        let (snapshot, records) = read(&file, bytes - HASH_BYTES).expect("snapshot should be valid");
+        let (snapshot, records) =
+            read(&file, bytes - HASH_BYTES).expect("snapshot should be valid");
         let mut store = &store[..];
         let mut expected = SnapshotReader::begin(&mut store).expect("snapshot should be valid");
         let (point, before) = (snapshot.point(), expected.point().clone());
@@ -117,7 +119,11 @@ fn store_round_trips_through_etcd_format() {
             (before.revision, before.compacted)
         );
         let leases = |of: &little_raft_server::store::Checkpoint| {
-            let leases = of.registry.leases.values().map(|lease| (lease.id, lease.ttl));
+            let leases = of
+                .registry
+                .leases
+                .values()
+                .map(|lease| (lease.id, lease.ttl));
             leases.collect::<Vec<_>>()
         };
         assert_eq!(leases(point), leases(&before));
@@ -133,47 +139,56 @@ fn store_round_trips_through_etcd_format() {
 
 #[test]
 fn corrupt_etcd_snapshot_is_rejected() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let (file, bytes) = etcds(&folder, &store(5, 10));
     let mut args = BackupArgs {
         file: folder.0.join("etcds"),
         skip_hash_check: false,
     };
-    let refused = |args: &BackupArgs, why: &str| {
+    let rejected = |args: &BackupArgs, why: &str| {
         let error = Backup::open(args).expect_err("corrupt snapshot should be rejected");
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         assert!(error.to_string().contains(why), "{error}");
     };
-    assert!(Backup::open(&args).expect("snapshot should be valid").is_etcd_format());
+    assert!(
+        Backup::open(&args)
+            .expect("snapshot should be valid")
+            .is_etcd_format()
+    );
     // Without the hash, the file looks like a copy of etcd's database file.
     let length = (bytes - HASH_BYTES) as u64;
     file.set_len(length).expect("file should be truncated");
-    refused(&args, "add --skip-hash-check");
+    rejected(&args, "add --skip-hash-check");
     args.skip_hash_check = true;
     Backup::open(&args).expect("snapshot should be valid");
-    file.set_len(length - PAGE_BYTES as u64).expect("file should be truncated");
-    refused(&args, "the file is truncated");
+    file.set_len(length - PAGE_BYTES as u64)
+        .expect("file should be truncated");
+    rejected(&args, "the file is truncated");
     args.skip_hash_check = false;
-    file.set_len(length - 100).expect("file should be truncated");
-    refused(&args, "or truncated");
+    file.set_len(length - 100)
+        .expect("file should be truncated");
+    rejected(&args, "or truncated");
     file.set_len(length).expect("file should be extended");
     let hash = [7; HASH_BYTES];
-    file.write_all_at(&hash, length).expect("write should succeed");
-    refused(&args, "SHA-256 checksum mismatch");
+    file.write_all_at(&hash, length)
+        .expect("write should succeed");
+    rejected(&args, "SHA-256 checksum mismatch");
 }
 
 /// Flips bits throughout the file and overwrites page references, including with cycles.
 #[test]
 fn corrupt_etcd_snapshot_never_panics() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let (file, bytes) = etcds(&folder, &store(40, 60));
     let bytes = bytes - HASH_BYTES;
     let mut sound = vec![0; bytes];
-    file.read_exact_at(&mut sound, 0).expect("path should exist");
-    let mut refused = 0;
+    file.read_exact_at(&mut sound, 0)
+        .expect("path should exist");
+    let mut rejected = 0;
     let mut try_with = |at: usize, damage: &[u8]| {
-        file.write_all_at(damage, at as u64).expect("write should succeed");
-        refused += usize::from(read(&file, bytes).is_err());
+        file.write_all_at(damage, at as u64)
+            .expect("write should succeed");
+        rejected += usize::from(read(&file, bytes).is_err());
         file.write_all_at(&sound[at..at + damage.len()], at as u64)
             .expect("write should succeed");
     };
@@ -186,6 +201,6 @@ fn corrupt_etcd_snapshot_never_panics() {
             try_with(at, &(number as u32).to_le_bytes());
         }
     }
-    assert!(refused > 100, "{refused}");
+    assert!(rejected > 100, "{rejected}");
     read(&file, bytes).expect("restored file should be valid");
 }

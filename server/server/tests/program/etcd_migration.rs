@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::bound::{self, block_on};
 use crate::common::skipped::skipped;
-use crate::common::{Folder, Server};
+use crate::common::{Server, TestDir};
 use crate::ctl::{self, after, ctl, soon, text};
 use crate::watches::Watches;
 
@@ -30,12 +30,12 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD").map(PathBuf::from) else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let file = |name: &str| folder.0.join(name).display().to_string();
     let named = ["--name", "default"];
 
     let first = Server::etcd_with(&etcd, &named);
-    tell_story(&first);
+    write_test_data(&first);
     let from_etcd = file("from-etcd");
     soon(&first.client_url, &[ROOT, "snapshot", "save", &from_etcd]);
 
@@ -50,10 +50,10 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     for server in [&first, &ours] {
         let url = &server.client_url;
         assert_eq!(soon(url, &["--user=one:first", "get", "key3"]), "key3\n3\n");
-        let refused = ctl(&["--endpoints", url, "--user=one:first", "get", "other"]);
+        let rejected = ctl(&["--endpoints", url, "--user=one:first", "get", "other"]);
         assert!(
-            text(&refused.stderr).contains("permission denied"),
-            "{refused:?}"
+            text(&rejected.stderr).contains("permission denied"),
+            "{rejected:?}"
         );
         soon(url, &[ROOT, "auth", "disable"]);
     }
@@ -81,7 +81,11 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     soon(url, &["del", "key", "--prefix"]);
     soon(url, &["role", "delete", "reader"]);
     let lease = soon(url, &["lease", "list"]);
-    let lease = lease.lines().last().expect("a lease should exist").to_owned();
+    let lease = lease
+        .lines()
+        .last()
+        .expect("a lease should exist")
+        .to_owned();
     soon(url, &["lease", "revoke", &lease]);
     soon(url, &["compaction", "900", "--physical"]);
     let again = file("again");
@@ -92,10 +96,10 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     let revision = ctl::revision(url);
     assert_eq!(ctl::revision(&ours.client_url), revision + 1000);
     let earlier = format!("--rev={revision}");
-    let refused = ctl(&["--endpoints", &ours.client_url, "get", "a", &earlier]);
+    let rejected = ctl(&["--endpoints", &ours.client_url, "get", "a", &earlier]);
     assert!(
-        text(&refused.stderr).contains("has been compacted"),
-        "{refused:?}"
+        text(&rejected.stderr).contains("has been compacted"),
+        "{rejected:?}"
     );
 }
 
@@ -108,7 +112,7 @@ fn put(key: &str, value: &str) -> PutRequest {
 }
 
 /// Writes every kind of data.
-fn tell_story(server: &Server) {
+fn write_test_data(server: &Server) {
     let url = &server.client_url;
     block_on(async {
         let mut kv = server.kv().await;
@@ -135,7 +139,10 @@ fn tell_story(server: &Server) {
     });
     for (ttl, keys) in [("1000", 2), ("2000", 0)] {
         let granted = soon(url, &["lease", "grant", ttl]);
-        let lease = after(&granted, "lease ").split(' ').next().expect("output should contain an ID");
+        let lease = after(&granted, "lease ")
+            .split(' ')
+            .next()
+            .expect("output should contain an ID");
         for key in 0..keys {
             soon(
                 url,
@@ -204,7 +211,9 @@ fn seen(server: &Server) -> Vec<Value> {
     let shown = |args: &[&str]| {
         let shown = soon(url, &[args, &["--write-out=json"]].concat());
         let mut shown: Value = serde_json::from_str(&shown).expect("JSON should be valid");
-        let fields = shown.as_object_mut().expect("output should be a JSON object");
+        let fields = shown
+            .as_object_mut()
+            .expect("output should be a JSON object");
         // These fields depend on the cluster or the time.
         for field in [
             "header",

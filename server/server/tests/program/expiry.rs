@@ -9,7 +9,7 @@ use std::path::Path;
 use time::{Duration, OffsetDateTime};
 
 use crate::common::authority::Authority;
-use crate::common::{Folder, Server, free_port};
+use crate::common::{Server, TestDir, free_port};
 use crate::ctl::{after, until};
 
 const METRIC: &str = "little_raft_certificate_expiry_timestamp_seconds{";
@@ -35,9 +35,16 @@ fn ends(address: &str) -> BTreeMap<String, Vec<i64>> {
     });
     let mut ends = BTreeMap::<String, Vec<i64>>::new();
     for series in page.lines().filter(|line| line.starts_with(METRIC)) {
-        let flag = after(series, "flag=\"").split('"').next().expect("series should have a flag label");
+        let flag = after(series, "flag=\"")
+            .split('"')
+            .next()
+            .expect("series should have a flag label");
         let of_flag = ends.entry(flag.into()).or_default();
-        of_flag.push(after(series, "} ").parse().expect("value should be a number"));
+        of_flag.push(
+            after(series, "} ")
+                .parse()
+                .expect("value should be a number"),
+        );
         of_flag.sort_unstable();
     }
     ends
@@ -45,7 +52,7 @@ fn ends(address: &str) -> BTreeMap<String, Vec<i64>> {
 
 #[test]
 fn expiry_metric_covers_all_certificates_and_tracks_files() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let authority = Authority::new(&folder.0);
     let [own, peer, dialer] = [("own", 2081), ("peer", 2082), ("dialer", 2083)]
         .map(|(name, year)| authority.issue_until(name, year));
@@ -94,11 +101,11 @@ fn witness_reports_expiry_of_generated_certificates() {
 
 #[test]
 fn certificate_expiring_within_30_days_is_logged() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let end = OffsetDateTime::now_utc() + Duration::days(29);
     let own = Authority::new(&folder.0).issue_with("own", |params| params.not_after = end);
     let file = name(&own.certificate);
     let server = Server::ours_with(&["--cert-file", file, "--key-file", name(&own.key)]);
     let warning = format!("\"CN=own\" in {file} expires at {}", end.date());
-    until(&warning, || server.said().contains(&warning));
+    until(&warning, || server.logged().contains(&warning));
 }

@@ -44,10 +44,12 @@ pub fn strace(server: &Server, args: &[&str]) -> Option<Child> {
         .stderr(Stdio::piped())
         .spawn()
         .ok()?;
-    let mut said = String::new();
+    let mut logged = String::new();
     let mut words = BufReader::new(strace.stderr.as_mut().expect("stream should be piped"));
-    words.read_line(&mut said).expect("strace output should be UTF-8");
-    if said.contains("attached") {
+    words
+        .read_line(&mut logged)
+        .expect("strace output should be UTF-8");
+    if logged.contains("attached") {
         return Some(strace);
     }
     strace.wait().expect("failed to wait for the process");
@@ -76,7 +78,9 @@ fn flushed(thread: &str, key: &str) -> Option<f64> {
 
 fn now() -> f64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.expect("clock should be after the Unix epoch").as_secs_f64()
+    since
+        .expect("clock should be after the Unix epoch")
+        .as_secs_f64()
 }
 
 #[test]
@@ -111,7 +115,9 @@ fn p24_write_is_synced_on_majority_before_acknowledgment() {
     let replicas: Vec<Vec<String>> = servers.iter().map(traces).collect();
     for (key, at) in acknowledged {
         let in_time = |thread: &String| flushed(thread, &key).is_some_and(|flushed| flushed <= at);
-        let copies = replicas.iter().filter(|threads| threads.iter().any(in_time));
+        let copies = replicas
+            .iter()
+            .filter(|threads| threads.iter().any(in_time));
         let copies = copies.count();
         assert!(copies >= 2, "{key} was synced on {copies} replicas");
     }

@@ -35,7 +35,9 @@ fn post_with(headers: &str, server: &Server, path: &str, body: &str) -> Answer {
         "POST {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n{headers}\
          Content-Length: {length}\r\n\r\n{body}"
     );
-    stream.write_all(request.as_bytes()).expect("request should be sent");
+    stream
+        .write_all(request.as_bytes())
+        .expect("request should be sent");
     let mut lines = BufReader::new(stream);
     let mut first = String::new();
     lines.read_line(&mut first).expect("server should respond");
@@ -48,7 +50,12 @@ impl Answer {
     fn next(&mut self) -> Option<Value> {
         loop {
             let mut line = String::new();
-            if self.lines.read_line(&mut line).expect("read should not time out") == 0 {
+            if self
+                .lines
+                .read_line(&mut line)
+                .expect("read should not time out")
+                == 0
+            {
                 return None;
             }
             if line.starts_with('{') {
@@ -285,7 +292,10 @@ fn witness_redirects_clients_to_other_members() {
     let witness = &three[2];
     bound::block_on(witness.channel());
     let mut answer = post(witness, "/v3/kv/range", r#"{"key":"Zm9v"}"#);
-    let text = answer.next().expect("response should have a body").to_string();
+    let text = answer
+        .next()
+        .expect("response should have a body")
+        .to_string();
     assert_eq!(answer.code, "503", "{text}");
     assert!(
         text.contains("a witness and has no data: try another"),

@@ -11,7 +11,7 @@ use std::{env, fs};
 
 use prost_reflect::ReflectMessage;
 
-use crate::common::Folder;
+use crate::common::TestDir;
 
 const API: &str = "../api/proto";
 const API_PROTOS: [&str; 5] = [
@@ -34,7 +34,7 @@ fn committed_code_matches_proto_files() {
             fs::create_dir(committed).expect("directory should be created");
             generate(committed);
         }
-        let fresh = Folder::new();
+        let fresh = TestDir::new();
         generate(&fresh.0);
         assert!(
             files(committed) == files(&fresh.0),
@@ -54,7 +54,10 @@ fn generate_api(into: &Path) {
         file.source_code_info = None;
     }
     let described = serde_json::to_string(&described.transcode_to_dynamic());
-    let described = described.expect("descriptors should serialize").replace("},{", "},\n{") + "\n";
+    let described = described
+        .expect("descriptors should serialize")
+        .replace("},{", "},\n{")
+        + "\n";
     fs::write(into.join("descriptors.json"), described).expect("file should be writable");
     tonic_prost_build::configure()
         .codec_path("crate::SmallCodec")

@@ -18,7 +18,7 @@ use crate::ctl::{ctl, members, soon, until};
 use crate::kept::Disk;
 
 const VALUE: &str = "a value that is found in the files";
-const WHOLE: &str = "repair finished after";
+const REPAIRED: &str = "repair finished after";
 
 /// Starts three servers, writes a key, and waits for their member files.
 fn three(flags: &[&str]) -> Vec<Server> {
@@ -46,15 +46,20 @@ fn rot(path: &Path) -> bool {
         .open(path)
         .expect("file should open");
     let places = bytes.windows(VALUE.len()).enumerate();
-    let places: Vec<_> = places.filter(|(_, window)| *window == VALUE.as_bytes()).collect();
+    let places: Vec<_> = places
+        .filter(|(_, window)| *window == VALUE.as_bytes())
+        .collect();
     for (at, _) in &places {
-        file.write_all_at(b"A", *at as u64).expect("write should succeed");
+        file.write_all_at(b"A", *at as u64)
+            .expect("write should succeed");
     }
     !places.is_empty()
 }
 
-fn await_whole(server: &Server) {
-    until("the repair to finish", || server.said().contains(WHOLE));
+fn await_repaired(server: &Server) {
+    until("the repair to finish", || {
+        server.logged().contains(REPAIRED)
+    });
     let value = soon(&server.client_url, &["get", "key", "--print-value-only"]);
     assert_eq!(value.trim(), VALUE);
 }
@@ -66,7 +71,7 @@ fn corrupt_store_is_fetched_again() {
     three[2].stop();
     assert!(rot(&data(&three[2]).join("store.redb")));
     three[2].restart();
-    await_whole(&three[2]);
+    await_repaired(&three[2]);
     let metrics = http(three[2].address(), "/metrics");
     assert!(metrics.contains("little_raft_is_repairing 0"), "{metrics}");
     assert!(!metrics.contains("last_repair_timestamp_seconds 0\n"));
@@ -101,19 +106,19 @@ fn member_with_corrupt_or_lost_store_keeps_its_vote() {
         soon(&three[2].client_url, &["put", "newest", &round.to_string()]);
         three[2].stop();
         if is_lost {
-fs::remove_file(&store).expect("path should exist")
-} else {
-assert!(rot(&store))
-}
+            fs::remove_file(&store).expect("path should exist")
+        } else {
+            assert!(rot(&store))
+        }
         three[2].restart();
         let newest = soon(
             &three[2].client_url,
             &["get", "newest", "--print-value-only"],
         );
         assert_eq!(newest.trim(), round.to_string());
-        await_whole(&three[2]);
+        await_repaired(&three[2]);
     }
-    assert!(three[2].said().contains("fetches the state"));
+    assert!(three[2].logged().contains("fetches the state"));
     // The data went directly into the store, leaving no snapshot that `recover` could mistake for a
     // copy.
     let snapshots = fs::read_dir(data(&three[2]).join("raft/snapshots"));
@@ -135,13 +140,15 @@ fn diverged_store_is_replaced_and_preserved() {
         ..PutRequest::default()
     }));
     assert!(store.execute(position, 0, &put).is_ok());
-    store.commit(position, &library).expect("commit should succeed");
+    store
+        .commit(position, &library)
+        .expect("commit should succeed");
     drop(store);
 
     three[2].restart();
     // An unchanged state is not compared again.
     soon(&three[0].client_url, &["put", "later", "x"]);
-    await_whole(&three[2]);
+    await_repaired(&three[2]);
     assert!(data(&three[2]).join("raft/differing/store.redb").exists());
 }
 
@@ -173,7 +180,7 @@ fn unmounted_volume_is_not_treated_as_wiped() {
     drop(disk);
     three[2].restart();
     until("the server to refuse to start", || {
-        three[2].said().contains("is not mounted now; mount it")
+        three[2].logged().contains("is not mounted now; mount it")
     });
     assert!(!data(&three[2]).join("raft/identity").exists());
 }
@@ -192,11 +199,11 @@ fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
     let healing = healing.state(data.join("large")).options(options);
     let stays = |bytes: u64| {
         let large = fs::File::create(data.join("large")).expect("file should be created");
-        large.set_len(bytes).expect("sparse file should be extended");
+        large
+            .set_len(bytes)
+            .expect("sparse file should be extended");
         let damage = Damage::State("a test".into());
-        healing
-            .repair(&damage)
-            .expect("repair should succeed");
+        healing.repair(&damage).expect("repair should succeed");
         let folders = fs::read_dir(data.join("raft/damaged")).expect("path should exist");
         let stays = folders.count() == 1;
         fs::remove_dir_all(data.join("raft/damaged")).expect("path should exist");
@@ -218,7 +225,7 @@ fn corruption_in_running_server_is_detected_and_repaired() {
     let three = three(&["--scrub-interval", "200ms"]);
     soon(&three[2].client_url, &["put", "later", "x"]);
     assert!(rot(&data(&three[2]).join("raft/0000000000000001.log")));
-    await_whole(&three[2]);
+    await_repaired(&three[2]);
 }
 
 #[test]
@@ -228,7 +235,7 @@ fn wiped_member_needs_no_initial_flags() {
     three[2].drop_flag("--initial-cluster");
     three[2].drop_flag("--initial-advertise-peer-urls");
     three[2].restart();
-    await_whole(&three[2]);
+    await_repaired(&three[2]);
     assert_eq!(members(&three[2].client_url).len(), 3);
 }
 
@@ -252,10 +259,7 @@ fn two_wiped_members_wait_but_three_bootstrap_again() {
             "new",
             "x",
         ]);
-        assert!(
-            !put.status.success(),
-            "two wiped members accepted a write"
-        );
+        assert!(!put.status.success(), "two wiped members accepted a write");
     }
 
     fs::remove_dir_all(data(&three[2])).expect("path should exist");
@@ -263,7 +267,7 @@ fn two_wiped_members_wait_but_three_bootstrap_again() {
     soon(&both, &["put", "new", "x"]);
     assert_eq!(soon(&both, &["get", "key"]), "");
     until("a warning", || {
-        three[0].said().contains("belongs to a new group now")
+        three[0].logged().contains("belongs to a new group now")
     });
 }
 
@@ -290,11 +294,16 @@ fn replaced_member_gets_vote_from_member_that_was_offline() {
         .find(|row| row.contains(&peer))
         .and_then(|row| row.split(", ").next());
     wipe(&mut five[1]);
-    soon(&first, &["member", "remove", id.expect("member should be listed")]);
+    soon(
+        &first,
+        &["member", "remove", id.expect("member should be listed")],
+    );
     soon(&first, &["member", "add", "m1", "--peer-urls", &peer]);
     five[1].set_flag("--initial-cluster-state", "existing");
     five[1].restart();
-    until("the member to become a voter", || five[1].said().contains(WHOLE));
+    until("the member to become a voter", || {
+        five[1].logged().contains(REPAIRED)
+    });
 
     five[3].stop();
     soon(&five[1].client_url, &["put", "newest", "x"]);
@@ -314,16 +323,22 @@ fn member_with_a_truncated_log_does_not_vote() {
     three[2].kill();
     let segment = data(&three[2]).join("raft/0000000000000001.log");
     let bytes = fs::read(&segment).expect("reads");
-    let at = bytes.windows(12).position(|window| window == b"acknowledged");
-    fs::write(&segment, &bytes[..at.expect("segment should contain the write")]).expect("truncates");
+    let at = bytes
+        .windows(12)
+        .position(|window| window == b"acknowledged");
+    fs::write(
+        &segment,
+        &bytes[..at.expect("segment should contain the write")],
+    )
+    .expect("truncates");
 
     three[0].restart();
     three[2].restart();
     until("the truncation to be reported", || {
-        three[2].said().contains("truncated")
+        three[2].logged().contains("truncated")
     });
     three[1].restart();
-    await_whole(&three[2]);
+    await_repaired(&three[2]);
     let newest = soon(
         &three[0].client_url,
         &["get", "newest", "--print-value-only"],
@@ -336,7 +351,7 @@ fn running_member_heals_after_its_directory_is_removed() {
     let mut three = three(&[]);
     let directory = data(&three[2]);
     fs::rename(&directory, directory.with_extension("old")).expect("renames");
-    await_whole(&three[2]);
+    await_repaired(&three[2]);
     three[0].kill();
     soon(&three[2].client_url, &["put", "its vote", "counts"]);
 }
@@ -345,7 +360,7 @@ fn running_member_heals_after_its_directory_is_removed() {
 fn running_member_heals_after_its_store_is_deleted() {
     let three = three(&[]);
     fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
-    await_whole(&three[2]);
+    await_repaired(&three[2]);
     assert!(data(&three[2]).join("store.redb").exists());
 }
 
@@ -358,7 +373,7 @@ fn running_witness_heals_after_its_directory_is_removed() {
         directory.with_extension("member").exists()
     });
     fs::rename(&directory, directory.with_extension("old")).expect("renames");
-    until("the repair", || three[2].said().contains(WHOLE));
+    until("the repair", || three[2].logged().contains(REPAIRED));
     until("the directory to be claimed", || {
         directory.join("witness").exists()
     });
@@ -369,8 +384,11 @@ fn unrepairable_corruption_exits_with_code_3() {
     let mut three = three(&["--repairs-per-day=0"]);
     fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
     until("the server to exit", || three[2].exit_status().is_some());
-    assert_eq!(three[2].exit_status().and_then(|status| status.code()), Some(3));
-    let log = three[2].said();
+    assert_eq!(
+        three[2].exit_status().and_then(|status| status.code()),
+        Some(3)
+    );
+    let log = three[2].logged();
     assert!(log.contains("cannot repair this member"), "{log}");
     let last = log.lines().last().expect("log should not be empty");
     assert!(
@@ -386,9 +404,9 @@ fn signal_interrupts_a_repair() {
     three[1].kill();
     fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
     until("the repair", || {
-        three[2].said().contains("asks its group for the data")
+        three[2].logged().contains("asks its group for the data")
     });
     assert!(http(three[2].address(), "/livez").contains("ok"));
     assert_eq!(three[2].stop().code(), Some(3));
-    assert!(!three[2].said().contains("cannot repair this member"));
+    assert!(!three[2].logged().contains("cannot repair this member"));
 }

@@ -25,7 +25,7 @@ use tonic::transport::Channel;
 
 use crate::bound::{BOUND, block_on};
 use crate::common::authority::Authority;
-use crate::common::{Folder, Server, disable_elections, free_port, http};
+use crate::common::{Server, TestDir, disable_elections, free_port, http};
 use crate::ctl::until;
 use crate::hostile::*;
 
@@ -90,9 +90,9 @@ fn unfinished_messages_use_bounded_memory() {
         let mut puts: FuturesUnordered<_> = (0..CALLS).map(put).collect();
         // Only 67 of them fit in 128 MiB.
         for _ in 0..CALLS - 70 {
-            let refused = puts.next().await.expect("requests should be pending");
-            let refused = refused.expect_err("unfinished message should be rejected");
-            assert_eq!(refused.message(), "etcdserver: too many requests");
+            let rejected = puts.next().await.expect("requests should be pending");
+            let rejected = rejected.expect_err("unfinished message should be rejected");
+            assert_eq!(rejected.message(), "etcdserver: too many requests");
         }
         let taken = (server.memory() - before) >> 20;
         assert!(taken < 600, "{taken} MiB");
@@ -114,11 +114,12 @@ fn unauthenticated_clients_can_send_only_small_messages() {
                 stream::iter([large.clone()]),
             )
         };
-        let refused = send().await.expect_err("large message should be rejected");
-        assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
+        let rejected = send().await.expect_err("large message should be rejected");
+        assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
 
         // The gateway requires authentication before it reads the body.
-        let mut text = TcpStream::connect(server.address()).expect("server should accept connections");
+        let mut text =
+            TcpStream::connect(server.address()).expect("server should accept connections");
         let head = b"POST /v3/kv/put HTTP/1.1\r\nHost: test\r\nContent-Length: 2000000\r\n\r\n{";
         text.write_all(head).expect("request should be sent");
         let limited = text.set_read_timeout(Some(Duration::from_secs(20)));
@@ -181,15 +182,21 @@ fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
     burst.extend(frame(6, 0, 0, b"its ping"));
     let before = server.memory();
     let send = |_| {
-        let mut stream = TcpStream::connect(server.address()).expect("server should accept connections");
+        let mut stream =
+            TcpStream::connect(server.address()).expect("server should accept connections");
         stream.write_all(&burst).expect("request should be sent");
         stream
     };
     let streams: Vec<_> = (0..CONNECTIONS).map(send).collect();
     for stream in &streams {
-        let (mut stream, mut heard) = (BufReader::new(stream), Vec::new());
-        while !heard.ends_with(b"its ping") {
-            assert_ne!(stream.read_until(b'g', &mut heard).expect("stream should be open"), 0);
+        let (mut stream, mut received) = (BufReader::new(stream), Vec::new());
+        while !received.ends_with(b"its ping") {
+            assert_ne!(
+                stream
+                    .read_until(b'g', &mut received)
+                    .expect("stream should be open"),
+                0
+            );
         }
     }
     let taken = server.memory().saturating_sub(before) >> 20;
@@ -199,7 +206,7 @@ fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
 
 #[test]
 fn rejected_handshakes_do_not_flood_the_log() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let own = Authority::new(&folder.0).issue("server");
     let [certificate, key] = [own.certificate, own.key].map(|path| path.display().to_string());
     let server = Server::ours_with(&["--cert-file", &certificate, "--key-file", &key]);
@@ -207,10 +214,12 @@ fn rejected_handshakes_do_not_flood_the_log() {
     until("the port", || TcpStream::connect(address).is_ok());
     for _ in 0..200 {
         let mut stream = TcpStream::connect(address).expect("server should accept connections");
-        stream.write_all(b"no TLS!").expect("request should be sent");
+        stream
+            .write_all(b"no TLS!")
+            .expect("request should be sent");
         drop(std::io::copy(&mut stream, &mut std::io::sink()));
     }
-    let warnings = server.said().matches("rejected client at").count();
+    let warnings = server.logged().matches("rejected client at").count();
     assert!((1..=120).contains(&warnings), "{warnings}");
 }
 
@@ -225,9 +234,9 @@ fn p82_nested_transaction_is_cheap_with_or_without_permission() {
         let before = seconds(&server);
         for (user, reason) in [("guest", "permission denied"), ("reader", "too many keys")] {
             let request = with_token(&log_in(&channel, user).await, nested(36, 2));
-            let refused = KvClient::new(channel.clone()).txn(request).await;
-            let refused = refused.expect_err("transaction should be rejected");
-            assert!(refused.message().contains(reason), "{refused}");
+            let rejected = KvClient::new(channel.clone()).txn(request).await;
+            let rejected = rejected.expect_err("transaction should be rejected");
+            assert!(rejected.message().contains(reason), "{rejected}");
         }
         // Scanning all of its ranges would take a minute.
         let seconds = seconds(&server) - before;
@@ -286,7 +295,10 @@ fn unauthenticated_endpoints_reveal_no_keys_or_users() {
             ..PutRequest::default()
         };
         let put = with_token(&log_in(&channel, "root").await, put);
-        KvClient::new(channel).put(put).await.expect("root should be allowed to write");
+        KvClient::new(channel)
+            .put(put)
+            .await
+            .expect("root should be allowed to write");
     });
     for path in ["/health", "/version", "/metrics", "/debug/vars"] {
         let page = http(server.address(), path);
@@ -310,8 +322,8 @@ fn leases_count_toward_the_quota() {
         for id in 1..=100 {
             grant(id).await.expect("write should succeed");
         }
-        let refused = grant(101).await.expect_err("quota should be exhausted");
-        assert!(refused.message().contains("space exceeded"), "{refused}");
+        let rejected = grant(101).await.expect_err("quota should be exhausted");
+        assert!(rejected.message().contains("space exceeded"), "{rejected}");
         let revoked = leases
             .clone()
             .lease_revoke(LeaseRevokeRequest { id: 1 })
@@ -350,14 +362,22 @@ fn lagging_member_enforces_newly_enabled_authentication() {
         let [near, far] = [three[0].channel().await, three[1].channel().await];
         fill(&near, 1).await;
         disable_elections(three.iter().map(Server::client)).await;
-        let status = three[0].client().status(BOUND).await.expect("server should respond");
-        let leads = status.leader == status.header.expect("response should have a header").member_id;
+        let status = three[0]
+            .client()
+            .status(BOUND)
+            .await
+            .expect("server should respond");
+        let leads = status.leader
+            == status
+                .header
+                .expect("response should have a header")
+                .member_id;
         // At least one of the two members is a follower.
         let (lagging, at_lagging, other) = if leads {
-(&three[1], far, near)
-} else {
-(&three[0], near, far)
-};
+            (&three[1], far, near)
+        } else {
+            (&three[0], near, far)
+        };
         fill(&at_lagging, 1).await;
         let signal = |signal| kill_process(Pid::from_child(&lagging.child), signal);
         signal(Signal::STOP).expect("process should be running");
@@ -371,8 +391,8 @@ fn lagging_member_enforces_newly_enabled_authentication() {
         };
         let resume = async { signal(Signal::CONT).expect("process should be running") };
         let (compacted, ()) = tokio::join!(biased; kv.compact(compaction), resume);
-        let refused = compacted.expect_err("compaction should require authentication now");
-        assert_eq!(refused.message(), "etcdserver: user name is empty");
+        let rejected = compacted.expect_err("compaction should require authentication now");
+        assert_eq!(rejected.message(), "etcdserver: user name is empty");
     });
 }
 
@@ -386,7 +406,9 @@ fn dashboard_streams_are_limited_and_use_one_file_each() {
         let sent = stream.write_all(b"GET /frames HTTP/1.0\r\n\r\n");
         sent.expect("request should be sent");
         let (mut stream, mut status) = (BufReader::new(stream), String::new());
-        stream.read_line(&mut status).expect("request should succeed");
+        stream
+            .read_line(&mut status)
+            .expect("request should succeed");
         (status.contains(" 200 "), stream)
     };
     let before = count(&server, "fd");
@@ -404,7 +426,12 @@ fn watch_stream_ends_after_last_request_and_last_watch() {
         let answer = call(server.channel().await, WATCH, "", requests).await;
         let answers = count_messages(answer.expect("stream should open"));
         let answers = timeout(Duration::from_secs(20), answers).await;
-        assert_eq!(answers.expect("stream should end in time").expect("stream should end cleanly"), 2);
+        assert_eq!(
+            answers
+                .expect("stream should end in time")
+                .expect("stream should end cleanly"),
+            2
+        );
     });
 }
 
@@ -414,7 +441,8 @@ fn client_with_backlog_of_small_messages_gets_all_responses() {
     let server = Server::ours();
     block_on(async {
         server.channel().await;
-        let endpoint = Channel::from_shared(server.client_url.clone()).expect("URL should be valid");
+        let endpoint =
+            Channel::from_shared(server.client_url.clone()).expect("URL should be valid");
         let channel = endpoint
             .initial_stream_window_size(16 << 10)
             .connect()

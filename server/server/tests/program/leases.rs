@@ -20,7 +20,7 @@ use tonic::Response;
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 
-use crate::told::{Transcript, compare};
+use crate::transcript::{Transcript, compare};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -43,21 +43,21 @@ fn all() -> RangeRequest {
 
 async fn leases(channel: Channel) -> Vec<String> {
     let (mut lease, mut kv) = (LeaseClient::new(channel.clone()), KvClient::new(channel));
-    let mut told = Transcript::default();
+    let mut transcript = Transcript::default();
     for (id, ttl) in [(7, 60), (7, 60), (8, 9_000_000_001), (-9, 100)] {
         let granted = lease.lease_grant(LeaseGrantRequest { id, ttl }).await;
-        told.tell("grant", granted);
+        transcript.record("grant", granted);
     }
     for request in [put("b", 7), put("a", 7), put("c", 99), put("d", 7)] {
-        told.tell("put", kv.put(request).await);
+        transcript.record("put", kv.put(request).await);
     }
     // A put either detaches the key from its lease or keeps the lease.
-    told.tell("release", kv.put(put("d", 0)).await);
+    transcript.record("release", kv.put(put("d", 0)).await);
     let kept = PutRequest {
         ignore_lease: true,
         ..put("b", 0)
     };
-    told.tell("keep", kv.put(kept).await);
+    transcript.record("keep", kv.put(kept).await);
     for (id, keys) in [(7, true), (-9, true), (7, false), (5, true)] {
         let left = lease.lease_time_to_live(LeaseTimeToLiveRequest { id, keys });
         let mut left = left.await.expect("request should succeed");
@@ -68,27 +68,31 @@ async fn leases(channel: Channel) -> Vec<String> {
         if (answer.granted_ttl - 3..=answer.granted_ttl).contains(&answer.ttl) {
             answer.ttl = answer.granted_ttl;
         }
-        told.tell("time to live", Ok(left));
+        transcript.record("time to live", Ok(left));
     }
     let requests = [7, 5].map(|id| LeaseKeepAliveRequest { id });
     let alive = lease.lease_keep_alive(tokio_stream::iter(requests)).await;
     let mut alive = alive.expect("request should succeed").into_inner();
     for _ in requests {
         let answer = alive.message().await.map(Response::new);
-        told.tell("keep alive", answer);
+        transcript.record("keep alive", answer);
     }
-    told.tell("list", lease.lease_leases(LeaseLeasesRequest {}).await);
+    transcript.record("list", lease.lease_leases(LeaseLeasesRequest {}).await);
     for id in [7, 7, 0] {
         let revoked = lease.lease_revoke(LeaseRevokeRequest { id }).await;
-        told.tell("revoke", revoked);
+        transcript.record("revoke", revoked);
     }
-    told.tell("after a revocation", kv.range(all()).await);
+    transcript.record("after a revocation", kv.range(all()).await);
 
     let short = LeaseGrantRequest { id: 3, ttl: 2 };
-    told.tell("grant", lease.lease_grant(short).await);
-    told.tell("put", kv.put(put("short", 3)).await);
+    transcript.record("grant", lease.lease_grant(short).await);
+    transcript.record("put", kv.put(put("short", 3)).await);
     let is_there = async |kv: &mut KvClient<Channel>| {
-        let keys = kv.range(all()).await.expect("request should succeed").into_inner();
+        let keys = kv
+            .range(all())
+            .await
+            .expect("request should succeed")
+            .into_inner();
         keys.kvs.iter().any(|kv| kv.key == "short")
     };
     let gone = async {
@@ -96,29 +100,31 @@ async fn leases(channel: Channel) -> Vec<String> {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT_TIMEOUT, gone).await.expect("lease should expire");
-    told.tell("after its end", kv.range(all()).await);
-    told.answers
+    timeout(WAIT_TIMEOUT, gone)
+        .await
+        .expect("lease should expire");
+    transcript.record("after its end", kv.range(all()).await);
+    transcript.answers
 }
 
 async fn locks(channel: Channel) -> Vec<String> {
     let mut lease = LeaseClient::new(channel.clone());
     let (mut kv, mut lock) = (KvClient::new(channel.clone()), LockClient::new(channel));
-    let mut told = Transcript {
+    let mut transcript = Transcript {
         without_codes: true,
         ..Transcript::default()
     };
     for id in [1, 2, 3] {
         let granted = lease.lease_grant(LeaseGrantRequest { id, ttl: 60 }).await;
-        told.tell("grant", granted);
+        transcript.record("grant", granted);
     }
     let request = |lease| LockRequest {
         name: "door".into(),
         lease,
     };
-    told.tell("lock", lock.lock(request(1)).await);
-    told.tell("lock again", lock.lock(request(1)).await);
-    told.tell("without a lease", lock.lock(request(77)).await);
+    transcript.record("lock", lock.lock(request(1)).await);
+    transcript.record("lock again", lock.lock(request(1)).await);
+    transcript.record("without a lease", lock.lock(request(77)).await);
 
     // The second client waits for the first. It is in the queue once its key exists.
     let mut second = tokio::spawn({
@@ -148,14 +154,14 @@ async fn locks(channel: Channel) -> Vec<String> {
     let key = |lease: &str| UnlockRequest {
         key: format!("door/{lease}").into(),
     };
-    told.tell("unlock", lock.unlock(key("1")).await);
-    told.tell("the second", second.await.expect("task should not panic"));
-    told.tell("unlock", lock.unlock(key("2")).await);
-    told.tell("unlock again", lock.unlock(key("2")).await);
+    transcript.record("unlock", lock.unlock(key("1")).await);
+    transcript.record("the second", second.await.expect("task should not panic"));
+    transcript.record("unlock", lock.unlock(key("2")).await);
+    transcript.record("unlock again", lock.unlock(key("2")).await);
     let nothing = UnlockRequest::default();
-    told.tell("unlock nothing", lock.unlock(nothing).await);
-    told.tell("at the end", kv.range(all()).await);
-    told.answers
+    transcript.record("unlock nothing", lock.unlock(nothing).await);
+    transcript.record("at the end", kv.range(all()).await);
+    transcript.answers
 }
 
 async fn wait_for_keys(kv: &mut KvClient<Channel>, count: i64) {
@@ -179,18 +185,18 @@ async fn elections(channel: Channel) -> Vec<String> {
     let mut lease = LeaseClient::new(channel.clone());
     let mut kv = KvClient::new(channel.clone());
     let mut election = ElectionClient::new(channel);
-    let mut told = Transcript {
+    let mut transcript = Transcript {
         without_codes: true,
         ..Transcript::default()
     };
     for id in [1, 2] {
         let granted = lease.lease_grant(LeaseGrantRequest { id, ttl: 60 }).await;
-        told.tell("grant", granted);
+        transcript.record("grant", granted);
     }
     let name = || LeaderRequest {
         name: "crown".into(),
     };
-    told.tell("nobody", election.leader(name()).await);
+    transcript.record("nobody", election.leader(name()).await);
     // etcd does not respond until the election has a leader.
     let observed = tokio::spawn({
         let mut election = election.clone();
@@ -203,12 +209,12 @@ async fn elections(channel: Channel) -> Vec<String> {
     };
     let first = election.campaign(campaign(1, "ann")).await;
     let first = first.expect("first campaign should win").into_inner();
-    told.tell("elected", Ok(Response::new(first.clone())));
-    told.tell("leader", election.leader(name()).await);
+    transcript.record("elected", Ok(Response::new(first.clone())));
+    transcript.record("leader", election.leader(name()).await);
     let observed = observed.await.expect("task should not panic");
     let mut observed = observed.expect("request should succeed").into_inner();
     let seen = observed.message().await.map(Response::new);
-    told.tell("observed", seen);
+    transcript.record("observed", seen);
 
     let second = tokio::spawn({
         let mut election = election.clone();
@@ -219,27 +225,27 @@ async fn elections(channel: Channel) -> Vec<String> {
         leader: first.leader.clone(),
         value: value.into(),
     };
-    told.tell("proclaim", election.proclaim(proclaim("anna")).await);
+    transcript.record("proclaim", election.proclaim(proclaim("anna")).await);
     let seen = observed.message().await.map(Response::new);
-    told.tell("observed", seen);
-    told.tell("again", election.campaign(campaign(1, "annika")).await);
+    transcript.record("observed", seen);
+    transcript.record("again", election.campaign(campaign(1, "annika")).await);
     let seen = observed.message().await.map(Response::new);
-    told.tell("observed", seen);
+    transcript.record("observed", seen);
     let resign = || ResignRequest {
         leader: first.leader.clone(),
     };
-    told.tell("resign", election.resign(resign()).await);
-    told.tell("the second", second.await.expect("task should not panic"));
+    transcript.record("resign", election.resign(resign()).await);
+    transcript.record("the second", second.await.expect("task should not panic"));
     let seen = observed.message().await.map(Response::new);
-    told.tell("observed", seen);
-    told.tell("resign again", election.resign(resign()).await);
-    told.tell("too late", election.proclaim(proclaim("anne")).await);
+    transcript.record("observed", seen);
+    transcript.record("resign again", election.resign(resign()).await);
+    transcript.record("too late", election.proclaim(proclaim("anne")).await);
     let nobody = ResignRequest { leader: None };
-    told.tell("resign as nobody", election.resign(nobody).await);
+    transcript.record("resign as nobody", election.resign(nobody).await);
     let nobody = ProclaimRequest::default();
-    told.tell("proclaim as nobody", election.proclaim(nobody).await);
-    told.tell("at the end", kv.range(all()).await);
-    told.answers
+    transcript.record("proclaim as nobody", election.proclaim(nobody).await);
+    transcript.record("at the end", kv.range(all()).await);
+    transcript.answers
 }
 
 #[test]

@@ -139,21 +139,29 @@ fn lost_lock_terminates_command() {
     let args = ["lock", "door", "--ttl=3", "sh", "-c", inside];
     let mut holder = Running::start(&server.client_url, &args);
     let key = holder.line();
-    let lease = key.strip_prefix("door/").expect("key should start with the lock name");
+    let lease = key
+        .strip_prefix("door/")
+        .expect("key should start with the lock name");
     soon(&server.client_url, &["lease", "revoke", lease]);
-    let (code, said) = holder.end();
-    assert_eq!(code, Some(1), "{said}");
+    let (code, logged) = holder.end();
+    assert_eq!(code, Some(1), "{logged}");
     let lost = "session expired: the lease expired or was revoked";
-    assert!(said.contains(lost), "{said}");
+    assert!(logged.contains(lost), "{logged}");
 }
 
 #[test]
 fn keep_alive_survives_server_failure() {
     let mut servers = Server::three();
-    let urls: Vec<&str> = servers.iter().map(|server| server.client_url.as_str()).collect();
+    let urls: Vec<&str> = servers
+        .iter()
+        .map(|server| server.client_url.as_str())
+        .collect();
     let all = urls.join(",");
     let granted = soon(&all, &["lease", "grant", "9"]);
-    let id = after(&granted, "lease ").split(' ').next().expect("output should contain an ID");
+    let id = after(&granted, "lease ")
+        .split(' ')
+        .next()
+        .expect("output should contain an ID");
     let mut keeper = Running::start(&all, &["lease", "keep-alive", id]);
     let kept = format!("lease {id} keepalived with TTL(9)");
     assert_eq!(keeper.line(), kept);

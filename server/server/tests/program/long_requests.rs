@@ -100,7 +100,9 @@ async fn longest_put(server: &Server, long: impl Future<Output = ()>) -> Duratio
         let mut longest = Duration::ZERO;
         while !*has_ended.borrow() {
             let begun = Instant::now();
-            kv.put(put("other".into())).await.expect("put should succeed");
+            kv.put(put("other".into()))
+                .await
+                .expect("put should succeed");
             longest = longest.max(begun.elapsed());
         }
         longest
@@ -145,7 +147,10 @@ fn memory_kb(server: &Server) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.child.id()));
     let status = status.expect("process should be running");
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let peak = peak.expect("field should be present").trim_end_matches("kB").trim();
+    let peak = peak
+        .expect("field should be present")
+        .trim_end_matches("kB")
+        .trim();
     peak.parse().expect("value should be a number")
 }
 

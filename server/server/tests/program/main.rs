@@ -2,6 +2,7 @@
 //!
 //! They share one test binary because linking is slow. The CPU-heavy tests are in `load`.
 
+mod address_spellings;
 mod archive;
 mod auth;
 mod backup;
@@ -40,23 +41,22 @@ mod members;
 mod metrics;
 mod migration;
 mod page;
-mod stale_state;
-mod replay;
+mod permissions;
 mod private_files;
 mod range_stream;
 mod recover;
+mod replay;
 mod reserve;
-mod permissions;
 mod serve;
 mod skip;
-mod address_spellings;
+mod stale_state;
 mod terminal;
 mod tls;
 mod tls_rules;
 mod tokens;
-#[path = "../told/mod.rs"]
-mod told;
 mod traces;
+#[path = "../transcript/mod.rs"]
+mod transcript;
 mod unread_backups;
 mod users;
 mod watch;

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tonic::Code;
 
 use crate::bound::block_on;
-use crate::common::{Folder, Server, http};
+use crate::common::{Server, TestDir, http};
 use crate::ctl::{ctl, soon, text, until};
 
 impl Server {
@@ -49,11 +49,24 @@ fn server_without_quorum_is_live_but_not_ready() {
     block_on(async {
         let mut health = HealthClient::new(one.channel().await);
         let all = HealthCheckRequest::default();
-        let now = health.check(all).await.expect("server should respond").into_inner();
-        assert_eq!(now.status(), ServingStatus::Serving, "gRPC health should always report serving");
+        let now = health
+            .check(all)
+            .await
+            .expect("server should respond")
+            .into_inner();
+        assert_eq!(
+            now.status(),
+            ServingStatus::Serving,
+            "gRPC health should always report serving"
+        );
         let service = "etcdserverpb.Unknown".into();
         let unknown = health.check(HealthCheckRequest { service }).await;
-        assert_eq!(unknown.expect_err("unknown service should be rejected").code(), Code::NotFound);
+        assert_eq!(
+            unknown
+                .expect_err("unknown service should be rejected")
+                .code(),
+            Code::NotFound
+        );
     });
     let ready = one.page("/readyz");
     assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");
@@ -80,7 +93,8 @@ fn health_watch_does_not_delay_shutdown() {
         let watch = health.watch(HealthCheckRequest::default()).await;
         let mut watch = watch.expect("health watch should start").into_inner();
         watch.message().await.expect("stream should start");
-        kill_process(Pid::from_child(&server.child), Signal::TERM).expect("process should be running");
+        kill_process(Pid::from_child(&server.child), Signal::TERM)
+            .expect("process should be running");
         let rest = watch.message().await.expect("stream should end cleanly");
         assert_eq!(rest, None);
     });
@@ -144,7 +158,11 @@ fn auto_compaction_removes_old_revisions() {
             revision: 0,
             ..first
         };
-        let kept = kv.range(newest).await.expect("latest revision should be readable").into_inner();
+        let kept = kv
+            .range(newest)
+            .await
+            .expect("latest revision should be readable")
+            .into_inner();
         assert_eq!(kept.kvs[0].value, "3");
     });
     let done = soon(&server.client_url, &["defrag"]);
@@ -196,10 +214,10 @@ fn compaction_command_discards_history() {
     let done = run(&["compaction", "3", "--physical"]);
     assert_eq!(text(&done.stdout), "compacted revision 3\n");
     for late in [&["get", "key", "--rev=2"][..], &["compact", "3"]] {
-        let refused = run(late);
+        let rejected = run(late);
         assert!(
-            text(&refused.stderr).contains("has been compacted"),
-            "{refused:?}"
+            text(&rejected.stderr).contains("has been compacted"),
+            "{rejected:?}"
         );
     }
 }
@@ -268,13 +286,17 @@ fn check_perf_runs_and_cleans_up_its_keys() {
     assert!(shown.contains("Throughput is "), "{checked:?}");
     let left = soon(&server.client_url, &["get", "", "--prefix", "--keys-only"]);
     assert_eq!(left.trim(), "key");
-    let refused = run(&["check", "perf", "--prefix=k"]);
-    assert_eq!(refused.status.code(), Some(2), "existing keys must not be deleted");
+    let rejected = run(&["check", "perf", "--prefix=k"]);
+    assert_eq!(
+        rejected.status.code(),
+        Some(2),
+        "existing keys must not be deleted"
+    );
 }
 
 #[test]
 fn unix_socket_is_served_after_restart() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let url = format!("unix://{}/socket", folder.0.display());
     let mut server = Server::ours();
     server.kill();

@@ -7,12 +7,15 @@ use serde_json::Value;
 
 use crate::bound::output;
 use crate::common::skipped::skipped;
-use crate::common::{Folder, Server, free_port};
+use crate::common::{Server, TestDir, free_port};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn endpoints(servers: &[&Server]) -> String {
-    let urls: Vec<&str> = servers.iter().map(|server| &server.client_url[..]).collect();
+    let urls: Vec<&str> = servers
+        .iter()
+        .map(|server| &server.client_url[..])
+        .collect();
     urls.join(",")
 }
 
@@ -38,13 +41,13 @@ fn done(endpoints: &str, args: &[&str]) -> String {
 
 /// Repeats a command until it succeeds, since a new cluster may have no leader yet.
 fn soon(endpoints: &str, args: &[&str]) -> String {
-    let mut said = None;
+    let mut logged = None;
     until(&format!("{args:?}"), || {
         let output = ctl(endpoints, args);
-        said = output.status.success().then(|| text(&output.stdout));
-        said.is_some()
+        logged = output.status.success().then(|| text(&output.stdout));
+        logged.is_some()
     });
-    said.expect("wait should have set a value")
+    logged.expect("wait should have set a value")
 }
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
@@ -81,7 +84,10 @@ fn leader(endpoints: &str) -> Option<String> {
 fn ended(server: &mut Server) -> Option<i32> {
     let mut status = None;
     until("the server to exit", || {
-        status = server.child.try_wait().expect("failed to wait for the process");
+        status = server
+            .child
+            .try_wait()
+            .expect("failed to wait for the process");
         status.is_some()
     });
     status.expect("wait should have set a value").code()
@@ -117,7 +123,11 @@ fn member_is_added_catches_up_and_is_removed() {
     assert_eq!(done(&four.client_url, &["get", "key7"]), "key7\nx\n");
     let listed = row(&four.client_url, &peer).expect("member should be listed");
     assert_eq!(listed[1..5], ["started", "four", &peer, &four.client_url]);
-    assert_eq!(members(&four.client_url), members(&all), "all members should agree");
+    assert_eq!(
+        members(&four.client_url),
+        members(&all),
+        "all members should agree"
+    );
 
     // It keeps its identity after a restart, also with the flags of an initial member.
     four.kill();
@@ -132,21 +142,24 @@ fn member_is_added_catches_up_and_is_removed() {
         removed.contains(&format!("Member {:>16} removed from cluster", listed[0])),
         "{removed}"
     );
-    assert_eq!(ended(&mut four), Some(0), "{}", four.said());
+    assert_eq!(ended(&mut four), Some(0), "{}", four.logged());
     assert!(
-        four.said()
+        four.logged()
             .contains("was permanently removed from the cluster"),
         "{}",
-        four.said()
+        four.logged()
     );
     assert!(row(&all, &peer).is_none());
     four.restart();
-    assert_eq!(ended(&mut four), Some(0), "{}", four.said());
+    assert_eq!(ended(&mut four), Some(0), "{}", four.logged());
 
     // A server with an empty directory joins under the old address, and so with the old id.
     drop(four);
     done(&all, &["member", "add", "again", "--peer-urls", &peer]);
-    assert_eq!(row(&all, &peer).expect("member should be listed")[1], "unstarted");
+    assert_eq!(
+        row(&all, &peer).expect("member should be listed")[1],
+        "unstarted"
+    );
     let again = Server::joining("again", &peer, &cluster, &[]);
     until("the new member to become a voter", || is_voter(&all, &peer));
     assert_eq!(done(&again.client_url, &["get", "key7"]), "key7\nx\n");
@@ -190,7 +203,9 @@ fn returning_member_follows_leader_added_in_its_absence() {
     let cluster = three[0].flag("--initial-cluster");
     let four = Server::joining("four", &peer, &cluster, &[]);
     until("the new member to become a voter", || is_voter(&all, &peer));
-    let id = row(&all, &peer).expect("member should be listed").swap_remove(0);
+    let id = row(&all, &peer)
+        .expect("member should be listed")
+        .swap_remove(0);
     until("the new member to become leader", || {
         ctl(&all, &["move-leader", &id]);
         leader(&all).as_ref() == Some(&id)
@@ -206,7 +221,9 @@ fn initial_member_with_lost_disk_is_replaced_at_same_address() {
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
     let peer = three[2].flag("--listen-peer-urls");
-    let id = row(&all, &peer).expect("member should be listed").swap_remove(0);
+    let id = row(&all, &peer)
+        .expect("member should be listed")
+        .swap_remove(0);
     three[2].kill();
     std::fs::remove_dir_all(three[2].flag("--data-dir")).expect("path should exist");
     done(&all, &["--command-timeout=20s", "member", "remove", &id]);
@@ -238,14 +255,17 @@ fn promote_move_leader_and_update_peer_url() {
         &["member", "add", "four", "--learner", "--peer-urls", &peer],
     );
     assert!(added.contains(" added as learner to cluster "), "{added}");
-    let id = row(&all, &peer).expect("member should be listed").swap_remove(0);
-    let refused = ctl(&all, &["member", "promote", &id]);
-    let said = text(&refused.stderr);
+    let id = row(&all, &peer)
+        .expect("member should be listed")
+        .swap_remove(0);
+    let rejected = ctl(&all, &["member", "promote", &id]);
+    let logged = text(&rejected.stderr);
     assert!(
-        said.contains("etcdserver: can only promote a learner member which is in sync with leader"),
-        "{said}"
+        logged
+            .contains("etcdserver: can only promote a learner member which is in sync with leader"),
+        "{logged}"
     );
-    assert_eq!(refused.status.code(), Some(1));
+    assert_eq!(rejected.status.code(), Some(1));
 
     let cluster = three[0].flag("--initial-cluster");
     let mut four = Server::joining("four", &peer, &cluster, &[]);
@@ -266,8 +286,8 @@ fn promote_move_leader_and_update_peer_url() {
     assert_eq!(leader(&four.client_url), Some(id.clone()));
     // The leader is now the fourth server, which is not among the endpoints.
     let others = endpoints(&three.iter().collect::<Vec<_>>());
-    let refused = ctl(&others, &["move-leader", &from]);
-    assert!(text(&refused.stderr).contains("no leader endpoint given at --endpoints"));
+    let rejected = ctl(&others, &["move-leader", &from]);
+    assert!(text(&rejected.stderr).contains("no leader endpoint given at --endpoints"));
 
     let new_peer = format!("http://127.0.0.1:{}", free_port());
     let updated = done(&all, &["member", "update", &id, "--peer-urls", &new_peer]);
@@ -283,7 +303,10 @@ fn promote_move_leader_and_update_peer_url() {
     until("the member to restart", || {
         ctl(&four.client_url, &["get", "key"]).status.success()
     });
-    assert_eq!(row(&all, &new_peer).expect("member should be listed")[0], id);
+    assert_eq!(
+        row(&all, &new_peer).expect("member should be listed")[0],
+        id
+    );
 }
 
 #[test]
@@ -321,7 +344,9 @@ fn invalid_arguments_are_reported() {
     let server = Server::ours();
     let all = endpoints(&[&server]);
     soon(&all, &["put", "key", "x"]);
-    until("the member to publish its URL", || members(&all)[0][4].starts_with("http"));
+    until("the member to publish its URL", || {
+        members(&all)[0][4].starts_with("http")
+    });
     let (own, peer) = (
         members(&all)[0][0].clone(),
         server.flag("--listen-peer-urls"),
@@ -428,11 +453,11 @@ fn invalid_arguments_are_reported() {
             "the election timeout at least 10ms",
         ),
     ];
-    for (args, code, said) in cases {
-        let refused = ctl(&all, args);
-        let stderr = text(&refused.stderr);
-        assert!(stderr.contains(said), "{args:?}: {stderr}");
-        assert_eq!(refused.status.code(), Some(*code), "{args:?}: {stderr}");
+    for (args, code, logged) in cases {
+        let rejected = ctl(&all, args);
+        let stderr = text(&rejected.stderr);
+        assert!(stderr.contains(logged), "{args:?}: {stderr}");
+        assert_eq!(rejected.status.code(), Some(*code), "{args:?}: {stderr}");
         assert_eq!(
             (members(&all), soon(&all, &["timing", "get"])),
             before,
@@ -459,18 +484,18 @@ fn removal_that_would_lose_quorum_is_rejected() {
     let (needed, dead) = (id(&three[1]), id(&three[2]));
     three[2].kill();
     soon(&all, &["get", "key"]);
-    let refused = ctl(&all, &["member", "remove", &needed]);
+    let rejected = ctl(&all, &["member", "remove", &needed]);
     assert!(
-        text(&refused.stderr).contains("etcdserver: unhealthy cluster"),
+        text(&rejected.stderr).contains("etcdserver: unhealthy cluster"),
         "{}",
-        text(&refused.stderr)
+        text(&rejected.stderr)
     );
     soon(&all, &["member", "remove", &dead]);
     assert_eq!(members(&all).len(), 2);
 
     // A server can remove itself and still respond to the request.
     done(&three[1].client_url, &["member", "remove", &needed]);
-    assert_eq!(ended(&mut three[1]), Some(0), "{}", three[1].said());
+    assert_eq!(ended(&mut three[1]), Some(0), "{}", three[1].logged());
     assert_eq!(members(&three[0].client_url).len(), 1);
 }
 
@@ -498,7 +523,7 @@ fn member_awaiting_snapshot_does_not_log_add_hint() {
         &["member", "add", "two", "--peer-urls", &peer],
     );
     let cluster = format!("{},two={peer}", server.flag("--initial-cluster"));
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let log = folder.0.join("log");
     let mut newcomer = Command::new("strace")
         .args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=recvfrom"])
@@ -522,20 +547,25 @@ fn member_awaiting_snapshot_does_not_log_add_hint() {
         .stderr(std::fs::File::create(&log).expect("file should be created"))
         .spawn()
         .expect("strace should start");
-    let said = || std::fs::read_to_string(&log).expect("path should exist");
+    let logged = || std::fs::read_to_string(&log).expect("path should exist");
     until("the log message", || {
-        said().contains("waiting for a snapshot from the leader")
+        logged().contains("waiting for a snapshot from the leader")
     });
     // It cannot know before the leader contacts it. The first warning would be logged two seconds
     // after startup.
     std::thread::sleep(std::time::Duration::from_secs(2));
-    let all = said();
+    let all = logged();
     let (_, since) = all
         .split_once("waiting for a snapshot")
         .expect("log should contain the message");
-    assert!(!since.contains("waiting to be added to the cluster"), "{all}");
+    assert!(
+        !since.contains("waiting to be added to the cluster"),
+        "{all}"
+    );
     drop(newcomer.stdin.take());
-    newcomer.wait().expect("process should exit when stdin closes");
+    newcomer
+        .wait()
+        .expect("process should exit when stdin closes");
 }
 
 #[test]
@@ -547,14 +577,16 @@ fn joining_member_logs_what_it_waits_for() {
     let joiner = Server::joining("two", &peer, &cluster, &[]);
     until("the log message", || {
         joiner
-            .said()
+            .logged()
             .contains("waiting to be added to the cluster; run")
     });
     done(
         &server.client_url,
         &["member", "add", "two", "--peer-urls", &peer],
     );
-    until("the new member to become a voter", || is_voter(&server.client_url, &peer));
+    until("the new member to become a voter", || {
+        is_voter(&server.client_url, &peer)
+    });
     assert_eq!(soon(&joiner.client_url, &["get", "key"]), "key\nx\n");
 
     // The only member that this server knows does not exist.
@@ -566,10 +598,10 @@ fn joining_member_logs_what_it_waits_for() {
         &[],
     );
     assert_eq!(ended(&mut lost), Some(1));
-    let said = lost.said();
+    let logged = lost.logged();
     assert!(
-        said.contains("no member responded to the join request"),
-        "{said}"
+        logged.contains("no member responded to the join request"),
+        "{logged}"
     );
 }
 
@@ -581,7 +613,9 @@ fn member_joins_through_one_peer_and_changes_address() {
     soon(&server.client_url, &["put", "key", "x"]);
     let peer = format!("http://127.0.0.1:{}", free_port());
     let mut joiner = Server::joining_at("two", &peer, &server.flag("--listen-peer-urls"));
-    until("the new member to become a voter", || is_voter(&server.client_url, &peer));
+    until("the new member to become a voter", || {
+        is_voter(&server.client_url, &peer)
+    });
     assert_eq!(soon(&joiner.client_url, &["get", "key"]), "key\nx\n");
 
     joiner.kill();
@@ -589,6 +623,8 @@ fn member_joins_through_one_peer_and_changes_address() {
     joiner.set_flag("--listen-peer-urls", &there);
     joiner.set_flag("--advertise-peer-url", &there);
     joiner.restart();
-    until("the new address to be recorded", || is_voter(&server.client_url, &there));
+    until("the new address to be recorded", || {
+        is_voter(&server.client_url, &there)
+    });
     soon(&server.client_url, &["put", "key", "y"]);
 }

@@ -42,9 +42,13 @@ fn page(server: &Server) -> String {
     let timeout = stream.set_read_timeout(Some(TIMEOUT));
     timeout.expect("timeout should be set");
     let request = "GET /metrics HTTP/1.0\r\nHost: test\r\n\r\n";
-    stream.write_all(request.as_bytes()).expect("request should be sent");
+    stream
+        .write_all(request.as_bytes())
+        .expect("request should be sent");
     let mut page = String::new();
-    stream.read_to_string(&mut page).expect("server should respond");
+    stream
+        .read_to_string(&mut page)
+        .expect("server should respond");
     page
 }
 

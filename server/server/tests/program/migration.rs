@@ -15,7 +15,7 @@ use little_raft_server::config::ServeArgs;
 
 use crate::bound::{self, BOUND, block_on};
 use crate::common::skipped::skipped;
-use crate::common::{Folder, Server, free_port};
+use crate::common::{Server, TestDir, free_port};
 use crate::ctl::{self, soon};
 
 #[test]
@@ -43,35 +43,37 @@ fn etcd_settings_are_accepted_and_ignored_ones_warn_once() {
     ];
     let server = Server::ours_in(&environment, &flags);
     soon(&server.client_url, &["put", "key", "x"]);
-    let said = server.said();
-    let warnings = said.lines().filter(|line| line.contains("no effect"));
-    assert_eq!(warnings.count(), 3, "{said}");
+    let logged = server.logged();
+    let warnings = logged.lines().filter(|line| line.contains("no effect"));
+    assert_eq!(warnings.count(), 3, "{logged}");
     for warning in [
         "--peer-client-cert-auth has no effect: with TLS, members always require a certificate",
         "--trusted-ca-file has no effect without --cert-file",
         "--wal-dir has no effect: the log is stored in --data-dir",
         "ignoring unknown environment variable ETCD_NMAE; did you mean ETCD_NAME?",
     ] {
-        assert!(said.contains(warning), "{warning}: {said}");
+        assert!(logged.contains(warning), "{warning}: {logged}");
     }
 }
 
 #[test]
 fn systemd_is_notified_of_startup_readiness_and_shutdown() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let path = folder.0.join("notify");
     let manager = UnixDatagram::bind(&path).expect("socket should be bound");
     manager
         .set_read_timeout(Some(BOUND))
         .expect("timeout should be set");
     let next = || {
-        let mut said = [0; 100];
-        let length = manager.recv(&mut said).expect("notification should arrive in time");
-        ctl::text(&said[..length]).trim().to_owned()
+        let mut logged = [0; 100];
+        let length = manager
+            .recv(&mut logged)
+            .expect("notification should arrive in time");
+        ctl::text(&logged[..length]).trim().to_owned()
     };
     let goes_on = "EXTEND_TIMEOUT_USEC=60000000";
     let hears = |expected: &str| {
-        let news = std::iter::repeat_with(next).find(|said| said != goes_on);
+        let news = std::iter::repeat_with(next).find(|logged| logged != goes_on);
         assert_eq!(news.as_deref(), Some(expected));
     };
     let socket = format!("NOTIFY_SOCKET={}", path.display());
@@ -95,10 +97,15 @@ fn max_txn_ops_is_enforced() {
     };
     block_on(async {
         let mut kv = server.kv().await;
-        kv.txn(puts(200)).await.expect("transaction at the limit should succeed");
-        let refused = kv.txn(puts(201)).await.expect_err("transaction over the limit should fail");
+        kv.txn(puts(200))
+            .await
+            .expect("transaction at the limit should succeed");
+        let rejected = kv
+            .txn(puts(201))
+            .await
+            .expect_err("transaction over the limit should fail");
         assert_eq!(
-            refused.message(),
+            rejected.message(),
             "etcdserver: too many operations in txn request"
         );
     });
@@ -135,7 +142,7 @@ fn file_system_without_locks_is_reported() {
     if Command::new("strace").arg("-V").output().is_err() {
         return skipped("strace is not installed");
     }
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let data = folder.0.join("data").display().to_string();
     let (client, peer) = (free_port(), free_port());
     let mut command = Command::new("strace");
@@ -150,11 +157,11 @@ fn file_system_without_locks_is_reported() {
         ])
         .arg(format!("--listen-client-urls=http://127.0.0.1:{client}"))
         .arg(format!("--listen-peer-urls=http://127.0.0.1:{peer}"));
-    let refused = bound::output(&mut command);
-    let said = ctl::text(&refused.stderr);
-    assert_eq!(refused.status.code(), Some(1), "{said}");
+    let rejected = bound::output(&mut command);
+    let logged = ctl::text(&rejected.stderr);
+    assert_eq!(rejected.status.code(), Some(1), "{logged}");
     let why = "the file system lacks a required feature, such as file locks";
-    assert!(said.contains(&data) && said.contains(why), "{said}");
+    assert!(logged.contains(&data) && logged.contains(why), "{logged}");
 }
 
 #[test]
@@ -162,7 +169,7 @@ fn exposed_peer_port_logs_a_warning() {
     let mut server = Server::ours();
     soon(&server.client_url, &["put", "key", "x"]);
     let warning = "can impersonate a member and destroy data";
-    assert!(!server.said().contains(warning));
+    assert!(!server.logged().contains(warning));
     server.kill();
     let everywhere = server
         .flag("--listen-peer-urls")
@@ -170,7 +177,7 @@ fn exposed_peer_port_logs_a_warning() {
     server.set_flag("--listen-peer-urls", &everywhere);
     server.restart();
     soon(&server.client_url, &["put", "key", "x"]);
-    assert!(server.said().contains(warning), "{}", server.said());
+    assert!(server.logged().contains(warning), "{}", server.logged());
 }
 
 #[test]

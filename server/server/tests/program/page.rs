@@ -20,7 +20,9 @@ pub fn frames(address: &str, headers: &str) -> impl Iterator<Item = Frame> {
     timeout.expect("timeout should be set");
     // HTTP/1.0 avoids chunked encoding.
     let request = format!("GET /frames HTTP/1.0\r\n{headers}\r\n");
-    stream.write_all(request.as_bytes()).expect("request should be sent");
+    stream
+        .write_all(request.as_bytes())
+        .expect("request should be sent");
     let lines = BufReader::new(stream)
         .lines()
         .map(|line| line.expect("stream should continue"));
@@ -39,7 +41,11 @@ fn three_with_a_page() -> (Vec<Server>, String) {
 }
 
 fn conditions(frame: &Frame) -> Vec<Condition> {
-    frame.replicas.iter().map(|replica| replica.condition).collect()
+    frame
+        .replicas
+        .iter()
+        .map(|replica| replica.condition)
+        .collect()
 }
 
 fn all_run(frame: &Frame) -> bool {
@@ -70,7 +76,7 @@ fn late_subscriber_gets_history_and_does_not_delay_shutdown() {
     assert!(open.next().is_some());
     servers[0].stop();
     open.for_each(drop);
-    assert!(!servers[0].said().contains("some requests were aborted"));
+    assert!(!servers[0].logged().contains("some requests were aborted"));
 }
 
 #[test]
@@ -100,7 +106,10 @@ fn dashboard_shows_all_members_and_requires_authentication() {
     assert!(http(&page, "/").contains("<html"));
     let mut moments = frames(&page, "");
     let whole = moments.find(|frame| {
-        let leaders = frame.replicas.iter().filter(|replica| replica.state == State::Leader);
+        let leaders = frame
+            .replicas
+            .iter()
+            .filter(|replica| replica.state == State::Leader);
         all_run(frame) && leaders.count() == 1
     });
     let names = whole.expect("stream should continue").replicas;

@@ -28,7 +28,7 @@ use tonic::codegen::tokio_stream::{StreamExt, iter, pending};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use crate::told::compare;
+use crate::transcript::compare;
 
 /// A key that ann can read and write, and one that only root can access.
 const ANN_KEY: &str = "ann's";
@@ -94,7 +94,7 @@ impl Call {
     }
 
     /// Calls the method and returns the reason if it is rejected.
-    async fn refusal(&self, channel: &Channel, token: Option<&str>) -> Result<(), String> {
+    async fn rejection(&self, channel: &Channel, token: Option<&str>) -> Result<(), String> {
         match (
             self.name().as_str(),
             self.first_answer(channel, token).await,
@@ -105,10 +105,10 @@ impl Call {
                 let created = WatchResponse::decode(answer).expect("response should decode");
                 let reason = created.cancel_reason.rsplit(" desc = ").next();
                 if created.canceled {
-Err(reason.unwrap_or_default().into())
-} else {
-Ok(())
-}
+                    Err(reason.unwrap_or_default().into())
+                } else {
+                    Ok(())
+                }
             }
             // Compare only the message, because etcd rejects a watch within its stream and has no
             // status codes for locks and elections.
@@ -130,10 +130,10 @@ Ok(())
         let mut request = Request::new(iter([self.request.clone()]).chain(rest));
         if let Some(token) = token {
             let key = if token.starts_with("Bearer ") {
-"authorization"
-} else {
-"token"
-};
+                "authorization"
+            } else {
+                "token"
+            };
             let token = token.parse().expect("value should be valid metadata");
             request.metadata_mut().insert(key, token);
         }
@@ -280,7 +280,9 @@ fn locks_and_elections() -> Vec<Call> {
         call(
             "v3lockpb.Lock",
             "Unlock",
-            UnlockRequest { key: ROOT_KEY.into() },
+            UnlockRequest {
+                key: ROOT_KEY.into(),
+            },
         ),
         call(ELECTION, "Campaign", campaign),
         call(ELECTION, "Leader", name()),
@@ -437,7 +439,10 @@ async fn prepare(channel: &Channel) -> Result<(), Status> {
 async fn token(channel: &Channel, name: &str) -> String {
     let mut auth = AuthClient::new(channel.clone());
     let answer = auth.authenticate(login(name)).await;
-    answer.expect("authentication should succeed").into_inner().token
+    answer
+        .expect("authentication should succeed")
+        .into_inner()
+        .token
 }
 
 #[test]
@@ -447,24 +452,25 @@ fn rejected_requests_match_etcd() {
         let (ann, root) = (token(&channel, "ann").await, token(&channel, "root").await);
         // Also cover the `Authorization` header.
         let root = format!("Bearer {root}");
-        let mut told = Vec::new();
+        let mut transcript = Vec::new();
         for call in calls() {
             for (name, token) in [
                 ("nobody", None),
                 ("ann", Some(&*ann)),
                 ("root", Some(&*root)),
             ] {
-                let refusal = call.refusal(&channel, token).await;
-                told.push(format!("{} by {name}: {refusal:?}", call.name()));
+                let rejection = call.rejection(&channel, token).await;
+                transcript.push(format!("{} by {name}: {rejection:?}", call.name()));
             }
         }
-        told
+        transcript
     });
 }
 
 #[test]
 fn every_method_is_covered() {
-    let page = fs::read_to_string("../../docs/reference/etcd-compatibility.md").expect("path should exist");
+    let page = fs::read_to_string("../../docs/reference/etcd-compatibility.md")
+        .expect("path should exist");
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
     let rows = rows.filter_map(|row| row.split_once("` | "));
     let methods = rows.filter(|(name, says)| {

@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::common::{Folder, Server};
+use crate::common::{Server, TestDir};
 use crate::ctl::{ctl, soon};
 
 /// Returns all files below `dir` that grant any permission to other users.
@@ -24,7 +24,7 @@ fn open_files(dir: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn data_files_are_private_to_their_owner() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let path = |name: &str| folder.0.join(name).display().to_string();
     for dir in ["data/raft", "restored"] {
         fs::create_dir_all(path(dir)).expect("path should be writable");

@@ -33,13 +33,17 @@ fn only_last_chunk_has_a_header() {
             };
             kv.put(put).await.expect("write should succeed");
         }
-        let whole = kv.range(all()).await.expect("read should succeed").into_inner();
+        let whole = kv
+            .range(all())
+            .await
+            .expect("read should succeed")
+            .into_inner();
         let stream = kv.range_stream(all()).await.expect("stream should start");
         let (mut stream, mut kvs, mut headers) = (stream.into_inner(), Vec::new(), Vec::new());
-        while let Some(piece) = stream.message().await.expect("stream should continue") {
-            let piece = piece.range_response.expect("chunk should contain a range");
-            kvs.extend(piece.kvs);
-            headers.push(piece.header);
+        while let Some(chunk) = stream.message().await.expect("stream should continue") {
+            let chunk = chunk.range_response.expect("chunk should contain a range");
+            kvs.extend(chunk.kvs);
+            headers.push(chunk.header);
         }
         assert!(kvs == whole.kvs);
         assert_eq!(headers, [None, None, None, whole.header]);
@@ -64,15 +68,21 @@ fn sort_target_without_order_sorts_ascending() {
             sort_target: SortTarget::Value.into(),
             ..all()
         };
-        let stream = kv.range_stream(by_value).await.expect("stream should start");
+        let stream = kv
+            .range_stream(by_value)
+            .await
+            .expect("stream should start");
         let mut stream = stream.into_inner();
-        let piece = stream.message().await.expect("stream should continue");
-        let piece = piece.and_then(|piece| piece.range_response);
-        let piece = piece.expect("chunk should contain a range");
-        let keys: Vec<_> = piece.kvs.iter().map(|kv| &kv.key[..]).collect();
+        let chunk = stream.message().await.expect("stream should continue");
+        let chunk = chunk.and_then(|chunk| chunk.range_response);
+        let chunk = chunk.expect("chunk should contain a range");
+        let keys: Vec<_> = chunk.kvs.iter().map(|kv| &kv.key[..]).collect();
         assert_eq!(keys, [b"b", b"c", b"a"]);
-        assert_eq!((piece.count, piece.header.is_some()), (3, true));
-        assert_eq!(stream.message().await.expect("stream should end cleanly"), None);
+        assert_eq!((chunk.count, chunk.header.is_some()), (3, true));
+        assert_eq!(
+            stream.message().await.expect("stream should end cleanly"),
+            None
+        );
     });
 }
 
@@ -135,8 +145,11 @@ fn custom_orders_and_filters_are_rejected_like_etcd() {
     block_on(async {
         let mut kv = server.kv().await;
         for (request, (code, text)) in cases {
-            let refused = kv.range_stream(request).await.expect_err("request should be rejected");
-            assert_eq!((refused.code(), refused.message()), (code, text));
+            let rejected = kv
+                .range_stream(request)
+                .await
+                .expect_err("request should be rejected");
+            assert_eq!((rejected.code(), rejected.message()), (code, text));
         }
         let in_order = RangeRequest {
             sort_order: SortOrder::Ascend.into(),
@@ -174,7 +187,11 @@ fn unread_streams_use_little_memory_and_block_nothing() {
         }
         kv.range(all()).await.expect("read should not be blocked");
         let more = server.memory().saturating_sub(before);
-        println!("{} streams: {} MiB of additional memory", unread.len(), more >> 20);
+        println!(
+            "{} streams: {} MiB of additional memory",
+            unread.len(),
+            more >> 20
+        );
         assert!(more < 300 << 20, "{} MiB of additional memory", more >> 20);
     });
 }

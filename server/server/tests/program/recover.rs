@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::{Folder, Server, free_port};
+use crate::common::{Server, TestDir, free_port};
 use crate::ctl::{after, ctl, members, revision, soon, text, until};
 
 fn recover(dir: &str, word: &[&str]) -> (Option<i32>, String, String) {
@@ -37,7 +37,10 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 #[test]
 fn p59_cluster_recovers_from_its_last_member() {
     let mut three = Server::three();
-    let urls: Vec<String> = three.iter().map(|server| server.client_url.clone()).collect();
+    let urls: Vec<String> = three
+        .iter()
+        .map(|server| server.client_url.clone())
+        .collect();
     let (all, first) = (urls.join(","), urls[0].clone());
     for n in 0..30 {
         soon(&all, &["put", &format!("key{n}"), &format!("value{n}")]);
@@ -50,10 +53,10 @@ fn p59_cluster_recovers_from_its_last_member() {
     // The server is still running, so the command fails before any other check.
     for word in [&[][..], CONFIRM] {
         let (code, out, error) = recover(&dir, word);
-        let said = format!(
+        let logged = format!(
             "little-raft: data directory {dir}/raft is in use by another running process; stop that process first\n"
         );
-        assert_eq!((code, out, error), (Some(1), String::new(), said));
+        assert_eq!((code, out, error), (Some(1), String::new(), logged));
     }
     three.iter_mut().for_each(Server::kill);
 
@@ -63,8 +66,14 @@ fn p59_cluster_recovers_from_its_last_member() {
     assert_eq!(contents(Path::new(&dir)), before);
     assert_eq!((code, error), (Some(0), String::new()));
     let old = after(&told, ", of cluster ").to_owned();
-    let id = after(&told, "replica ").split(' ').next().expect("output should contain an ID");
-    let place = after(&told, "ends at ").split([';', ',']).next().expect("output should contain a log position");
+    let id = after(&told, "replica ")
+        .split(' ')
+        .next()
+        .expect("output should contain an ID");
+    let place = after(&told, "ends at ")
+        .split([';', ','])
+        .next()
+        .expect("output should contain a log position");
     for line in [
         format!("replica {id} in {dir}, of cluster {old}\n"),
         format!("{id} {peer} (this member)\n"),
@@ -86,7 +95,11 @@ fn p59_cluster_recovers_from_its_last_member() {
     let (code, done, error) = recover(&dir, CONFIRM);
     assert_eq!((code, error), (Some(0), String::new()), "{done}");
     let new = after(&done, " is the only member of cluster ");
-    let new = new.split(' ').next().expect("output should contain an ID").to_owned();
+    let new = new
+        .split(' ')
+        .next()
+        .expect("output should contain an ID")
+        .to_owned();
     assert_ne!(new, old);
     for line in [
         format!(
@@ -128,10 +141,10 @@ fn p59_cluster_recovers_from_its_last_member() {
     let rows = members(&first);
     assert_eq!(rows.len(), 1, "{rows:?}");
     assert!(rows[0].starts_with(&format!("{id}, started, m0, {peer}, ")));
-    let said = three[0].said();
+    let logged = three[0].logged();
     assert!(
-        said.contains("the --initial-* flags are ignored"),
-        "{said}"
+        logged.contains("the --initial-* flags are ignored"),
+        "{logged}"
     );
 
     // The two lost servers return and are a majority of the old cluster. Each side continues by itself.
@@ -140,9 +153,9 @@ fn p59_cluster_recovers_from_its_last_member() {
     let others = urls[1..].join(",");
     soon(&others, &["put", "other", "side"]);
     until("the old members to be rejected", || {
-        let said = three[0].said();
-        said.contains("connection rejected")
-            && said.contains(&format!(
+        let logged = three[0].logged();
+        logged.contains("connection rejected")
+            && logged.contains(&format!(
                 "it belongs to cluster {old:0>16}, this replica to {new:0>16}"
             ))
     });
@@ -186,14 +199,14 @@ fn p59_cluster_recovers_from_its_last_member() {
 
 #[test]
 fn unrecoverable_directory_is_reported() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let nowhere = folder.0.join("nowhere");
     let (code, out, error) = recover(&nowhere.display().to_string(), CONFIRM);
-    let said = format!(
+    let logged = format!(
         "little-raft: {}/raft contains no replica data; specify the data directory of a replica that has run before\n",
         nowhere.display()
     );
-    assert_eq!((code, out, error), (Some(1), String::new(), said));
+    assert_eq!((code, out, error), (Some(1), String::new(), logged));
     assert!(!nowhere.exists());
     let ended = ctl(&["recover"]);
     assert_eq!(ended.status.code(), Some(2));
@@ -207,9 +220,7 @@ fn unrecoverable_directory_is_reported() {
     let (code, _, error) = recover(&dir, CONFIRM);
     assert_eq!(code, Some(1));
     assert!(
-        error.contains(
-            "is already the only voter; there is nothing to recover, start it"
-        ),
+        error.contains("is already the only voter; there is nothing to recover, start it"),
         "{error}"
     );
     alone.restart();
@@ -244,7 +255,7 @@ fn unrecoverable_directory_is_reported() {
             "0000000000000001.log is corrupt at byte 64",
         ),
     ];
-    for (file, offsets, code, said) in files {
+    for (file, offsets, code, logged) in files {
         let path = Path::new(&dir).join(file);
         let sound = fs::read(&path).expect("path should exist");
         let mut other = sound.clone();
@@ -256,7 +267,7 @@ fn unrecoverable_directory_is_reported() {
         let before = contents(Path::new(&dir));
         for word in [&[][..], CONFIRM] {
             let (ended, _, error) = recover(&dir, word);
-            assert!(error.contains(said), "{file}: {error}");
+            assert!(error.contains(logged), "{file}: {error}");
             assert_eq!(ended, Some(code), "{file}: {error}");
         }
         assert_eq!(contents(Path::new(&dir)), before, "{file}");

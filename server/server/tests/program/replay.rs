@@ -20,13 +20,15 @@ fn members_are_named_even_without_their_recording() {
     let follower = (leader + 1) % 3;
     let dir = servers[follower].flag("--data-dir");
     let play = || text(&ctl(&["replay", "--text", &dir]).stdout);
-    until("the recording to show a leader", || play().contains(": became a follower of "));
-    let story = play();
+    until("the recording to show a leader", || {
+        play().contains(": became a follower of ")
+    });
+    let scenario = play();
     assert!(
-        story.contains(&format!(" m{follower}: became a follower of ")),
-        "{story}"
+        scenario.contains(&format!(" m{follower}: became a follower of ")),
+        "{scenario}"
     );
-    assert!(!has_an_id(&story), "{story}");
+    assert!(!has_an_id(&scenario), "{scenario}");
 }
 
 #[test]
@@ -51,7 +53,10 @@ fn recordings_explain_election_caused_by_slow_sync() {
         ctl(&["--endpoints", &other, "put", "key", "value"]);
         block_on(leader(&servers)) != slow
     });
-    let dirs: Vec<String> = servers.iter().map(|server| server.flag("--data-dir")).collect();
+    let dirs: Vec<String> = servers
+        .iter()
+        .map(|server| server.flag("--data-dir"))
+        .collect();
     let dirs: Vec<&str> = dirs.iter().map(String::as_str).collect();
     let play = || text(&ctl(&[&["replay", "--text"], &dirs[..]].concat()).stdout);
     // Recordings can also be replayed while the servers are running.
@@ -61,13 +66,16 @@ fn recordings_explain_election_caused_by_slow_sync() {
     servers.iter_mut().for_each(Server::kill);
     tracer.wait().expect("strace should exit with its target");
 
-    let story = play();
-    let mut lines = story.lines();
+    let scenario = play();
+    let mut lines = scenario.lines();
     let mut tells = |text: &str| lines.any(|line| line.contains(text));
     assert!(
         tells(": stepped down: the local disk lags a majority"),
-        "{story}"
+        "{scenario}"
     );
-    assert!(tells(": started an election: no message from leader "), "{story}");
-    assert!(tells(": became leader in term "), "{story}");
+    assert!(
+        tells(": started an election: no message from leader "),
+        "{scenario}"
+    );
+    assert!(tells(": became leader in term "), "{scenario}");
 }

@@ -76,8 +76,15 @@ async fn delete_for_good(kv: &mut KvClient<Channel>, key: &str) {
         success,
         ..TxnRequest::default()
     };
-    let deleted = kv.txn(txn).await.expect("transaction without puts should succeed");
-    let revision = deleted.into_inner().header.expect("response should have a header").revision;
+    let deleted = kv
+        .txn(txn)
+        .await
+        .expect("transaction without puts should succeed");
+    let revision = deleted
+        .into_inner()
+        .header
+        .expect("response should have a header")
+        .revision;
     compact(kv, revision).await;
 }
 
@@ -87,7 +94,9 @@ async fn compact(kv: &mut KvClient<Channel>, revision: i64) {
         revision,
         physical: true,
     };
-    kv.compact(compaction).await.expect("compaction should succeed");
+    kv.compact(compaction)
+        .await
+        .expect("compaction should succeed");
 }
 
 async fn until_there_is_room(kv: &mut KvClient<Channel>) {
@@ -115,24 +124,34 @@ fn deletions_and_compactions_work_on_full_disk_across_restarts() {
         // stop the server.
         compact(&mut kv, 2).await;
         disk.fill();
-        let refused = put(&mut kv, "more").await.expect_err("put should fail on a full disk");
-        assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
+        let rejected = put(&mut kv, "more")
+            .await
+            .expect_err("put should fail on a full disk");
+        assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
         for number in 0..8 {
             delete_for_good(&mut kv, &format!("key{number:02}")).await;
         }
-        put(&mut kv, "more").await.expect_err("put should fail on a full disk");
+        put(&mut kv, "more")
+            .await
+            .expect_err("put should fail on a full disk");
         server.kill();
         server.restart();
         let mut kv = server.kv().await;
-        put(&mut kv, "more").await.expect_err("put should fail on a full disk");
+        put(&mut kv, "more")
+            .await
+            .expect_err("put should fail on a full disk");
         delete_for_good(&mut kv, "key08").await;
         disk.empty();
         until_there_is_room(&mut kv).await;
-        assert_eq!(reserve_bytes(&disk), RESERVE_BYTES, "the reserve should be restored");
+        assert_eq!(
+            reserve_bytes(&disk),
+            RESERVE_BYTES,
+            "the reserve should be restored"
+        );
     });
     // The server accepts puts again before it logs the recovery.
     for news in ["the disk is full", "disk space is available again"] {
-        until(news, || server.said().contains(news));
+        until(news, || server.logged().contains(news));
     }
 }
 
@@ -149,7 +168,10 @@ fn deleting_keys_frees_a_full_disk() {
         }
         let deleted = kv.delete_range(deletion("key", "kez")).await;
         assert_eq!(
-            deleted.expect("deletion should succeed").into_inner().deleted,
+            deleted
+                .expect("deletion should succeed")
+                .into_inner()
+                .deleted,
             number
         );
         delete_for_good(&mut kv, "key0").await;

@@ -15,7 +15,7 @@ use prost::Message;
 use tonic::Code;
 
 use crate::bound::{block_on, output};
-use crate::common::{Folder, Server, free_port, http};
+use crate::common::{Server, TestDir, free_port, http};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -61,7 +61,11 @@ impl Server {
         assert!(sent.expect("kill should run").success());
         let start = Instant::now();
         while start.elapsed() < TIMEOUT {
-            if let Some(status) = self.child.try_wait().expect("failed to wait for the process") {
+            if let Some(status) = self
+                .child
+                .try_wait()
+                .expect("failed to wait for the process")
+            {
                 return status.code();
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -74,7 +78,7 @@ impl Server {
 fn port_in_use_and_locked_directory_are_rejected() {
     let server = Server::ours();
     block_on(server.kv());
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let fresh = folder.0.join("data").display().to_string();
     let args = [
         "serve",
@@ -84,7 +88,10 @@ fn port_in_use_and_locked_directory_are_rejected() {
         &server.client_url,
     ];
     fails(&args, 1, "Address already in use");
-    assert!(!folder.0.join("data").exists(), "the directory should not exist");
+    assert!(
+        !folder.0.join("data").exists(),
+        "the directory should not exist"
+    );
     let (client, peer) = (
         format!("http://127.0.0.1:{}", free_port()),
         format!("http://127.0.0.1:{}", free_port()),
@@ -118,7 +125,7 @@ fn bad_usage_exits_with_2() {
         2,
         "no entry for --name \"a\"",
     );
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let file = folder.0.join("settings.yml").display().to_string();
     let ignored = ["--initial-cluster", "b=http://h:1"];
     let args = [&["serve", "--config-file", &file][..], &ignored].concat();
@@ -138,7 +145,7 @@ fn bad_usage_exits_with_2() {
 
 #[test]
 fn unwritable_directory_is_reported() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let file = folder.0.join("file");
     std::fs::write(&file, "in the way").expect("file should be writable");
     let (client, inside) = (
@@ -244,17 +251,17 @@ fn quota_rejects_puts_but_allows_other_requests() {
     let server = Server::ours_with(&["--quota-backend-bytes", "100000"]);
     block_on(async {
         let mut kv = server.kv().await;
-        let mut refused = None;
+        let mut rejected = None;
         for n in 0..20 {
             if let Err(status) = kv.put(put(&format!("key{n}"), 10_000)).await {
-                refused = Some(status);
+                rejected = Some(status);
                 break;
             }
         }
-        let refused = refused.expect("twenty 10 kB values should exceed the quota");
-        assert_eq!(refused.code(), Code::ResourceExhausted);
+        let rejected = rejected.expect("twenty 10 kB values should exceed the quota");
+        assert_eq!(rejected.code(), Code::ResourceExhausted);
         assert_eq!(
-            refused.message(),
+            rejected.message(),
             "etcdserver: mvcc: database space exceeded"
         );
         assert_eq!(alarms(&server).await, [AlarmType::Nospace]);
@@ -308,14 +315,19 @@ fn quota_rejects_puts_but_allows_other_requests() {
             revision,
             physical: true,
         };
-        kv.compact(compact).await.expect("compaction should succeed");
+        kv.compact(compact)
+            .await
+            .expect("compaction should succeed");
         // The alarm stays listed so that an operator can disarm it, but it no longer blocks
         // anything.
         assert_eq!(alarms(&server).await, [AlarmType::Nospace]);
         assert!(http(server.address(), "/health").starts_with("HTTP/1.1 200"));
         let stored = kv.put(put("key", 10_000)).await;
         stored.expect("write should succeed again");
-        assert!(alarms(&server).await.is_empty(), "a successful write should clear the alarm");
+        assert!(
+            alarms(&server).await.is_empty(),
+            "a successful write should clear the alarm"
+        );
     });
 }
 
@@ -334,14 +346,14 @@ fn too_deeply_nested_transaction_is_rejected() {
     };
     block_on(async {
         let mut kv = server.kv().await;
-        let mut refused = 0;
+        let mut rejected = 0;
         for depth in 40..60 {
             let answer = kv.txn(nested(depth)).await;
-            refused += usize::from(answer.is_err());
+            rejected += usize::from(answer.is_err());
             let stored = kv.put(put("after", 1)).await;
             stored.unwrap_or_else(|status| panic!("after {depth} levels: {status}"));
         }
-        assert!(refused > 0, "the depth should exceed the decoder's limit");
+        assert!(rejected > 0, "the depth should exceed the decoder's limit");
     });
 }
 
@@ -349,7 +361,10 @@ fn too_deeply_nested_transaction_is_rejected() {
 async fn alarms(server: &Server) -> Vec<AlarmType> {
     let mut client = MaintenanceClient::new(server.channel().await);
     let answer = client.alarm(AlarmRequest::default()).await;
-    let alarms = answer.expect("alarm request should succeed").into_inner().alarms;
+    let alarms = answer
+        .expect("alarm request should succeed")
+        .into_inner()
+        .alarms;
     alarms.iter().map(|alarm| alarm.alarm()).collect()
 }
 
@@ -369,7 +384,9 @@ fn http_endpoints_and_unknown_methods_respond() {
         "{version}"
     );
     let vars = http(server.address(), "/debug/vars");
-    let (_, vars) = vars.split_once("\r\n\r\n").expect("response should have a body");
+    let (_, vars) = vars
+        .split_once("\r\n\r\n")
+        .expect("response should have a body");
     let vars: serde_json::Value = serde_json::from_str(vars).expect("JSON should be valid");
     assert_eq!(vars["raft.status"]["raftState"], "StateLeader", "{vars}");
     assert!(http(server.address(), "/nothing").starts_with("HTTP/1.1 404"));
@@ -396,7 +413,8 @@ fn http_endpoints_and_unknown_methods_respond() {
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 fn sends(server: &Server, bytes: &[u8]) -> TcpStream {
-    let mut stream = TcpStream::connect(server.address()).expect("server should accept connections");
+    let mut stream =
+        TcpStream::connect(server.address()).expect("server should accept connections");
     stream
         .set_read_timeout(Some(TIMEOUT))
         .expect("timeout should be set");
@@ -416,8 +434,8 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
     drop(stream.read_to_end(&mut answer));
     let (goaway, frame_size_error) = (b"\x07\0\0\0\0\0", b"\0\0\0\x06");
     let at = answer.windows(6).position(|bytes| bytes == goaway);
-    let said = at.map(|at| &answer[at + 10..at + 14]);
-    assert_eq!(said, Some(&frame_size_error[..]), "{answer:?}");
+    let logged = at.map(|at| &answer[at + 10..at + 14]);
+    assert_eq!(logged, Some(&frame_size_error[..]), "{answer:?}");
     // These bytes are not an HTTP request.
     let mut stream = sends(&server, b"\0\xff\x13garbage\r\n\r\n");
     let mut answer = String::new();
@@ -435,14 +453,21 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
     block_on(async {
         let mut kv = server.kv().await;
         for (number, byte) in request.iter().enumerate() {
-            dripping.write_all(&[*byte]).expect("request should be sent");
+            dripping
+                .write_all(&[*byte])
+                .expect("request should be sent");
             let put = kv.put(put(&format!("key{number}"), 1)).await;
             put.expect("put should succeed despite other connections");
         }
     });
     let mut answer = String::new();
-    dripping.read_to_string(&mut answer).expect("server should respond");
-    assert!(answer.starts_with("HTTP/1.1 200"), "a slow request should succeed: {answer}");
+    dripping
+        .read_to_string(&mut answer)
+        .expect("server should respond");
+    assert!(
+        answer.starts_with("HTTP/1.1 200"),
+        "a slow request should succeed: {answer}"
+    );
     for number in 0..request.len() {
         assert_eq!(value(&server, &format!("key{number}")), b"x");
     }
@@ -469,7 +494,9 @@ fn next_frame(stream: &mut TcpStream) -> Option<(u8, u32)> {
     stream.read_exact(&mut head).ok()?;
     let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
     let mut payload = vec![0; length as usize];
-    stream.read_exact(&mut payload).expect("frame should be complete");
+    stream
+        .read_exact(&mut payload)
+        .expect("frame should be complete");
     let stream = u32::from_be_bytes([head[5], head[6], head[7], head[8]]);
     Some((head[3], stream))
 }
@@ -551,7 +578,9 @@ fn unread_responses_are_bounded() {
     }
     let mut stream = sends(&server, &sent);
     let silence = Some(Duration::from_secs(2));
-    stream.set_read_timeout(silence).expect("timeout should be set");
+    stream
+        .set_read_timeout(silence)
+        .expect("timeout should be set");
     let made = std::iter::from_fn(|| next_frame(&mut stream)).filter(|(kind, _)| *kind == HEADERS);
     let made = made.count();
     println!("{made} responses of {MEGABYTES} MB were prepared in advance");
@@ -565,7 +594,9 @@ fn unread_responses_are_bounded() {
             reads.spawn(async move { kv.range(all).await });
         }
         while let Some(read) = reads.join_next().await {
-            let answer = read.expect("task should not panic").expect("request should succeed");
+            let answer = read
+                .expect("task should not panic")
+                .expect("request should succeed");
             assert_eq!(answer.into_inner().kvs.len(), MEGABYTES);
         }
     });

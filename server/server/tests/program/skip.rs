@@ -13,12 +13,12 @@ use little_raft_server::data_dir::log_dir;
 use little_raft_server::serve::ServeError;
 
 use crate::bound::output;
-use crate::common::Folder;
+use crate::common::TestDir;
 
 /// A state machine that counts commands and panics on an empty one.
-struct Fragile(u64);
+struct PanickingMachine(u64);
 
-impl RawStateMachine for Fragile {
+impl RawStateMachine for PanickingMachine {
     type Kind = InMemory;
     type Command = Bytes;
     type Response = u64;
@@ -39,13 +39,13 @@ impl RawStateMachine for Fragile {
     }
 }
 
-fn start(data_dir: &Path) -> Replica<Fragile> {
+fn start(data_dir: &Path) -> Replica<PanickingMachine> {
     let replica = Replica::builder(1).members([(1, "here")]);
     let replica = replica.cluster(MemoryCluster::new().link(1));
     let replica = replica.options(|options| options.timeout = std::time::Duration::from_secs(60));
     replica
         .data_dir(log_dir(data_dir))
-        .start(|| Fragile(0))
+        .start(|| PanickingMachine(0))
         .expect("replica should start")
 }
 
@@ -57,7 +57,7 @@ fn run(line: &str) -> Output {
 
 #[test]
 fn suggested_skip_command_skips_only_that_entry() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let data_dir = folder.0.join("a member's data");
     let replica = start(&data_dir);
     assert_eq!(replica.propose("one".into()).wait(), Ok(1));
@@ -71,11 +71,14 @@ fn suggested_skip_command_skips_only_that_entry() {
         panic!("the replica did not stop at the poison entry");
     };
     let message = ServeError::stopped(reason, &data_dir).to_string();
-    let line = message.lines().last().expect("message should end with a command");
+    let line = message
+        .lines()
+        .last()
+        .expect("message should end with a command");
 
-    let refused = run(&line.replace('@', "0@"));
-    assert_eq!(refused.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("has not stopped at entry"));
+    let rejected = run(&line.replace('@', "0@"));
+    assert_eq!(rejected.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&rejected.stderr).contains("has not stopped at entry"));
     let agreed = run(line);
     assert!(agreed.status.success(), "{message}: {agreed:?}");
     assert_eq!(start(&data_dir).propose("two".into()).wait(), Ok(2));

@@ -41,7 +41,13 @@ async fn watch_from_now(channel: Channel) -> (Watches, i64) {
     let opened = Watches::open_with(channel, all, false).await;
     let mut watches = opened.expect("watch should eventually start");
     let created = watches.next().await;
-    (watches, created.header.expect("response should have a header").revision)
+    (
+        watches,
+        created
+            .header
+            .expect("response should have a header")
+            .revision,
+    )
 }
 
 fn signal(servers: &[Server], signal: &str) {
@@ -94,7 +100,10 @@ fn p75_restarted_member_serves_no_stale_reads_or_watches() {
             let (read, mut watches, begun) = ask_first(&mut three).await;
             let read = read.kvs.first().map(|kv| kv.value.clone());
             assert_eq!(read, Some(value.into()));
-            assert!(begun >= written, "watch started at {begun}, before revision {written}");
+            assert!(
+                begun >= written,
+                "watch started at {begun}, before revision {written}"
+            );
             soon(&others, &["put", "next", "x"]);
             let events = watches.next().await.events;
             let first = events[0].kv.as_ref().expect("event should have a key");
@@ -128,12 +137,18 @@ fn p75_readded_wiped_member_never_returns_empty_state() {
     let list = members(&others);
     let row = list.iter().find(|row| row.contains(&peer));
     let id = row.and_then(|row| row.split(", ").next());
-    soon(&others, &["member", "remove", id.expect("member should be listed")]);
+    soon(
+        &others,
+        &["member", "remove", id.expect("member should be listed")],
+    );
     fs::remove_dir_all(&data).expect("path should exist");
     soon(&others, &["member", "add", "m2", "--peer-urls", &peer]);
     three[2].set_flag("--initial-cluster-state", "existing");
     three[2].restart();
     let (read, _, begun) = block_on(async { ask(three[2].channel().await).await });
     assert_eq!(read.count, 1, "{read:?}");
-    assert!(begun >= written, "watch started at {begun}, before revision {written}");
+    assert!(
+        begun >= written,
+        "watch started at {begun}, before revision {written}"
+    );
 }

@@ -11,7 +11,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::common::authority::{Authority, Issued, Side};
-use crate::common::{Folder, Server, free_port};
+use crate::common::{Server, TestDir, free_port};
 use crate::ctl::{ctl, soon, text, until};
 
 fn name(path: &Path) -> &str {
@@ -40,10 +40,10 @@ fn put(server: &Server, authority: &Authority, own: Option<&Issued>) -> Result<S
     }
     let output = ctl(&[&flags[..], &["put", "key", "x"]].concat());
     if output.status.success() {
-Ok(text(&output.stdout))
-} else {
-Err(text(&output.stderr))
-}
+        Ok(text(&output.stdout))
+    } else {
+        Err(text(&output.stderr))
+    }
 }
 
 /// Waits until the server has a leader.
@@ -53,7 +53,7 @@ fn serves(server: &Server, authority: &Authority, client: &Issued) {
 
 #[test]
 fn invalid_client_certificates_are_rejected_with_a_reason() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let authority = Authority::new(&folder.0.join("ours"));
     let foreign = Authority::new(&folder.0.join("theirs"));
     let server = server(&authority.issue("server"), &authority);
@@ -79,42 +79,50 @@ fn invalid_client_certificates_are_rejected_with_a_reason() {
             "or its CA must be added to that file",
         ),
     ];
-    for (certificate, client_says, server_says) in cases {
-        let refused = put(&server, &authority, certificate.as_ref());
-        let refused = refused.expect_err("certificate should be rejected");
-        assert!(refused.contains(client_says), "{certificate:?}: {refused}");
+    for (certificate, client_error, server_log) in cases {
+        let rejected = put(&server, &authority, certificate.as_ref());
+        let rejected = rejected.expect_err("certificate should be rejected");
+        assert!(
+            rejected.contains(client_error),
+            "{certificate:?}: {rejected}"
+        );
         // The server logs the reason after it has rejected the client.
-        until(server_says, || server.said().contains(server_says));
+        until(server_log, || server.logged().contains(server_log));
     }
 }
 
 #[test]
 fn client_explains_why_server_is_untrusted() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let authority = Authority::new(&folder.0.join("ours"));
     let foreign = Authority::new(&folder.0.join("theirs"));
     let client = authority.issue("client");
     let own = authority.issue("server");
     let server = server(&own, &authority);
     serves(&server, &authority, &client);
-    let refused = put(&server, &foreign, Some(&client)).expect_err("unknown CA should be rejected");
-    assert!(refused.contains("use --cacert to specify the CA"), "{refused}");
+    let rejected =
+        put(&server, &foreign, Some(&client)).expect_err("unknown CA should be rejected");
+    assert!(
+        rejected.contains("use --cacert to specify the CA"),
+        "{rejected}"
+    );
     authority.issue_until("server", 2020);
-    let refused = put(&server, &authority, Some(&client)).expect_err("expired certificate should be rejected");
-    assert!(refused.contains("the server needs a new"), "{refused}");
+    let rejected = put(&server, &authority, Some(&client))
+        .expect_err("expired certificate should be rejected");
+    assert!(rejected.contains("the server needs a new"), "{rejected}");
     let plain = server.client_url.replace("https://", "http://");
-    let refused = text(&ctl(&["--endpoints", &plain, "put", "key", "x"]).stderr);
-    assert!(refused.contains("must start with https://"), "{refused}");
+    let rejected = text(&ctl(&["--endpoints", &plain, "put", "key", "x"]).stderr);
+    assert!(rejected.contains("must start with https://"), "{rejected}");
     let plain = Server::ours();
     soon(&plain.client_url, &["put", "key", "x"]);
     let secure = plain.client_url.replace("http://", "https://");
-    let refused = text(&ctl(&["--endpoints", &secure, "put", "key", "x"]).stderr);
-    assert!(refused.contains("connect with http://"), "{refused}");
+    let rejected = text(&ctl(&["--endpoints", &secure, "put", "key", "x"]).stderr);
+    assert!(rejected.contains("connect with http://"), "{rejected}");
 }
 
 #[test]
 fn replaced_certificates_apply_to_new_connections() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let before = Authority::new(&folder.0.join("before"));
     let own = before.issue("server");
     let server = server(&own, &before);
@@ -134,7 +142,7 @@ fn replaced_certificates_apply_to_new_connections() {
 
 #[test]
 fn revoked_certificate_is_rejected() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let authority = Authority::new(&folder.0.join("ours"));
     let [ann, eve] = ["ann", "eve"].map(|name| authority.issue(name));
     let list = authority.revoke(&[]);
@@ -153,7 +161,7 @@ fn revoked_certificate_is_rejected() {
     serves(&server, &authority, &eve);
     authority.revoke(&[&eve]);
     put(&server, &authority, Some(&eve)).expect_err("revoked certificate should be rejected");
-    until("the reason", || server.said().contains("Revoked"));
+    until("the reason", || server.logged().contains("Revoked"));
     put(&server, &authority, Some(&ann)).expect("valid certificate should be accepted");
     // A file without a CRL must not be treated as an empty list.
     fs::copy(&ca, &list).expect("path should be writable");
@@ -172,8 +180,8 @@ fn auto_tls_certificate_can_be_trusted_by_clients() {
         with(&["--cacert", name(&made)]).status.success()
     });
     assert!(with(&["--insecure-skip-tls-verify"]).status.success());
-    let refused = text(&with(&[]).stderr);
-    assert!(refused.contains("UnknownIssuer"), "{refused}");
+    let rejected = text(&with(&[]).stderr);
+    assert!(rejected.contains("UnknownIssuer"), "{rejected}");
     let page = page(&server, &made, "/version");
     assert!(page.contains("etcdserver"), "{page}");
 }
@@ -182,7 +190,7 @@ fn auto_tls_certificate_can_be_trusted_by_clients() {
 #[test]
 fn one_port_serves_both_tls_and_plaintext() {
     let address = format!("127.0.0.1:{}", free_port());
-    let socket = Folder::new();
+    let socket = TestDir::new();
     let path = socket.0.join("socket");
     let urls = [
         format!("http://{address},https://{address}"),
@@ -225,15 +233,19 @@ fn page(server: &Server, authority: &Path, path: &str) -> String {
     let stream = TcpStream::connect(address).expect("server should accept connections");
     let mut stream = StreamOwned::new(session, stream);
     let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).expect("request should be sent");
+    stream
+        .write_all(request.as_bytes())
+        .expect("request should be sent");
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("server should respond");
+    stream
+        .read_to_string(&mut answer)
+        .expect("server should respond");
     answer
 }
 
 #[test]
 fn peers_and_joining_members_use_tls() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let authority = Authority::new(&folder.0);
     let (own, ca) = (authority.issue("member"), authority.certificate());
     let files = [
@@ -277,7 +289,7 @@ fn peers_and_joining_members_use_tls() {
 
 #[test]
 fn certificate_common_name_identifies_the_user() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let authority = Authority::new(&folder.0.join("ours"));
     let server = server(&authority.issue("server"), &authority);
     let [root, ann, nobody] = ["root", "ann", "nobody"].map(|name| authority.issue(name));
@@ -288,10 +300,10 @@ fn certificate_common_name_identifies_the_user() {
         let own = ["--cert", name(&own.certificate), "--key", name(&own.key)];
         let output = ctl(&[&connection, &own, args].concat());
         if output.status.success() {
-Ok(())
-} else {
-Err(text(&output.stderr))
-}
+            Ok(())
+        } else {
+            Err(text(&output.stderr))
+        }
     };
     for args in [
         &["user", "add", "root", "--no-password"][..],
@@ -307,14 +319,14 @@ Err(text(&output.stderr))
     assert_eq!(by(&root, &["put", "key", "1"]), Ok(()));
     assert_eq!(by(&ann, &["get", "key"]), Ok(()));
     for (who, args) in [(&ann, &["put", "key", "2"][..]), (&nobody, &["get", "key"])] {
-        let refused = by(who, args).expect_err("request should be denied");
-        assert!(refused.contains("permission denied"), "{refused}");
+        let rejected = by(who, args).expect_err("request should be denied");
+        assert!(rejected.contains("permission denied"), "{rejected}");
     }
 }
 
 #[test]
 fn certificate_identifies_no_user_without_client_cert_auth() {
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let authority = Authority::new(&folder.0);
     let [own, root] = ["server", "root"].map(|name| authority.issue(name));
     let ca = authority.certificate();
@@ -336,7 +348,8 @@ fn certificate_identifies_no_user_without_client_cert_auth() {
     as_root("user add root:secret");
     as_root("user grant-role root root");
     as_root("auth enable");
-    let refused = put(&server, &authority, Some(&root)).expect_err("request without a password should fail");
-    assert!(refused.contains("user name is empty"), "{refused}");
+    let rejected =
+        put(&server, &authority, Some(&root)).expect_err("request without a password should fail");
+    assert!(rejected.contains("user name is empty"), "{rejected}");
     as_root("--user=root:secret put key x");
 }

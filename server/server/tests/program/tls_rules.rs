@@ -13,7 +13,7 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use crate::bound::BOUND;
 use crate::common::authority::{Authority, Issued};
 use crate::common::skipped::skipped;
-use crate::common::{Folder, Server};
+use crate::common::{Server, TestDir};
 use crate::ctl::{ctl, soon, until};
 
 const TLS13: u16 = 0x1301;
@@ -25,12 +25,12 @@ const CHACHA: u16 = 0xcca9;
 struct Site {
     authority: Authority,
     own: Issued,
-    folder: Folder,
+    folder: TestDir,
 }
 
 impl Site {
     fn new() -> Self {
-        let folder = Folder::new();
+        let folder = TestDir::new();
         let authority = Authority::new(&folder.0);
         let own = authority.issue("member");
         Self {
@@ -85,11 +85,16 @@ impl Site {
                 key(&own.key).expect("PEM file should be readable"),
             );
         let name = "localhost".try_into().expect("host name should be valid");
-        let session = ClientConnection::new(config.expect("key should match the certificate").into(), name);
+        let session = ClientConnection::new(
+            config.expect("key should match the certificate").into(),
+            name,
+        );
         let address = url.trim_start_matches("https://");
         until("the port", || TcpStream::connect(address).is_ok());
         let socket = TcpStream::connect(address).expect("server should accept connections");
-        socket.set_read_timeout(Some(BOUND)).expect("timeout should be set");
+        socket
+            .set_read_timeout(Some(BOUND))
+            .expect("timeout should be set");
         let mut stream = StreamOwned::new(session.expect("TLS session should start"), socket);
         // A rejection is a TLS alert. Otherwise the server responds, or closes the connection
         // because this is not a peer handshake.
@@ -164,8 +169,10 @@ fn server_without_usable_cipher_suite_does_not_start() {
         (&["--tls-min-version=TLS1.1"], "TLS1.2, TLS1.3"),
     ] {
         let mut server = Server::ours_with(flags);
-        until("the server to exit", || matches!(server.child.try_wait(), Ok(Some(_))));
-        assert!(server.said().contains(says), "{}", server.said());
+        until("the server to exit", || {
+            matches!(server.child.try_wait(), Ok(Some(_)))
+        });
+        assert!(server.logged().contains(says), "{}", server.logged());
     }
 }
 
@@ -174,7 +181,9 @@ fn only_certificates_with_allowed_names_are_accepted() {
     let mut site = Site::new();
     let with_host = |name: &str, host: &str| {
         let host = CertificateParams::new([host.to_owned()]).expect("host name should be valid");
-        let add = |params: &mut CertificateParams| params.subject_alt_names.extend(host.subject_alt_names);
+        let add = |params: &mut CertificateParams| {
+            params.subject_alt_names.extend(host.subject_alt_names)
+        };
         site.authority.issue_with(name, add)
     };
     let (good, wild) = (
@@ -236,7 +245,9 @@ fn ca_certificate_is_accepted_as_leaf_certificate() {
         (theirs.own(), false),
         (issue(theirs, "foreign", |_| {}), false),
         (
-            issue(ours, "old", |params| params.not_after = date_time_ymd(2020, 1, 1)),
+            issue(ours, "old", |params| {
+                params.not_after = date_time_ymd(2020, 1, 1)
+            }),
             false,
         ),
         (issue(ours, "server", only_server), false),

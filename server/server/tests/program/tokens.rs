@@ -11,9 +11,9 @@ use serde_json::json;
 use tonic::{Code, Request};
 
 use crate::bound::block_on;
-use crate::common::{Folder, Server};
+use crate::common::{Server, TestDir};
 use crate::ctl::{ctl, soon, until};
-use crate::told::CHEAP_PASSWORDS;
+use crate::transcript::CHEAP_PASSWORDS;
 
 const ROOT: &str = "--user=root:secret";
 
@@ -102,7 +102,9 @@ fn backup_contains_no_token_signing_key() {
     enable_users(&server);
     let genuine = log_in(&server);
     let backup = backup(&server);
-    let (signed, signature) = genuine.rsplit_once('.').expect("token should have a signature");
+    let (signed, signature) = genuine
+        .rsplit_once('.')
+        .expect("token should have a signature");
     for bytes in backup.windows(32) {
         for (algorithm, key) in keys_of(bytes) {
             let made = jsonwebtoken::crypto::sign(signed.as_bytes(), &key, algorithm);
@@ -132,9 +134,15 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
     let first = log_in(&three[0]);
     assert!(three.iter().all(|server| counts(&first, server)));
     three[0].kill();
-    assert!(counts(&first, &three[1]), "the token should be valid while its issuer is down");
+    assert!(
+        counts(&first, &three[1]),
+        "the token should be valid while its issuer is down"
+    );
     three[0].restart();
-    assert!(counts(&first, &three[0]), "the token should be valid after its issuer restarts");
+    assert!(
+        counts(&first, &three[0]),
+        "the token should be valid after its issuer restarts"
+    );
 
     three[0].kill();
     fs::remove_file(key_file(&three[0])).expect("token key should exist");
@@ -146,7 +154,12 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
     let members = soon(&three[1].client_url, &[ROOT, "member", "list"]);
     let row = members.lines().find(|row| row.contains("m0"));
     let id = row.and_then(|row| row.split(',').next());
-    let remove = [ROOT, "member", "remove", id.expect("member should be listed")];
+    let remove = [
+        ROOT,
+        "member",
+        "remove",
+        id.expect("member should be listed"),
+    ];
     let at_another = ["--endpoints", &three[1].client_url];
     until("the removal", || {
         ctl(&[&at_another[..], &remove].concat());
@@ -162,7 +175,7 @@ fn tokens_are_invalid_in_restored_cluster() {
     let mut three = Server::three_with(&CHEAP_PASSWORDS);
     enable_users(&three[0]);
     let token = log_in(&three[2]);
-    let folder = Folder::new();
+    let folder = TestDir::new();
     let backup = folder.0.join("backup").display().to_string();
     soon(&three[2].client_url, &[ROOT, "snapshot", "save", &backup]);
     three.iter_mut().for_each(Server::kill);

@@ -24,14 +24,16 @@ fn run(server: &Server, user: &str, command: &str, input: &str) -> String {
         .spawn()
         .expect("process should start");
     let mut stdin = child.stdin.take().expect("stream should be piped");
-    stdin.write_all(input.as_bytes()).expect("input should be written");
+    stdin
+        .write_all(input.as_bytes())
+        .expect("input should be written");
     drop(stdin);
     let output = ended(child, BOUND);
     if output.status.success() {
-text(&output.stdout)
-} else {
-text(&output.stderr)
-}
+        text(&output.stdout)
+    } else {
+        text(&output.stderr)
+    }
 }
 
 #[test]
@@ -176,8 +178,8 @@ fn errors_include_the_user_or_role() {
         ("ann:x", "get a", "", "permission denied"),
         ("ann:x", "lock door true", "", "permission denied"),
     ] {
-        let said = run(&server, user, command, input);
-        assert!(said.contains(error), "{command}: {said}");
+        let logged = run(&server, user, command, input);
+        assert!(logged.contains(error), "{command}: {logged}");
     }
 }
 
@@ -192,15 +194,22 @@ fn password_prompt_disables_echo() {
         .expect("process should start");
     let mut question = [0; 10];
     let asks = child.stderr.as_mut().expect("stream should be piped");
-    asks.read_exact(&mut question).expect("prompt should appear");
+    asks.read_exact(&mut question)
+        .expect("prompt should appear");
     assert_eq!(text(&question), "Password: ");
-    keyboard.write_all(b"secret\n").expect("input should be written");
+    keyboard
+        .write_all(b"secret\n")
+        .expect("input should be written");
     // There is no server at this endpoint.
     assert_eq!(ended(child, BOUND).status.code(), Some(1));
     // Echo is enabled again.
-    keyboard.write_all(b"open\n").expect("input should be written");
+    keyboard
+        .write_all(b"open\n")
+        .expect("input should be written");
     let mut shown = [0; 8];
-    keyboard.read_exact(&mut shown).expect("terminal should have output");
+    keyboard
+        .read_exact(&mut shown)
+        .expect("terminal should have output");
     assert_eq!(text(&shown), "\r\nopen\r\n");
     drop(terminal);
 }

@@ -27,13 +27,13 @@ use crate::common::skipped::skipped;
 use crate::watches::{Watches, channel_of_requests, revision, watch};
 
 /// A client action and the number of responses that it causes on the stream.
-type Step = (Do, usize);
+type Step = (Action, usize);
 
 #[derive(Clone, Debug)]
-enum Do {
+enum Action {
     Watch(WatchCreateRequest),
     Cancel(i64),
-    AskForProgress,
+    RequestProgress,
     Put(&'static str, &'static str),
     Delete(&'static str, &'static str),
     /// Deletes all keys from this one onward and recreates it, in one transaction.
@@ -42,7 +42,7 @@ enum Do {
 }
 
 fn script() -> Vec<Step> {
-    use Do::{AskForProgress, Cancel, Compact, Delete, Put, Replace, Watch};
+    use Action::{Cancel, Compact, Delete, Put, Replace, RequestProgress, Watch};
     let with_previous = |watch| WatchCreateRequest {
         prev_kv: true,
         ..watch
@@ -62,7 +62,7 @@ fn script() -> Vec<Step> {
         (Watch(with_previous(watch("a", "c", 1))), 2),
         (Delete("a", "c"), 1),
         (Put("a", "3"), 2),
-        (AskForProgress, 1),
+        (RequestProgress, 1),
         (Cancel(0), 1),
         (Cancel(77), 0),
         (Put("a", "4"), 1),
@@ -97,7 +97,10 @@ fn script() -> Vec<Step> {
 
 /// Clears the fields of a response that differ between servers.
 fn plain(mut answer: WatchResponse) -> WatchResponse {
-    let header = answer.header.as_mut().expect("response should have a header");
+    let header = answer
+        .header
+        .as_mut()
+        .expect("response should have a header");
     (header.cluster_id, header.member_id, header.raft_term) = (0, 0, 0);
     answer
 }
@@ -108,7 +111,12 @@ async fn put(server: &Server, key: &str, value: &str) -> i64 {
         value: value.to_owned().into(),
         ..PutRequest::default()
     };
-    let answer = server.kv().await.put(put).await.expect("put should succeed");
+    let answer = server
+        .kv()
+        .await
+        .put(put)
+        .await
+        .expect("put should succeed");
     let header = answer.into_inner().header;
     header.expect("response should have a header").revision
 }
@@ -122,13 +130,13 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
     let mut all = Vec::new();
     for (step, count) in script() {
         match step {
-            Do::Watch(request) => watches.ask(RequestUnion::CreateRequest(request)).await,
-            Do::Cancel(watch_id) => {
+            Action::Watch(request) => watches.ask(RequestUnion::CreateRequest(request)).await,
+            Action::Cancel(watch_id) => {
                 let request = WatchCancelRequest { watch_id };
                 watches.ask(RequestUnion::CancelRequest(request)).await;
             }
-            Do::AskForProgress => watches.ask_for_progress().await,
-            Do::Put(key, value) => {
+            Action::RequestProgress => watches.request_progress().await,
+            Action::Put(key, value) => {
                 let request = PutRequest {
                     key: key.into(),
                     value: value.into(),
@@ -136,15 +144,17 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
                 };
                 kv.put(request).await.expect("put should succeed");
             }
-            Do::Delete(key, range_end) => {
+            Action::Delete(key, range_end) => {
                 let request = DeleteRangeRequest {
                     key: key.into(),
                     range_end: range_end.into(),
                     prev_kv: false,
                 };
-                kv.delete_range(request).await.expect("delete should succeed");
+                kv.delete_range(request)
+                    .await
+                    .expect("delete should succeed");
             }
-            Do::Replace(key) => {
+            Action::Replace(key) => {
                 let delete = Request::RequestDeleteRange(DeleteRangeRequest {
                     key: key.into(),
                     range_end: "\0".into(),
@@ -163,12 +173,14 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
                 };
                 kv.txn(txn).await.expect("transaction should succeed");
             }
-            Do::Compact(revision) => {
+            Action::Compact(revision) => {
                 let request = CompactionRequest {
                     revision,
                     physical: true,
                 };
-                kv.compact(request).await.expect("compaction should succeed");
+                kv.compact(request)
+                    .await
+                    .expect("compaction should succeed");
             }
         }
         let mut answers = Vec::new();
@@ -231,7 +243,10 @@ fn new_watch_misses_no_concurrent_write() {
         for _ in 0..WATCHES {
             let created = watches.watch(watch("key", "", 0)).await;
             let first = watches.next().await;
-            let event = first.events[0].kv.as_ref().expect("event should have a key");
+            let event = first.events[0]
+                .kv
+                .as_ref()
+                .expect("event should have a key");
             assert_eq!(event.mod_revision, revision(&created) + 1);
             let watch_id = created.watch_id;
             let cancel = RequestUnion::CancelRequest(WatchCancelRequest { watch_id });
@@ -256,20 +271,20 @@ fn progress_is_reported_only_after_all_events() {
         let mut watches = Watches::open(server.channel().await).await;
         watches.watch(watch("key", "", 0)).await;
         watches.watch(watch("key", "", 1)).await;
-        watches.ask_for_progress().await;
-        let mut heard = 0;
+        watches.request_progress().await;
+        let mut received = 0;
         let progress = loop {
             let answer = watches.next().await;
             match answer.watch_id {
                 -1 => break answer,
-                _ => heard += answer.events.len(),
+                _ => received += answer.events.len(),
             }
         };
-        assert_eq!((heard, revision(&progress)), (KEYS, newest));
+        assert_eq!((received, revision(&progress)), (KEYS, newest));
         // A client resumes after the reported revision, so progress must not be reported before a
         // watch's start revision is reached.
         watches.watch(watch("key", "", newest + 4)).await;
-        watches.ask_for_progress().await;
+        watches.request_progress().await;
         for _ in 0..3 {
             put(&server, "key", "").await;
         }
@@ -323,7 +338,13 @@ fn shutdown_cancels_long_running_requests_immediately() {
         locks.lock(lock.clone()).await.expect("lock should be free");
         let waiting = tokio::spawn(async move { locks.lock(lock).await });
         let client = server.client();
-        let queue = async || client.get_all("lock/", None).await.expect("read should succeed").1;
+        let queue = async || {
+            client
+                .get_all("lock/", None)
+                .await
+                .expect("read should succeed")
+                .1
+        };
         while queue().await.len() < 2 {}
         let all = HealthCheckRequest::default();
         let health = HealthClient::new(channel.clone()).watch(all).await;
@@ -331,24 +352,47 @@ fn shutdown_cancels_long_running_requests_immediately() {
         health.message().await.expect("request should succeed");
         let (requests, receiver) = channel_of_requests();
         let unknown = LeaseKeepAliveRequest { id: 1 };
-        requests.send(unknown).await.expect("request should be queued");
+        requests
+            .send(unknown)
+            .await
+            .expect("request should be queued");
         let kept = LeaseClient::new(channel).lease_keep_alive(receiver).await;
         let mut kept = kept.expect("stream should open").into_inner();
         kept.message().await.expect("request should succeed");
         let begun = Instant::now();
-        kill_process(Pid::from_child(&server.child), Signal::TERM).expect("process should be running");
+        kill_process(Pid::from_child(&server.child), Signal::TERM)
+            .expect("process should be running");
         let ended = [
-            watches.next_or_end().await.expect_err("request should fail on shutdown"),
-            kept.message().await.expect_err("request should fail on shutdown"),
-            waiting.await.expect("task should not panic").expect_err("request should fail on shutdown"),
+            watches
+                .next_or_end()
+                .await
+                .expect_err("request should fail on shutdown"),
+            kept.message()
+                .await
+                .expect_err("request should fail on shutdown"),
+            waiting
+                .await
+                .expect("task should not panic")
+                .expect_err("request should fail on shutdown"),
         ];
         for ended in ended {
             assert_eq!(ended.message(), "etcdserver: server stopped");
         }
-        assert_eq!(health.message().await.expect("stream should end cleanly"), None);
-        while server.child.try_wait().expect("failed to poll the process").is_none() {
+        assert_eq!(
+            health.message().await.expect("stream should end cleanly"),
+            None
+        );
+        while server
+            .child
+            .try_wait()
+            .expect("failed to poll the process")
+            .is_none()
+        {
             // The grace period for in-flight requests is 5 seconds.
-            assert!(begun.elapsed() < Duration::from_secs(4), "shutdown is waiting for the requests");
+            assert!(
+                begun.elapsed() < Duration::from_secs(4),
+                "shutdown is waiting for the requests"
+            );
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
@@ -378,15 +422,20 @@ fn large_revision_is_fragmented_if_allowed() {
             success: ["a", "b"].map(put).into(),
             ..TxnRequest::default()
         };
-        server.kv().await.txn(txn).await.expect("transaction should succeed");
-        let mut heard = Vec::new();
+        server
+            .kv()
+            .await
+            .txn(txn)
+            .await
+            .expect("transaction should succeed");
+        let mut received = Vec::new();
         for _ in 0..3 {
             let answer = watches.next().await;
-            heard.push((answer.watch_id, answer.events.len(), answer.fragment));
+            received.push((answer.watch_id, answer.events.len(), answer.fragment));
         }
         // The watches' responses may be interleaved.
-        heard.sort_by_key(|(watch, _, _)| *watch);
-        assert_eq!(heard, [(0, 2, false), (1, 1, true), (1, 1, false)]);
+        received.sort_by_key(|(watch, _, _)| *watch);
+        assert_eq!(received, [(0, 2, false), (1, 1, true), (1, 1, false)]);
     });
 }
 
@@ -403,10 +452,16 @@ fn require_leader_watch_ends_without_leader() {
         let mut modest = Watches::open(channel.clone()).await;
         modest.watch(watch("key", "", 0)).await;
         servers[1..].iter_mut().for_each(Server::kill);
-        let ended = needy.next_or_end().await.expect_err("watch should end without a leader");
+        let ended = needy
+            .next_or_end()
+            .await
+            .expect_err("watch should end without a leader");
         assert_eq!(ended.message(), "etcdserver: no leader");
-        let refused = Watches::open_with(channel, first(), true).await;
-        assert!(refused.is_err(), "new watches should be rejected without a leader");
+        let rejected = Watches::open_with(channel, first(), true).await;
+        assert!(
+            rejected.is_err(),
+            "new watches should be rejected without a leader"
+        );
         // The other watch resumes where it left off.
         servers[1..].iter_mut().for_each(Server::restart);
         let client = servers[1].client();
@@ -417,7 +472,14 @@ fn require_leader_watch_ends_without_leader() {
             }
         };
         // An earlier attempt may also have been applied.
-        let is_written = |event: &Event| event.kv.as_ref().expect("event should have a key").mod_revision == written;
+        let is_written = |event: &Event| {
+            event
+                .kv
+                .as_ref()
+                .expect("event should have a key")
+                .mod_revision
+                == written
+        };
         while !modest.next().await.events.iter().any(is_written) {}
     });
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use crate::common::skipped::skipped;
-use crate::common::{Folder, Server};
+use crate::common::{Server, TestDir};
 use crate::ctl::{soon, until};
 
 /// A command whose output goes to a file. It is killed on drop.
@@ -33,7 +33,9 @@ impl Watching {
             .spawn()
             .expect("process should start");
         let input = child.stdin.as_mut().expect("stream should be piped");
-        input.write_all(stdin.as_bytes()).expect("input should be written");
+        input
+            .write_all(stdin.as_bytes())
+            .expect("input should be written");
         Self { child, printed }
     }
 
@@ -48,7 +50,7 @@ fn output_matches_etcdctl() {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcdctl = Path::new(&etcd).with_file_name("etcdctl");
-    let (server, folder) = (Server::ours(), Folder::new());
+    let (server, folder) = (Server::ours(), TestDir::new());
     let url = &server.client_url[..];
     for written in ["put a 1", "put a \"2", "del a", "put b 1", "put a 3"] {
         let words: Vec<&str> = written.split(' ').collect();
@@ -86,8 +88,11 @@ fn output_matches_etcdctl() {
 #[test]
 fn watch_resumes_on_another_server() {
     let mut servers = Server::three();
-    let folder = Folder::new();
-    let urls: Vec<String> = servers.iter().map(|server| server.client_url.clone()).collect();
+    let folder = TestDir::new();
+    let urls: Vec<String> = servers
+        .iter()
+        .map(|server| server.client_url.clone())
+        .collect();
     let all = urls.join(",");
     // Wait for a leader, because a put during an election could be retried and produce two events.
     soon(&all, &["get", "key"]);

@@ -6,19 +6,23 @@ use std::fs;
 use crate::common::Server;
 use crate::ctl::{members, soon, until};
 
-const OF_ANOTHER: &str = "remove it from the cluster, move its directory aside and add it as a new member";
+const OF_ANOTHER: &str =
+    "remove it from the cluster, move its directory aside and add it as a new member";
 const OF_ITSELF: &str =
     "remove this replica from the cluster, move its directory aside and add it as a new member";
 
 /// Returns how many times the server has logged `advice`.
-fn told(server: &Server, advice: &str) -> usize {
-    server.said().matches(advice).count()
+fn count_logged(server: &Server, advice: &str) -> usize {
+    server.logged().matches(advice).count()
 }
 
 #[test]
 fn p51_wiped_replica_logs_a_remedy_that_works() {
     let mut three = Server::three_with(&["--self-healing=false"]);
-    let urls: Vec<String> = three.iter().map(|server| server.client_url.clone()).collect();
+    let urls: Vec<String> = three
+        .iter()
+        .map(|server| server.client_url.clone())
+        .collect();
     let (all, others) = (urls.join(","), urls[..2].join(","));
     soon(&all, &["put", "key", "x"]);
     let is_known = || members(&all).iter().any(|row| row.contains(&urls[2]));
@@ -29,22 +33,39 @@ fn p51_wiped_replica_logs_a_remedy_that_works() {
     fs::remove_dir_all(&data).expect("path should exist");
     three[2].restart();
     until("all members to log the remedy", || {
-        let others_do = three[..2].iter().all(|server| told(server, OF_ANOTHER) > 0);
-        others_do && told(&three[2], OF_ITSELF) > 0
+        let others_do = three[..2]
+            .iter()
+            .all(|server| count_logged(server, OF_ANOTHER) > 0);
+        others_do && count_logged(&three[2], OF_ITSELF) > 0
     });
     // These writes take many heartbeats.
     for number in 0..30 {
         soon(&others, &["put", &format!("key{number}"), "x"]);
     }
-    assert!(told(&three[2], OF_ITSELF) <= 2, "{}", three[2].said());
-    assert_eq!(told(&three[2], OF_ANOTHER), 0, "the other members are healthy");
-    assert!(three[..2].iter().all(|server| told(server, OF_ANOTHER) == 1));
+    assert!(
+        count_logged(&three[2], OF_ITSELF) <= 2,
+        "{}",
+        three[2].logged()
+    );
+    assert_eq!(
+        count_logged(&three[2], OF_ANOTHER),
+        0,
+        "the other members are healthy"
+    );
+    assert!(
+        three[..2]
+            .iter()
+            .all(|server| count_logged(server, OF_ANOTHER) == 1)
+    );
 
     three[2].kill();
     let list = members(&others);
     let row = list.iter().find(|row| row.contains(&peer));
     let id = row.and_then(|row| row.split(", ").next());
-    soon(&others, &["member", "remove", id.expect("member should be listed")]);
+    soon(
+        &others,
+        &["member", "remove", id.expect("member should be listed")],
+    );
     fs::remove_dir_all(&data).expect("path should exist");
     soon(&others, &["member", "add", "m2", "--peer-urls", &peer]);
     three[2].set_flag("--initial-cluster-state", "existing");

@@ -41,12 +41,12 @@ fn soon(endpoints: &str, args: &[&str]) -> String {
     })
 }
 
-fn refused(endpoints: &str, args: &[&str], why: &str) {
+fn rejected(endpoints: &str, args: &[&str], why: &str) {
     let output = run(endpoints, args);
-    let said = text(&output.stderr);
+    let logged = text(&output.stderr);
     assert!(
-        !output.status.success() && said.contains(why),
-        "{args:?}: {said}"
+        !output.status.success() && logged.contains(why),
+        "{args:?}: {logged}"
     );
 }
 
@@ -79,10 +79,10 @@ fn bytes_in(dir: &Path) -> u64 {
         let entry = entry.expect("path should be readable");
         let about = entry.metadata().expect("path should exist");
         if about.is_dir() {
-bytes_in(&entry.path())
-} else {
-about.len()
-}
+            bytes_in(&entry.path())
+        } else {
+            about.len()
+        }
     });
     bytes.sum()
 }
@@ -136,7 +136,11 @@ fn witness_lets_either_full_replica_fail() {
         put_all(&three[other], keys(written), &value);
         written += 10;
         three[leads].restart();
-        assert_eq!(all_keys(&three[leads]), written, "the restarted replica should catch up");
+        assert_eq!(
+            all_keys(&three[leads]),
+            written,
+            "the restarted replica should catch up"
+        );
     }
 }
 
@@ -167,7 +171,8 @@ fn witness_identifies_itself_and_redirects_clients() {
         status(&three[WITNESS]).filter(|status| status["leader"].is_u64())
     });
     assert_eq!(follows["isWitness"], true);
-    let why = format!("a witness and has no data: try another member, such as the leader, m{leads}, ");
+    let why =
+        format!("a witness and has no data: try another member, such as the leader, m{leads}, ");
     for args in [
         &["get", "a"][..],
         &["put", "a", "b"],
@@ -175,7 +180,7 @@ fn witness_identifies_itself_and_redirects_clients() {
         &["member", "list"],
         &["timing", "get"],
     ] {
-        refused(witness, args, &why);
+        rejected(witness, args, &why);
     }
     // The client fails over even for writes, because the witness has applied nothing.
     let both = format!("{witness},{full}");
@@ -195,7 +200,7 @@ fn witness_identifies_itself_and_redirects_clients() {
         let to_witness = ["move-leader", row[0]];
         if is_witness {
             assert_eq!(row[4], "", "a witness should publish no client URL");
-            refused(full, &to_witness, "a witness cannot become leader");
+            rejected(full, &to_witness, "a witness cannot become leader");
         }
     }
     let shown = soon(&both, &["status", "-w", "table"]);
@@ -242,9 +247,12 @@ fn witness_joins_and_leaves() {
         .expect("row should have an ID");
     soon(&first.client_url, &["member", "remove", id]);
     let ended = until("the server to exit", || {
-        witness.child.try_wait().expect("failed to wait for the process")
+        witness
+            .child
+            .try_wait()
+            .expect("failed to wait for the process")
     });
-    assert_eq!(ended.code(), Some(0), "{}", witness.said());
+    assert_eq!(ended.code(), Some(0), "{}", witness.logged());
 }
 
 /// A full replica rejects a witness's data directory, and vice versa.
@@ -256,9 +264,9 @@ fn data_directory_cannot_switch_between_witness_and_full() {
     three[0].kill();
     three[WITNESS].kill();
     let mut recover = Command::new(env!("CARGO_BIN_EXE_little-raft"));
-    let said = output(recover.args(["recover", "--data-dir", &dirs[1]]));
-    let said = text(&said.stderr);
-    assert!(said.contains("is a witness and has no state"), "{said}");
+    let logged = output(recover.args(["recover", "--data-dir", &dirs[1]]));
+    let logged = text(&logged.stderr);
+    assert!(logged.contains("is a witness and has no state"), "{logged}");
     three[0].set_flag("--data-dir", &dirs[1]);
     three[WITNESS].set_flag("--data-dir", &dirs[0]);
     for (n, why) in [
@@ -274,7 +282,7 @@ fn data_directory_cannot_switch_between_witness_and_full() {
             child.try_wait().expect("failed to wait for the process")
         });
         assert_eq!(ended.code(), Some(1));
-        assert!(three[n].said().contains(why), "{}", three[n].said());
+        assert!(three[n].logged().contains(why), "{}", three[n].logged());
     }
 }
 
@@ -288,12 +296,15 @@ fn member_started_as_wrong_kind_reports_mismatch() {
     soon(&first.client_url, &add);
     let mut full = Server::joining("w", &peer, &members, &[]);
     let ended = until("the server to exit", || {
-        full.child.try_wait().expect("failed to wait for the process")
+        full.child
+            .try_wait()
+            .expect("failed to wait for the process")
     });
     assert_eq!(ended.code(), Some(1));
-    let said = full.said();
+    let logged = full.logged();
     assert!(
-        said.contains("is registered in the cluster as a witness") && said.contains("start it with --witness"),
-        "{said}"
+        logged.contains("is registered in the cluster as a witness")
+            && logged.contains("start it with --witness"),
+        "{logged}"
     );
 }

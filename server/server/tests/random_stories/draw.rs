@@ -78,10 +78,10 @@ impl Generator {
     /// Returns a revision with a probability of `permille` thousandths, and otherwise 0.
     fn revision_in(&mut self, permille: u64) -> i64 {
         if self.random.chance(permille) {
-self.revision()
-} else {
-0
-}
+            self.revision()
+        } else {
+            0
+        }
     }
 
     fn range(&mut self) -> RangeRequest {

@@ -21,7 +21,7 @@ pub struct Listener {
     /// A watch on all keys, from which the expected events of the other watches are derived.
     chronicle: Watches,
     happened: Vec<Event>,
-    heard: Vec<ReceivedEvents>,
+    received: Vec<ReceivedEvents>,
     /// The revision of the last compaction.
     compacted: i64,
 }
@@ -46,10 +46,10 @@ impl ReceivedEvents {
     fn wants(&self, event: &Event) -> bool {
         let kv = event.kv.as_ref().expect("event should have a key");
         let begin = if self.request.key.is_empty() {
-&[0]
-} else {
-&self.request.key[..]
-};
+            &[0]
+        } else {
+            &self.request.key[..]
+        };
         let end = &self.request.range_end[..];
         let has_key = match end {
             [] => kv.key == begin,
@@ -74,7 +74,7 @@ impl Listener {
             chronicle,
             watches: Watches::open(second).await,
             happened: Vec::new(),
-            heard: Vec::new(),
+            received: Vec::new(),
             compacted: 0,
         }
     }
@@ -82,7 +82,10 @@ impl Listener {
     /// Cancels the watches that have received no events. In etcd, whether a compaction cancels such
     /// a watch depends on whether the server has already scanned for its past events.
     pub async fn end_silent(&mut self) {
-        let silent = self.heard.iter().filter(|watch| watch.is_open && watch.count == 0);
+        let silent = self
+            .received
+            .iter()
+            .filter(|watch| watch.is_open && watch.count == 0);
         let silent: Vec<i64> = silent.map(|watch| watch.id).collect();
         for id in silent {
             self.cancel(id).await;
@@ -100,17 +103,17 @@ impl Listener {
         let created = loop {
             let answer = next(&mut self.watches).await?;
             if answer.created {
-break answer
-} else {
-self.hear(answer)
-}
+                break answer;
+            } else {
+                self.on_response(answer)
+            }
         };
         let revision = created.header.as_ref()?.revision;
         let start = match request.start_revision {
             0 => revision + 1,
             start => start,
         };
-        self.heard.push(ReceivedEvents {
+        self.received.push(ReceivedEvents {
             id: created.watch_id,
             request,
             start,
@@ -126,31 +129,37 @@ self.hear(answer)
     /// ended are skipped, because etcd would repeat their cancellation.
     pub async fn cancel(&mut self, watch_id: i64) {
         let has_ended = |watch: &ReceivedEvents| watch.id == watch_id && !watch.is_open;
-        if self.heard.iter().any(has_ended) {
+        if self.received.iter().any(has_ended) {
             return;
         }
         let request = WatchCancelRequest { watch_id };
         self.watches.ask(RequestUnion::CancelRequest(request)).await;
         let is_open = |watch: &ReceivedEvents| watch.id == watch_id && watch.is_open;
-        while self.heard.iter().any(is_open) {
+        while self.received.iter().any(is_open) {
             let Some(answer) = next(&mut self.watches).await else {
                 return;
             };
-            self.hear(answer);
+            self.on_response(answer);
         }
     }
 
-    fn hear(&mut self, answer: WatchResponse) {
+    fn on_response(&mut self, answer: WatchResponse) {
         let id = answer.watch_id;
-        let heard = self.heard.iter_mut().find(|watch| watch.id == id && watch.is_open);
-        let heard = heard.unwrap_or_else(|| panic!("response for an unknown watch: {answer:?}"));
-        heard.count += answer.events.len();
+        let received = self
+            .received
+            .iter_mut()
+            .find(|watch| watch.id == id && watch.is_open);
+        let received =
+            received.unwrap_or_else(|| panic!("response for an unknown watch: {answer:?}"));
+        received.count += answer.events.len();
         let events = answer.events.iter().map(|event| format!("{event:?}"));
-        heard.news.extend(events);
+        received.news.extend(events);
         if answer.canceled {
-            heard.is_open = false;
+            received.is_open = false;
             let (revision, reason) = (answer.compact_revision, answer.cancel_reason);
-            heard.news.push(format!("canceled ({revision}, {reason:?})"));
+            received
+                .news
+                .push(format!("canceled ({revision}, {reason:?})"));
         }
     }
 
@@ -159,26 +168,40 @@ self.hear(answer)
         let last = |events: &[Event]| events.last()?.kv.as_ref().map(|kv| kv.mod_revision);
         while last(&self.happened).unwrap_or(1) < newest {
             let Some(answer) = next(&mut self.chronicle).await else {
-                return vec![format!("the watch on all keys did not reach revision {newest}")];
+                return vec![format!(
+                    "the watch on all keys did not reach revision {newest}"
+                )];
             };
             self.happened.extend(answer.events);
         }
-        while !self.heard.iter().all(|watch| watch.has_all(&self.happened)) {
+        while !self
+            .received
+            .iter()
+            .all(|watch| watch.has_all(&self.happened))
+        {
             match next(&mut self.watches).await {
-                Some(answer) => self.hear(answer),
+                Some(answer) => self.on_response(answer),
                 None => break,
             }
         }
-        let with_news = self.heard.iter_mut().filter(|watch| !watch.news.is_empty());
-        let told = with_news.map(|watch| format!("watch {} received {}", watch.id, watch.news.join(", ")));
+        let with_news = self
+            .received
+            .iter_mut()
+            .filter(|watch| !watch.news.is_empty());
+        let told =
+            with_news.map(|watch| format!("watch {} received {}", watch.id, watch.news.join(", ")));
         let told = told.collect();
-        self.heard.iter_mut().for_each(|watch| watch.news.clear());
+        self.received
+            .iter_mut()
+            .for_each(|watch| watch.news.clear());
         told
     }
 }
 
 /// Returns the next response, or `None` on timeout.
 async fn next(watches: &mut Watches) -> Option<WatchResponse> {
-    let answer = timeout(WAIT_TIMEOUT, watches.answers.message()).await.ok()?;
+    let answer = timeout(WAIT_TIMEOUT, watches.answers.message())
+        .await
+        .ok()?;
     answer.expect("stream should continue")
 }

@@ -17,8 +17,8 @@ mod random;
 mod shorten;
 mod side;
 mod step;
-#[path = "../told/mod.rs"]
-mod told;
+#[path = "../transcript/mod.rs"]
+mod transcript;
 #[path = "../watches/mod.rs"]
 mod watches;
 
@@ -47,34 +47,34 @@ const SHORTENING: Duration = Duration::from_secs(90);
 
 /// The first difference between the two servers' responses, and the steps that led to it.
 struct Difference {
-    story: Vec<Step>,
+    scenario: Vec<Step>,
     theirs: Vec<String>,
     mine: Vec<String>,
 }
 
 /// Runs a scenario against two new servers. `next` returns the next step, given the latest
 /// revision.
-fn tell(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Option<Difference> {
+fn run_scenario(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Option<Difference> {
     let (etcd, ours) = (Server::etcd(etcd), Server::ours());
     bound::block_on(async {
         let (mut etcd, mut ours) = tokio::join!(Side::new(&etcd), Side::new(&ours));
-        let (mut story, mut newest) = (Vec::new(), 0);
+        let (mut scenario, mut newest) = (Vec::new(), 0);
         loop {
-            if story.len().is_multiple_of(STEPS_PER_LOOKUP) {
+            if scenario.len().is_multiple_of(STEPS_PER_LOOKUP) {
                 newest = etcd.newest().await;
             }
             let step = next(newest);
             let is_over = step.is_none();
             let (theirs, mine) = match step {
                 Some(step) => {
-                    story.push(step.clone());
+                    scenario.push(step.clone());
                     tokio::join!(etcd.answers(step.clone()), ours.answers(step))
                 }
                 None => tokio::join!(etcd.settle(), ours.settle()),
             };
             if theirs != mine {
                 return Some(Difference {
-                    story,
+                    scenario,
                     theirs,
                     mine,
                 });
@@ -87,27 +87,29 @@ fn tell(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Option<Differ
 }
 
 /// Runs the scenario for `seed` until it ends or time runs out.
-fn tell_random(etcd: &Path, seed: u64, has_time: impl Fn() -> bool) -> Option<Difference> {
+fn run_random(etcd: &Path, seed: u64, has_time: impl Fn() -> bool) -> Option<Difference> {
     let mut draw = Generator {
         random: Random::new(seed),
         newest: 0,
     };
     let mut left = STEPS;
-    tell(etcd, |newest| {
+    run_scenario(etcd, |newest| {
         draw.newest = newest;
         left = left.checked_sub(1)?;
         has_time().then(|| draw.step())
     })
 }
 
-fn tell_again(etcd: &Path, story: &[Step]) -> Option<Difference> {
-    let mut story = story.iter().cloned();
-    tell(etcd, |_| story.next())
+fn rerun(etcd: &Path, scenario: &[Step]) -> Option<Difference> {
+    let mut scenario = scenario.iter().cloned();
+    run_scenario(etcd, |_| scenario.next())
 }
 
 fn number(variable: &str, default: u64) -> u64 {
     let text = std::env::var(variable);
-    text.map_or(default, |text| text.parse().expect("value should be a number"))
+    text.map_or(default, |text| {
+        text.parse().expect("value should be a number")
+    })
 }
 
 #[test]
@@ -121,9 +123,9 @@ fn random_request_responses_match_etcd() {
     let next = AtomicU64::new(first);
     // A time limit of zero runs a single scenario to completion.
     let has_time = || time.is_zero() || begun.elapsed() < 2 * time;
-    let tell_some = || loop {
+    let run_some = || loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
-        if let Some(difference) = tell_random(etcd, seed, has_time) {
+        if let Some(difference) = run_random(etcd, seed, has_time) {
             return Some((seed, difference));
         }
         if begun.elapsed() >= time {
@@ -132,7 +134,7 @@ fn random_request_responses_match_etcd() {
     };
     let tellers = if time.is_zero() { 1 } else { WORKERS };
     let found = std::thread::scope(|scope| {
-        let tellers: Vec<_> = (0..tellers).map(|_| scope.spawn(tell_some)).collect();
+        let tellers: Vec<_> = (0..tellers).map(|_| scope.spawn(run_some)).collect();
         { tellers.into_iter() }.find_map(|teller| teller.join().expect("task should not panic"))
     });
     if let Some((seed, difference)) = found {
@@ -145,12 +147,12 @@ fn random_request_responses_match_etcd() {
 /// Shrinks the scenario and describes how the responses differ.
 fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
     let begun = Instant::now();
-    let first = difference.story.clone();
-    let mut fails = |story: &[Step]| {
+    let first = difference.scenario.clone();
+    let mut fails = |scenario: &[Step]| {
         if begun.elapsed() > SHORTENING {
             return false;
         }
-        let again = tell_again(etcd, story);
+        let again = rerun(etcd, scenario);
         let fails = again.is_some();
         if let Some(again) = again {
             difference = again;
@@ -160,7 +162,7 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
     let short = shorten(first, &mut fails);
     simplify(short, Step::simpler, &mut fails);
     let Difference {
-        story,
+        scenario,
         theirs,
         mine,
     } = difference;
@@ -171,11 +173,11 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
             .collect();
         only.join("\n      ")
     };
-    let story: Vec<String> = story.iter().map(|step| format!("{step:?}")).collect();
+    let scenario: Vec<String> = scenario.iter().map(|step| format!("{step:?}")).collect();
     format!(
         "the responses to the last of these steps differ:\n{}\netcd: {}\nours: {}\nto reproduce: \
          {SEED}={seed} {SECONDS}=0 cargo test -p littleraft-server --test random_stories",
-        story.join("\n"),
+        scenario.join("\n"),
         only(&theirs, &mine),
         only(&mine, &theirs)
     )

@@ -10,7 +10,7 @@ use tonic::transport::Channel;
 use crate::common::Server;
 use crate::listener::Listener;
 use crate::step::Step;
-use crate::told::Transcript;
+use crate::transcript::Transcript;
 
 pub struct Side {
     kv: KvClient<Channel>,
@@ -35,8 +35,16 @@ impl Side {
             key: "\0".into(),
             ..RangeRequest::default()
         };
-        let answer = self.kv.range(any).await.expect("read should succeed").into_inner();
-        answer.header.expect("response should have a header").revision
+        let answer = self
+            .kv
+            .range(any)
+            .await
+            .expect("read should succeed")
+            .into_inner();
+        answer
+            .header
+            .expect("response should have a header")
+            .revision
     }
 
     /// Waits until all watches have caught up, and returns their new events.
@@ -47,30 +55,36 @@ impl Side {
 
     /// Returns the responses to a step, without the fields that differ between servers.
     pub async fn answers(&mut self, step: Step) -> Vec<String> {
-        let mut told = Transcript::default();
+        let mut transcript = Transcript::default();
         match step {
-            Step::Range(request) => told.tell("range", self.kv.range(request).await),
-            Step::Put(request) => told.tell("put", self.kv.put(request).await),
-            Step::Delete(request) => told.tell("delete", self.kv.delete_range(request).await),
-            Step::Txn(request) => told.tell("txn", self.kv.txn(request).await),
+            Step::Range(request) => transcript.record("range", self.kv.range(request).await),
+            Step::Put(request) => transcript.record("put", self.kv.put(request).await),
+            Step::Delete(request) => {
+                transcript.record("delete", self.kv.delete_range(request).await)
+            }
+            Step::Txn(request) => transcript.record("txn", self.kv.txn(request).await),
             Step::Compact(request) => {
                 // Whether a compaction cancels a lagging watch is nondeterministic, so catch up
                 // first.
-                told.answers = self.settle().await;
+                transcript.answers = self.settle().await;
                 self.listener.end_silent().await;
                 let compacted = self.kv.compact(request).await;
                 if compacted.is_ok() {
                     self.listener.note_compaction(request.revision);
                 }
-                told.tell("compact", compacted);
+                transcript.record("compact", compacted);
             }
-            Step::Grant(request) => told.tell("grant", self.lease.lease_grant(request).await),
-            Step::Revoke(request) => told.tell("revoke", self.lease.lease_revoke(request).await),
+            Step::Grant(request) => {
+                transcript.record("grant", self.lease.lease_grant(request).await)
+            }
+            Step::Revoke(request) => {
+                transcript.record("revoke", self.lease.lease_revoke(request).await)
+            }
             Step::KeepAlive(request) => {
                 let request = tokio_stream::iter([request]);
                 let alive = self.lease.lease_keep_alive(request).await;
                 let mut alive = alive.expect("request should succeed").into_inner();
-                told.tell("keep alive", alive.message().await.map(Response::new));
+                transcript.record("keep alive", alive.message().await.map(Response::new));
             }
             Step::TimeToLive(request) => {
                 let mut left = self.lease.lease_time_to_live(request).await;
@@ -80,7 +94,7 @@ impl Side {
                     // etcd returns the keys in arbitrary order.
                     left.keys.sort_unstable();
                 }
-                told.tell("time to live", left);
+                transcript.record("time to live", left);
             }
             Step::Leases => {
                 let mut leases = self.lease.lease_leases(LeaseLeasesRequest {}).await;
@@ -88,18 +102,18 @@ impl Side {
                     // Leases are listed by expiry time, which depends on the clock.
                     leases.get_mut().leases.sort_by_key(|lease| lease.id);
                 }
-                told.tell("leases", leases);
+                transcript.record("leases", leases);
             }
             Step::Watch(request) => {
                 let created = self.listener.watch(request).await;
                 let created = created.ok_or_else(|| tonic::Status::unknown("no response"));
-                told.tell("watch", created.map(Response::new));
+                transcript.record("watch", created.map(Response::new));
             }
             Step::Cancel(id) => {
-                told.answers = self.settle().await;
+                transcript.answers = self.settle().await;
                 self.listener.cancel(id).await;
             }
         }
-        told.answers
+        transcript.answers
     }
 }

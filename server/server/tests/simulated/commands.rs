@@ -39,13 +39,13 @@ pub fn command(chance: &mut Chance<'_>, seen: &Model) -> Vec<u8> {
             prev_kv: true,
         }),
         9..=14 => lease_command(chance),
-        15..=21 if !seen.rights.are_enabled => step_to_rights(chance),
+        15..=21 if !seen.rights.are_enabled => enable_auth_step(chance),
         // Make most permission changes while authentication is disabled, because each one
         // invalidates the callers of all pending commands.
-        22..=44 if !seen.rights.are_enabled => rights_command(chance),
+        22..=44 if !seen.rights.are_enabled => auth_command(chance),
         15..=18 => {
             user = pick(chance, &["root", "root", "root", &user]);
-            rights_command(chance)
+            auth_command(chance)
         }
         _ => Kind::Put(PutRequest {
             // Only some of these leases exist.
@@ -76,7 +76,7 @@ fn lease_command(chance: &mut Chance<'_>) -> Kind {
 }
 
 /// Generates one of the three commands needed to enable authentication.
-fn step_to_rights(chance: &mut Chance<'_>) -> Kind {
+fn enable_auth_step(chance: &mut Chance<'_>) -> Kind {
     match chance.below(3) {
         0 => add_user("root".into()),
         1 => Kind::GrantRole(AuthUserGrantRoleRequest {
@@ -94,7 +94,7 @@ fn add_user(name: String) -> Kind {
     })
 }
 
-fn rights_command(chance: &mut Chance<'_>) -> Kind {
+fn auth_command(chance: &mut Chance<'_>) -> Kind {
     let (name, role) = (pick(chance, &["ann", "bob"]), pick(chance, &["r", "s"]));
     let (key, range_end) = [("a", "k"), ("k", "z"), ("f", "p")][chance.below(3) as usize];
     let (key, range_end) = (key.into(), range_end.into());

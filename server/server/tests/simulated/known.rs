@@ -35,10 +35,16 @@ impl KnownStates {
     }
 
     pub fn compare(&self, store: &Store) {
-        let (digest, hash) = (digest(store), store.reader().hash().expect("store should not be corrupt"));
+        let (digest, hash) = (
+            digest(store),
+            store.reader().hash().expect("store should not be corrupt"),
+        );
         let state = (digest, store.reader().compacted());
         let first = *self.seen().hashes.entry(state).or_insert(hash);
-        assert_eq!(first, hash, "two stores with digest {digest} have different contents");
+        assert_eq!(
+            first, hash,
+            "two stores with digest {digest} have different contents"
+        );
     }
 
     /// Returns the model for the store's current state.

@@ -32,7 +32,9 @@ use little_raft::raw::{
 use little_raft_server::command::Command;
 use little_raft_server::command::command::Kind;
 use little_raft_server::serve::lessor::Lessor;
-use little_raft_server::store::{Applied, AuthRefusal, Reader, Refusal, Store, StoreView, encode};
+use little_raft_server::store::{
+    AuthRejection, PendingResponse, Reader, Rejection, Store, StoreView, encode,
+};
 use little_raft_sim::{Chance, LeaderTasks, Passed, SimDisk, Simulation};
 use little_raft_wal::{Disk, DiskFile};
 use prost::Message;
@@ -79,10 +81,10 @@ impl redb::StorageBackend for File {
     }
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
         if self.file.read_at(out, offset)? == out.len() {
-Ok(())
-} else {
-Err(io::ErrorKind::UnexpectedEof.into())
-}
+            Ok(())
+        } else {
+            Err(io::ErrorKind::UnexpectedEof.into())
+        }
     }
     fn set_len(&self, bytes: u64) -> Result<(), io::Error> {
         self.disk.set_length(Path::new(self.path), bytes)
@@ -142,7 +144,11 @@ impl Simulated {
     }
 
     /// Applies a command to the store and the model, and checks that the outcomes match.
-    fn apply_to_both(&mut self, context: &Context, command: Command) -> Result<Applied, Refusal> {
+    fn apply_to_both(
+        &mut self,
+        context: &Context,
+        command: Command,
+    ) -> Result<PendingResponse, Rejection> {
         let (mut model, digest) = (Model::clone(&self.known.model(&self.store)), self.digest());
         let (position, time) = (
             Position::new(context.index, context.term),
@@ -162,11 +168,13 @@ impl Simulated {
             _ => false,
         };
         let outcome = match &applied {
-            Err(Refusal::Corrupt) => return applied,
+            Err(Rejection::Corrupt) => return applied,
             _ if is_beyond_model => return applied,
             Ok(_) => Outcome::Done,
-            Err(Refusal::Auth(AuthRefusal::NoUser | AuthRefusal::OldRevision)) => Outcome::Unknown,
-            Err(Refusal::Auth(AuthRefusal::Denied)) => Outcome::Denied,
+            Err(Rejection::Auth(AuthRejection::NoUser | AuthRejection::OldRevision)) => {
+                Outcome::Unknown
+            }
+            Err(Rejection::Auth(AuthRejection::Denied)) => Outcome::Denied,
             Err(_) => Outcome::Failed,
         };
         let needs_permission = model.rights.are_enabled
@@ -179,7 +187,9 @@ impl Simulated {
                 self.known.count("a permission allowed a command", 1)
             }
             Outcome::Denied => self.known.count("a command was denied", 1),
-            Outcome::Unknown => self.known.count("a caller was missing or had an outdated auth revision", 1),
+            Outcome::Unknown => self
+                .known
+                .count("a caller was missing or had an outdated auth revision", 1),
             Outcome::Done | Outcome::Failed => {}
         }
         self.known.note(&self.store, model);
@@ -190,7 +200,7 @@ impl Simulated {
 impl RawStateMachine for Simulated {
     type Kind = Durable;
     type Command = Bytes;
-    type Response = Result<Applied, Refusal>;
+    type Response = Result<PendingResponse, Rejection>;
     type Snapshot = StoreView;
 
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
@@ -273,7 +283,10 @@ impl LeaderTasks for Leases {
         encoded.collect()
     }
     fn ended(&mut self, number: u64, outcome: Result<(), ProposeError>) {
-        let lessor = self.lessor.as_ref().expect("replica should have been leader");
+        let lessor = self
+            .lessor
+            .as_ref()
+            .expect("replica should have been leader");
         // If the revocation was rejected, the lease becomes due again.
         drop(lessor.ended(number as i64, outcome));
     }

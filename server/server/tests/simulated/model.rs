@@ -29,11 +29,11 @@ pub struct Model {
     keys: BTreeMap<u8, KeyValue>,
     leases: BTreeSet<i64>,
     pub events: rpds::VectorSync<Event>,
-    pub rights: Rights,
+    pub rights: AuthModel,
 }
 
 #[derive(Clone, Default)]
-pub struct Rights {
+pub struct AuthModel {
     pub are_enabled: bool,
     pub revision: u64,
     /// The roles of each user.
@@ -48,8 +48,8 @@ impl Model {
     }
 
     pub fn apply(&mut self, caller: &Caller, command: Kind) -> Outcome {
-        if let Some(refusal) = self.refusal(caller, &command) {
-            return refusal;
+        if let Some(rejection) = self.rejection(caller, &command) {
+            return rejection;
         }
         match self.execute(command) {
             Some(()) => Outcome::Done,
@@ -57,7 +57,7 @@ impl Model {
         }
     }
 
-    fn refusal(&self, caller: &Caller, command: &Kind) -> Option<Outcome> {
+    fn rejection(&self, caller: &Caller, command: &Kind) -> Option<Outcome> {
         let (rights, user) = (&self.rights, &caller.user);
         let may_write = |key: u8| rights.allow(user, key, Type::Write);
         let may_swap = |key: u8| may_write(key) && rights.allow(user, key, Type::Read);
@@ -86,7 +86,9 @@ impl Model {
     fn execute(&mut self, command: Kind) -> Option<()> {
         match command {
             Kind::Put(put) => self.put(put)?,
-            Kind::DeleteRange(request) => self.delete(self.keys_in(request.key[0]..request.range_end[0])),
+            Kind::DeleteRange(request) => {
+                self.delete(self.keys_in(request.key[0]..request.range_end[0]))
+            }
             Kind::LeaseGrant(request) => self.leases.insert(request.id).then_some(())?,
             Kind::LeaseRevoke(request) => self.end_lease(request.id)?,
             Kind::ExpireLease(request) => self.end_lease(request.id)?,
@@ -159,9 +161,11 @@ impl Model {
     }
 }
 
-impl Rights {
+impl AuthModel {
     pub fn is_root(&self, user: &str) -> bool {
-        self.users.get(user).is_some_and(|roles| roles.contains("root"))
+        self.users
+            .get(user)
+            .is_some_and(|roles| roles.contains("root"))
     }
 
     fn allow(&self, user: &str, key: u8, wanted: Type) -> bool {
@@ -196,7 +200,11 @@ impl Rights {
                 (request.role == "root" || self.roles.contains_key(&request.role)).then_some(())?;
                 is_counted = self.users.get_mut(&request.user)?.insert(request.role);
             }
-            Kind::RevokeRole(request) => self.users.get_mut(&request.name)?.take(&request.role).map(drop)?,
+            Kind::RevokeRole(request) => self
+                .users
+                .get_mut(&request.name)?
+                .take(&request.role)
+                .map(drop)?,
             Kind::GrantPermission(request) => {
                 let granted = request.perm?;
                 let range = (granted.key[0], granted.range_end[0]);

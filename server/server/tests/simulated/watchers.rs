@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use little_raft_api::mvccpb::Event;
-use little_raft_server::store::{Reader, EventFilter};
-use little_raft_server::watch::{Follow, Hub};
+use little_raft_server::store::{EventFilter, Reader};
+use little_raft_server::watch::{EventFollower, Hub};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
@@ -36,7 +36,7 @@ pub struct Watchers {
 }
 
 struct Watcher {
-    follow: Follow,
+    follow: EventFollower,
     wanted: EventFilter,
     /// The first revision that it has not received.
     next: i64,
@@ -78,9 +78,9 @@ impl Watchers {
     pub fn listen(&mut self, commits: u64, model: &Model, is_restored: bool) -> io::Result<()> {
         for (number, (_, _, every)) in WATCHERS.into_iter().enumerate() {
             if commits.is_multiple_of(every) {
-                let heard = self.catch_up(number, model)?;
-                self.known.count("a watcher received an event", heard);
-                let by_snapshot = heard * u64::from(is_restored);
+                let received = self.catch_up(number, model)?;
+                self.known.count("a watcher received an event", received);
+                let by_snapshot = received * u64::from(is_restored);
                 self.known
                     .count("a watcher received an event from a snapshot", by_snapshot);
             }
@@ -100,10 +100,10 @@ impl Watchers {
             if due.is_empty() {
                 return Ok(count);
             }
-            let heard = self.next_answer(number)?;
+            let received = self.next_answer(number)?;
             let watcher = &mut self.all[number];
             let next = watcher.next;
-            let Some(heard) = heard else {
+            let Some(received) = received else {
                 assert!(
                     next < compacted,
                     "revision {next} was wrongly reported as compacted"
@@ -113,11 +113,17 @@ impl Watchers {
                 *watcher = Watcher::new(&self.hub, watcher.wanted.clone(), compacted);
                 continue;
             };
-            let last = heard.last().map_or(next, revision);
-            let due: Vec<Event> = due.into_iter().filter(|event| revision(event) <= last).collect();
-            assert_eq!(heard, due, "a watcher received unexpected events from revision {next}");
+            let last = received.last().map_or(next, revision);
+            let due: Vec<Event> = due
+                .into_iter()
+                .filter(|event| revision(event) <= last)
+                .collect();
+            assert_eq!(
+                received, due,
+                "a watcher received unexpected events from revision {next}"
+            );
             watcher.next = last + 1;
-            count += heard.len() as u64;
+            count += received.len() as u64;
         }
     }
 
@@ -151,7 +157,7 @@ impl Watchers {
 impl Watcher {
     fn new(hub: &Arc<Hub>, wanted: EventFilter, next: i64) -> Self {
         Self {
-            follow: Follow::new(hub, wanted.clone(), next),
+            follow: EventFollower::new(hub, wanted.clone(), next),
             wanted,
             next,
         }
@@ -161,7 +167,8 @@ impl Watcher {
     /// compacted revisions.
     fn due(&self, model: &Model, compacted: i64) -> Vec<Event> {
         let keys = &self.wanted.key..&self.wanted.range_end;
-        let is_wanted = |event: &&Event| event.kv.as_ref().is_some_and(|kv| keys.contains(&&kv.key));
+        let is_wanted =
+            |event: &&Event| event.kv.as_ref().is_some_and(|kv| keys.contains(&&kv.key));
         let new = model
             .events
             .iter()

@@ -25,8 +25,8 @@ pub struct Watches {
 impl Watches {
     /// Opens a stream by sending a watch that is rejected, and consumes the rejection.
     pub async fn open(channel: Channel) -> Self {
-        let refused = RequestUnion::CreateRequest(watch("a", "", -1));
-        let opened = Self::open_with(channel, refused, false).await;
+        let rejected = RequestUnion::CreateRequest(watch("a", "", -1));
+        let opened = Self::open_with(channel, rejected, false).await;
         let mut watches = opened.expect("stream should open");
         watches.next().await;
         watches
@@ -49,7 +49,10 @@ impl Watches {
         metadata: Option<(&'static str, &str)>,
     ) -> Result<Self, Status> {
         let (requests, receiver) = channel_of_requests();
-        requests.send(request(first)).await.expect("request should be queued");
+        requests
+            .send(request(first))
+            .await
+            .expect("request should be queued");
         let mut call = Request::new(receiver);
         if let Some((name, value)) = metadata {
             let value = value.parse().expect("value should be valid metadata");
@@ -64,7 +67,7 @@ impl Watches {
         sent.expect("stream should be open");
     }
 
-    pub async fn ask_for_progress(&self) {
+    pub async fn request_progress(&self) {
         let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
         self.ask(progress).await;
     }
@@ -83,7 +86,9 @@ impl Watches {
 
     pub async fn next(&mut self) -> WatchResponse {
         let answer = self.next_or_end().await;
-        answer.expect("stream should continue").expect("stream should be open")
+        answer
+            .expect("stream should continue")
+            .expect("stream should be open")
     }
 }
 

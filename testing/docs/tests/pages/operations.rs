@@ -22,7 +22,7 @@ const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
     ("library/little-raft/src/heal/error.rs", &["HealError"]),
     (
         "library/wal/src/error.rs",
-        &["Damage", "OpenError", "AppendError"],
+        &["Corruption", "OpenError", "AppendError"],
     ),
 ];
 

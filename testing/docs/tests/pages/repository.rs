@@ -55,7 +55,9 @@ pub fn pages() -> Vec<String> {
     .map(str::to_owned)
     .to_vec();
     for page in files("docs", "md") {
-        let path = page.strip_prefix(root()).expect("path should be under the root");
+        let path = page
+            .strip_prefix(root())
+            .expect("path should be under the root");
         pages.push(path.to_string_lossy().into());
     }
     pages

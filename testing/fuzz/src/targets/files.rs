@@ -8,7 +8,7 @@ use std::sync::Arc;
 use arbtest::arbitrary::{Result, Unstructured};
 use little_raft_core::{HardState, Member, Position, ReplicaId, Write};
 use little_raft_sim::SimDisk;
-use little_raft_wal::{Bootstrap, Options, Rewrite, SnapshotStore, Survivor, Wal};
+use little_raft_wal::{Bootstrap, OfflineWal, Options, Rewrite, SnapshotStore, Wal};
 
 use crate::memory::within;
 use crate::mutate::{mutate, number_at, put_checksum};
@@ -35,7 +35,7 @@ pub fn run_log(u: &mut Unstructured<'_>) -> Result<()> {
     let disk = Arc::new(SimDisk::default());
     let last = write_log(u, &disk)?;
     if u.ratio(1, 4)? {
-        recover_group(u, &disk, last)?;
+        recover_cluster(u, &disk, last)?;
     }
     let paths = disk.paths();
     let mut is_forged = false;
@@ -47,7 +47,7 @@ pub fn run_log(u: &mut Unstructured<'_>) -> Result<()> {
     }
     let bound = MAX_AMPLIFICATION * disk.used() as usize + SLACK_BYTES;
     within(bound, || {
-        drop(Survivor::read(disk.clone(), Path::new(DIR), OPTIONS));
+        drop(OfflineWal::read(disk.clone(), Path::new(DIR), OPTIONS));
         use_log(&disk, is_forged);
     });
     Ok(())
@@ -83,9 +83,11 @@ fn write_log(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>) -> Result<Position> 
 }
 
 /// Runs quorum-loss recovery, so that the directory has a completed plan.
-fn recover_group(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: Position) -> Result<()> {
-    let survivor = Survivor::read(disk.clone(), Path::new(DIR), OPTIONS);
-    let survivor = survivor.expect("directory should be intact").expect("directory should contain a replica");
+fn recover_cluster(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: Position) -> Result<()> {
+    let survivor = OfflineWal::read(disk.clone(), Path::new(DIR), OPTIONS);
+    let survivor = survivor
+        .expect("directory should be intact")
+        .expect("directory should contain a replica");
     let next = Position::new(last.index + 1, last.term + 1);
     let mut entry = entry_at(u, next)?;
     entry.checksum = crc32c::crc32c(&entry.payload);
@@ -133,7 +135,10 @@ fn use_log(disk: &Arc<SimDisk>, is_forged: bool) {
     drop(wal);
     match open() {
         Ok((_, again)) => assert_eq!(again.restored.hard_state, hard_state),
-        Err(error) => assert!(is_forged, "the log opened once, but failed to reopen: {error}"),
+        Err(error) => assert!(
+            is_forged,
+            "the log opened once, but failed to reopen: {error}"
+        ),
     }
 }
 
@@ -227,8 +232,8 @@ fn read_snapshots(store: &SnapshotStore) {
         if let Ok(mut snapshot) = store.at(position) {
             let mut content = Vec::new();
             drop(snapshot.read_to_end(&mut content));
-            drop(snapshot.piece(0, usize::MAX));
-            drop(snapshot.piece(u64::MAX, 1));
+            drop(snapshot.chunk(0, usize::MAX));
+            drop(snapshot.chunk(u64::MAX, 1));
         }
     }
 }

@@ -4,7 +4,9 @@ use std::fmt::Debug;
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft_core::{SnapshotMeta, Codec, Entry, HardState, Identity, Membership, Message, Proposal};
+use little_raft_core::{
+    Codec, Entry, HardState, Identity, Membership, Message, Proposal, SnapshotMeta,
+};
 
 use crate::memory::within;
 use crate::mutate::mutate;

@@ -2,8 +2,8 @@
 
 use arbtest::arbitrary::{Result, Unstructured};
 use little_raft_core::{
-    SnapshotMeta, Config, Identity, Input, Member, Membership, Message, Now, Position, Raft, ReplicaId,
-    Restored,
+    Config, Identity, Input, Member, Membership, Message, Now, Position, Raft, ReplicaId, Restored,
+    SnapshotMeta,
 };
 
 use crate::values::{body, number, optional, proposal};
@@ -41,12 +41,12 @@ fn input(u: &mut Unstructured<'_>, replica: &Replica) -> Result<Input> {
                 from_directory_id: DIRECTORY_IDS + from,
                 bound_in: 0,
                 to_directory_id: optional(u, |_| Ok(DIRECTORY_IDS + 1))?,
-                boot: u.int_in_range(1..=2)?,
+                incarnation: u.int_in_range(1..=2)?,
                 term: if u.ratio(1, 20)? {
-number(u)?
-} else {
-replica.raft.term() + u.int_in_range(0..=1)?
-},
+                    number(u)?
+                } else {
+                    replica.raft.term() + u.int_in_range(0..=1)?
+                },
                 body: body(u)?,
             }))
         }
@@ -66,7 +66,7 @@ impl Replica {
             cluster: CLUSTER,
             replica: ReplicaId(1),
             directory_id: DIRECTORY_IDS + 1,
-            boot: 1,
+            incarnation: 1,
             initial_members: initial_members.clone(),
         };
         let restored = Restored {
@@ -98,8 +98,8 @@ impl Replica {
             let mut inputs = Vec::new();
             inputs.extend(out.write.map(|write| Input::Flushed(write.number)));
             inputs.extend(out.apply.last().map(Input::Applied));
-            let whole = out.pieces.into_iter().filter(|(_, piece)| piece.done);
-            inputs.extend(whole.map(|(_, piece)| Input::SnapshotStored(piece.base)));
+            let whole = out.chunks.into_iter().filter(|(_, chunk)| chunk.done);
+            inputs.extend(whole.map(|(_, chunk)| Input::SnapshotStored(chunk.base)));
             inputs.extend(
                 out.fetch
                     .into_iter()

@@ -158,14 +158,20 @@ impl Values {
         let read = database.begin_read().expect("database should be readable");
         let records = read.open_table(RECORDS).expect("table should exist");
         let meta = read.open_table(META).expect("table should exist");
-        let records = records.iter().expect("database should be readable").map(|record| {
-            let (revision, value) = record.expect("database should be readable");
-            (revision.value(), value.value().to_vec())
-        });
-        let meta = meta.iter().expect("database should be readable").map(|named| {
-            let (name, value) = named.expect("database should be readable");
-            (name.value().to_owned(), value.value().to_vec())
-        });
+        let records = records
+            .iter()
+            .expect("database should be readable")
+            .map(|record| {
+                let (revision, value) = record.expect("database should be readable");
+                (revision.value(), value.value().to_vec())
+            });
+        let meta = meta
+            .iter()
+            .expect("database should be readable")
+            .map(|named| {
+                let (name, value) = named.expect("database should be readable");
+                (name.value().to_owned(), value.value().to_vec())
+            });
         Self {
             records: records.collect(),
             meta: meta.collect(),
@@ -177,11 +183,14 @@ impl Values {
         {
             let mut records = write.open_table(RECORDS).expect("table should exist");
             for (revision, value) in &self.records {
-                records.insert(revision, &value[..]).expect("write should succeed");
+                records
+                    .insert(revision, &value[..])
+                    .expect("write should succeed");
             }
             let mut meta = write.open_table(META).expect("table should exist");
             for (name, value) in &self.meta {
-                meta.insert(&name[..], &value[..]).expect("write should succeed");
+                meta.insert(&name[..], &value[..])
+                    .expect("write should succeed");
             }
         }
         write.commit().expect("write should succeed");
@@ -197,10 +206,10 @@ impl File {
         let name = format!("little-raft-fuzz-{}.redb", std::process::id());
         let memory = Path::new("/dev/shm");
         let folder = if memory.is_dir() {
-memory.into()
-} else {
-std::env::temp_dir()
-};
+            memory.into()
+        } else {
+            std::env::temp_dir()
+        };
         let path = folder.join(name);
         drop(std::fs::remove_file(&path));
         Self(path)

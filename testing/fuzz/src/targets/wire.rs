@@ -21,7 +21,8 @@ pub fn run_frames(u: &mut Unstructured<'_>) -> Result<()> {
     let messages = list(u, message)?;
     let whole: Vec<Bytes> = messages.iter().map(frame).collect();
     let whole = whole.concat();
-    let read = read_all(&mut ShortReads::new(u, &whole)?, whole.len()).expect("valid frames should decode");
+    let read = read_all(&mut ShortReads::new(u, &whole)?, whole.len())
+        .expect("valid frames should decode");
     let read: Vec<Message> = read
         .into_iter()
         .map(|payload| Message::from_bytes(payload).expect("valid message should decode"))
@@ -98,11 +99,7 @@ pub fn run_handshake(u: &mut Unstructured<'_>) -> Result<()> {
     let mut greeting = greeting(who, wanted, address).to_vec();
     assert_eq!(read_greeting(&greeting), Ok(who));
     let text = u.arbitrary::<String>()?;
-    let said = if u.arbitrary()? {
-Ok(who)
-} else {
-Err(text)
-};
+    let said = if u.arbitrary()? { Ok(who) } else { Err(text) };
     let mut answer = answer(said.clone()).to_vec();
     let read = read_answer(&answer).expect("valid handshake should decode");
     assert_eq!(read.is_ok(), said.is_ok());

@@ -19,7 +19,7 @@ use super::disk::SimDisk;
 use super::leader_tasks::RunningTasks;
 use super::probe::Probe;
 use super::progress::Progress;
-use super::replica::{StepOutput, Part, Replica, Setup};
+use super::replica::{Part, Replica, Setup, StepOutput};
 use crate::random::Random;
 
 /// A placeholder for a witness's state machine, like [`little_raft::cluster::Witness`], but with
@@ -54,7 +54,14 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
             witness: true,
             ..config(defaults)
         };
-        let started = Replica::start(disk, durable, setup, WitnessMachine(PhantomData), config, now)?;
+        let started = Replica::start(
+            disk,
+            durable,
+            setup,
+            WitnessMachine(PhantomData),
+            config,
+            now,
+        )?;
         Ok(Self::Witness(Box::new(started)))
     }
 
@@ -225,14 +232,14 @@ fn for_witness<M: RawStateMachine<Response: Debug>>(
             task.fail(ReadError::NoLeader);
             return None;
         }
-        EngineInput::Ask(question, answer) => EngineInput::Ask(question, answer),
+        EngineInput::Query(query, answer) => EngineInput::Query(query, answer),
         EngineInput::Applied(applied) => EngineInput::Applied(applied),
         EngineInput::Versions(versions) => EngineInput::Versions(versions),
         EngineInput::SnapshotSaved(base) => EngineInput::SnapshotSaved(base),
-        EngineInput::ChunkStored(piece) => EngineInput::ChunkStored(piece),
-        EngineInput::Reading(to, reading) => EngineInput::Reading(to, reading),
+        EngineInput::ChunkStored(chunk) => EngineInput::ChunkStored(chunk),
+        EngineInput::SnapshotRead(to, reading) => EngineInput::SnapshotRead(to, reading),
         EngineInput::Found(id, address) => EngineInput::Found(id, address),
-        EngineInput::Refused(refused) => EngineInput::Refused(refused),
+        EngineInput::Rejected(refused) => EngineInput::Rejected(refused),
         EngineInput::Skip(command) => EngineInput::Skip(command),
         EngineInput::Raft(input) => EngineInput::Raft(input),
     })

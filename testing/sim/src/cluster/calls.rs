@@ -10,7 +10,7 @@ use little_raft::error::{ProposeError, UnknownCause};
 use little_raft::raw::RawStateMachine;
 
 use super::fault::Fault;
-use super::ledger::{Ledger, Incarnation};
+use super::ledger::{Incarnation, Ledger};
 use super::world::World;
 
 /// The state of a replica at the time a command was submitted to it.
@@ -66,16 +66,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn check_errors(&mut self) {
         for (then, error) in std::mem::take(&mut self.clients.errors) {
             // Any error is acceptable if the replica has stopped since.
-            let Some(now) = self.call(then.incarnation.id).filter(|now| now.incarnation == then.incarnation) else {
+            let Some(now) = self
+                .call(then.incarnation.id)
+                .filter(|now| now.incarnation == then.incarnation)
+            else {
                 continue;
             };
             let is_late = Duration::from_nanos(now.at - then.at) >= then.within;
             let is_true = match error {
-                ProposeError::Unknown(UnknownCause::TimeLimit) => is_late,
+                ProposeError::Unknown(UnknownCause::Timeout) => is_late,
                 ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > then.installs,
                 // A witness does not accept commands.
                 ProposeError::NoLeader if self.hosts[&then.incarnation.id].setup.is_witness => true,
-                ProposeError::NoLeader | ProposeError::Refused(_) => is_late,
+                ProposeError::NoLeader | ProposeError::Rejected(_) => is_late,
                 ProposeError::OtherTerm { wanted, current } => {
                     then.only_in == Some(wanted) && current != wanted
                 }
@@ -92,7 +95,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 };
                 self.violate(
                     invariant,
-                    format!("{} returned \"{error}\", but that cause does not apply", then.incarnation),
+                    format!(
+                        "{} returned \"{error}\", but that cause does not apply",
+                        then.incarnation
+                    ),
                 );
             }
         }
@@ -107,9 +113,15 @@ pub(super) fn check_order(calls: &BTreeMap<u64, Call>, ledger: &mut Ledger) {
         let Some((at, _)) = ledger.find(tag) else {
             continue;
         };
-        if let Some((before, _)) = last.insert(call.incarnation, (tag, at)).filter(|(_, earlier_at)| *earlier_at > at) {
+        if let Some((before, _)) = last
+            .insert(call.incarnation, (tag, at))
+            .filter(|(_, earlier_at)| *earlier_at > at)
+        {
             let (first, second) = (ledger.show(before), ledger.show(tag));
-            let text = format!("{} received {first} before {second}, but they were applied in reverse order", call.incarnation);
+            let text = format!(
+                "{} received {first} before {second}, but they were applied in reverse order",
+                call.incarnation
+            );
             ledger.violate("command order", text);
         }
     }

@@ -26,10 +26,10 @@ const SMALL_SESSION_LIMIT: usize = 3;
 /// Picks the cluster's session limit, which is either large or very small.
 pub(super) fn sessions_max(random: &mut Random) -> usize {
     if random.chance(500) {
-4_096
-} else {
-random.between(1, SMALL_SESSION_LIMIT as u64) as usize
-}
+        4_096
+    } else {
+        random.between(1, SMALL_SESSION_LIMIT as u64) as usize
+    }
 }
 
 /// A pending client operation.
@@ -50,7 +50,7 @@ pub(super) enum Operation<M: RawStateMachine> {
     /// A linearizable read, with its start time and the highest commit index at that time.
     Newest(u64, u64, Pending<u64, ReadError>),
     /// A leader query, with the highest commit index at the time it was sent.
-    Ask(u64, Pending<Bytes, ReadError>),
+    Query(u64, Pending<Bytes, ReadError>),
     Read(Read),
 }
 
@@ -127,7 +127,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         let has_sessions = M::RESPONSE_ENCODING.is_some();
         let (mut event, operation) = match random.below(10) {
             0..=1 if random.chance(500) => return self.read_newest(),
-            0..=1 if random.chance(300) => self.ask_leader(),
+            0..=1 if random.chance(300) => self.query_leader(),
             0..=1 => self.read_by_token(random),
             3..=6 if has_sessions => self.once(random, workload),
             _ => {
@@ -158,12 +158,12 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         EngineInput::Read(task)
     }
 
-    fn ask_leader(&self) -> (EngineInput<Probe<M>>, Operation<M>) {
+    fn query_leader(&self) -> (EngineInput<Probe<M>>, Operation<M>) {
         let (answer, pending) = Answer::new();
-        let question = Bytes::from_static(b"how far is all?");
+        let query = Bytes::from_static(b"how far is all?");
         (
-            EngineInput::Ask(question, answer),
-            Operation::Ask(self.committed, pending),
+            EngineInput::Query(query, answer),
+            Operation::Query(self.committed, pending),
         )
     }
 
@@ -287,7 +287,9 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                     self.reached.push("session expired");
                     self.session.take_if(|known| known.id() == session);
                     if self.sessions_max > SMALL_SESSION_LIMIT {
-                        let text = format!("session {session} expired although the session limit was not reached");
+                        let text = format!(
+                            "session {session} expired although the session limit was not reached"
+                        );
                         self.violate("sessions", text);
                     }
                 }
@@ -310,7 +312,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                     self.history.read(called, applied);
                 }
             }
-            Operation::Ask(committed, pending) => {
+            Operation::Query(committed, pending) => {
                 let answer = pending.wait().ok();
                 if let Some(index) = answer.and_then(|bytes| u64::from_bytes(bytes).ok()) {
                     if index < committed {
@@ -400,13 +402,18 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
     pub(super) fn check(&self, applied: u64) {
         if applied < self.answered {
             let answered = self.answered;
-            let text = format!("acknowledged index {answered} was lost: the final applied index is {applied}");
+            let text = format!(
+                "acknowledged index {answered} was lost: the final applied index is {applied}"
+            );
             self.violate("durability", text);
         }
         let mut ledger = self.ledger.open();
         let lied = self.never.iter().find(|tag| ledger.find(**tag).is_some());
         if let Some(tag) = lied {
-            let text = format!("{} was reported as not applied, but it was applied", ledger.show(*tag));
+            let text = format!(
+                "{} was reported as not applied, but it was applied",
+                ledger.show(*tag)
+            );
             ledger.violate("outcome", text);
         }
         check_order(&self.calls, &mut ledger);
@@ -422,7 +429,7 @@ impl<M: RawStateMachine> Operation<M> {
             Self::Command { pending, .. } | Self::Once { pending, .. } => pending.is_ready(),
             Self::Register(pending) => pending.is_ready(),
             Self::Newest(_, _, pending) => pending.is_ready(),
-            Self::Ask(_, pending) => pending.is_ready(),
+            Self::Query(_, pending) => pending.is_ready(),
             Self::Read(read) => read.is_ready(),
         }
     }

@@ -20,7 +20,8 @@ pub(super) struct Change {
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn note_members(&mut self, now: &Membership) {
-        let learns = |member: &Member| member.role == Some(Role::Learner) && !member.promote_when_caught_up;
+        let learns =
+            |member: &Member| member.role == Some(Role::Learner) && !member.promote_when_caught_up;
         let met = [
             (now.timing.is_some(), "cluster-wide timeouts set"),
             (
@@ -56,7 +57,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let Some(version) = expecting else { continue };
             self.reach("conditional membership change applied");
             if !self.changed.insert(version) {
-                let text = format!("two changes succeeded that both expected membership version {version}");
+                let text = format!(
+                    "two changes succeeded that both expected membership version {version}"
+                );
                 self.violate("expected version", text);
             }
         }

@@ -65,10 +65,10 @@ impl Environment {
     /// Picks a duration between `least` and `most`.
     pub(super) fn some(&self, random: &mut Random, least: u64, most: u64) -> u64 {
         if self.is_symmetric {
-most
-} else {
-random.between(least, most)
-}
+            most
+        } else {
+            random.between(least, most)
+        }
     }
 
     /// Returns whether the limit on uncommitted bytes is low enough for the clients to reach it.

@@ -12,7 +12,7 @@ use little_raft::error::MembersError;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::Change;
 use little_raft_engine::{Answer, ChangeRequest, EngineInput};
-use little_raft_wal::DamagedDirectory;
+use little_raft_wal::CorruptDirectory;
 
 use super::disk::{MACHINE_DIR, SimDisk};
 use super::lost_data::{DataLoss, LOG_DIR};
@@ -42,8 +42,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Returns the re-admission request for this replica's data directory or a clone of it.
     pub(super) fn renewal_of(&self, id: u64) -> Change {
-        let old = DamagedDirectory::read(&self.hosts[&id].disk.copy(), LOG_DIR.as_ref());
-        Change::Renew(ReplicaId(id), old.expect("copied disk should be readable").last)
+        let old = CorruptDirectory::read(&self.hosts[&id].disk.copy(), LOG_DIR.as_ref());
+        Change::Renew(
+            ReplicaId(id),
+            old.expect("copied disk should be readable").last,
+        )
     }
 
     /// Advances the current repair. Called after each step.
@@ -53,12 +56,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         match (self.data_loss.clone(), answer.map(Pending::wait)) {
             // The member has been replaced in the meantime.
             (
-                Some(DataLoss::Damaged(id, _) | DataLoss::Stateless(id, _) | DataLoss::Healing(id)),
+                Some(DataLoss::Corrupt(id, _) | DataLoss::Stateless(id, _) | DataLoss::Healing(id)),
                 _,
             ) if !is_member(id) => {
                 self.data_loss = None;
             }
-            (Some(DataLoss::Damaged(id, has_state)), Some(Ok(_))) => self.move_aside(id, has_state),
+            (Some(DataLoss::Corrupt(id, has_state)), Some(Ok(_))) => self.move_aside(id, has_state),
             (Some(DataLoss::Healing(id)), _) => self.poll_repair(id),
             _ => {}
         }
@@ -67,9 +70,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Discards the corrupted data. A durable state machine keeps its state if it is intact.
     fn move_aside(&mut self, id: u64, has_state: bool) {
         if self.checks.members().is_voter(ReplicaId(id)) {
-            let text =
-                format!("replica {id} discards its data while it is a voter in the committed \
-                     membership");
+            let text = format!(
+                "replica {id} discards its data while it is a voter in the committed \
+                     membership"
+            );
             return self.violate("demote before discarding", text);
         }
         self.reach("corrupted data moved aside");
@@ -126,7 +130,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Wipes the disk of a member that has detected corruption but not yet discarded its data.
     /// Returns whether there was such a member.
     pub(super) fn wipe_before_repair(&mut self) -> bool {
-        let Some(DataLoss::Damaged(id, _) | DataLoss::Stateless(id, _)) = self.data_loss else {
+        let Some(DataLoss::Corrupt(id, _) | DataLoss::Stateless(id, _)) = self.data_loss else {
             return false;
         };
         self.reach("corrupted disk wiped before repair");
@@ -155,10 +159,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn found_damage(&mut self, id: u64, has_log: bool, has_state: bool) {
         let fetches = has_log && !self.hosts[&id].setup.is_witness && self.random.chance(800);
         self.data_loss = Some(if fetches {
-DataLoss::Stateless(id, has_state)
-} else {
-DataLoss::Damaged(id, has_state)
-});
+            DataLoss::Stateless(id, has_state)
+        } else {
+            DataLoss::Corrupt(id, has_state)
+        });
         self.at(MILLI, SimEvent::Operate);
     }
 }

@@ -32,7 +32,9 @@ impl RawStateMachine for Histogram {
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;
-        let count = |pair: &[u8]| u64::from_le_bytes(pair[1..].try_into().expect("count should be 8 bytes long"));
+        let count = |pair: &[u8]| {
+            u64::from_le_bytes(pair[1..].try_into().expect("count should be 8 bytes long"))
+        };
         let pairs = bytes.chunks(9).map(|pair| (pair[0], count(pair)));
         self.0 = pairs.collect();
         Ok(())

@@ -134,7 +134,9 @@ mod tests {
         assert_eq!(history.check(&ledger), Ok(()));
         history.now = 20;
         history.read(11, 4);
-        let violation = history.check(&ledger).expect_err("second read should be stale");
+        let violation = history
+            .check(&ledger)
+            .expect_err("second read should be stale");
         assert_eq!(violation.invariant, "linearizability");
     }
 }

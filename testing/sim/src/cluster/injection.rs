@@ -79,7 +79,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.repair_later(id);
             }
             Fault::SlowDisk => {
-                self.hosts.get_mut(&id).expect("replica should be running").is_slow = true;
+                self.hosts
+                    .get_mut(&id)
+                    .expect("replica should be running")
+                    .is_slow = true;
                 self.repair_later(id);
             }
             Fault::HungDisk => {
@@ -123,7 +126,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Fault::Bridge => self.leave_a_bridge(id),
             Fault::WallClock => {
                 let offset = self.random.below(2 * HOUR);
-                self.hosts.get_mut(&id).expect("replica should be running").wall_offset = offset;
+                self.hosts
+                    .get_mut(&id)
+                    .expect("replica should be running")
+                    .wall_offset = offset;
             }
             Fault::Forgery => self.forge(id),
             Fault::Twin => self.start_twin(id),
@@ -189,7 +195,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let ids: Vec<u64> = self.hosts.keys().copied().collect();
         let sides: Vec<bool> = ids.iter().map(|_| self.random.chance(500)).collect();
         let all = ids.iter().zip(&sides);
-        let (_, ours) = all.clone().find(|(other, _)| **other == id).expect("replica should be running");
+        let (_, ours) = all
+            .clone()
+            .find(|(other, _)| **other == id)
+            .expect("replica should be running");
         let ours = all.filter(|(_, side)| *side == ours).map(|(id, _)| *id);
         let ours = ours.collect();
         let after = self.random.between(50 * MILLI, 3 * SECOND);
@@ -203,7 +212,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let links = ours.iter().flat_map(|id| [(*id, *other), (*other, *id)]);
             self.cut.extend(links);
         }
-        ours.iter().for_each(|id| self.at(after, SimEvent::Repair(*id)));
+        ours.iter()
+            .for_each(|id| self.at(after, SimEvent::Repair(*id)));
     }
 
     /// Drops in-flight messages on partitioned links.
@@ -217,7 +227,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Cuts all links except those of `id`.
     fn leave_a_bridge(&mut self, id: u64) {
-        let others: Vec<u64> = self.hosts.keys().copied().filter(|other| *other != id).collect();
+        let others: Vec<u64> = self
+            .hosts
+            .keys()
+            .copied()
+            .filter(|other| *other != id)
+            .collect();
         let after = self.random.between(50 * MILLI, 3 * SECOND);
         for from in &others {
             self.cut.extend(others.iter().map(|to| (*from, *to)));
@@ -254,7 +269,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             seat.is_far = false;
             seat.disk.set_room(None);
             seat.disk.fail_reads(None);
-            seat.running.iter_mut().for_each(|replica| replica.delay_reads(false));
+            seat.running
+                .iter_mut()
+                .for_each(|replica| replica.delay_reads(false));
             self.note_failed_reads(id, "read error while running");
             self.go_on(id);
             self.schedule(id);
@@ -267,7 +284,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         // Cancel scheduled repairs, because they would end faults that are injected later. Cancel
         // scheduled faults too, because each is followed by a repair.
         let is_off = |due: &SimEvent| {
-            let breaks = matches!(due, SimEvent::Strand(_) | SimEvent::CutOff(_) | SimEvent::Stop(..));
+            let breaks = matches!(
+                due,
+                SimEvent::Strand(_) | SimEvent::CutOff(_) | SimEvent::Stop(..)
+            );
             breaks || matches!(due, SimEvent::Repair(_) | SimEvent::Rush(_))
         };
         self.due.retain(|_, due| !is_off(due));
@@ -339,19 +359,24 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         // Timing-dependent checks use the longest election timeout.
         self.timing.election = self.timing.election.max(timing.election);
         if self.random.chance(500) {
-// A replica with its own timeouts must remain compatible with the others, both as
-                // leader and as follower.
-                timing.heartbeat = Duration::from_millis(20);
-                timing.election = self.timing.election;
-                self.give(id, EngineInput::Raft(Input::SetTiming(timing)));
-} else {
-self.propose_change(id, vec![Change::SetTiming(timing)], None)
-}
+            // A replica with its own timeouts must remain compatible with the others, both as
+            // leader and as follower.
+            timing.heartbeat = Duration::from_millis(20);
+            timing.election = self.timing.election;
+            self.give(id, EngineInput::Raft(Input::SetTiming(timing)));
+        } else {
+            self.propose_change(id, vec![Change::SetTiming(timing)], None)
+        }
     }
 
     /// Starts a new replica with an empty disk. It is not a member yet.
     pub(super) fn newcomer(&mut self, is_witness: bool) -> u64 {
-        let new = self.hosts.keys().last().expect("at least one replica should exist") + 1;
+        let new = self
+            .hosts
+            .keys()
+            .last()
+            .expect("at least one replica should exist")
+            + 1;
         self.seat(new, Vec::new(), is_witness);
         self.start(new);
         new

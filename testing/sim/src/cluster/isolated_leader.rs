@@ -43,11 +43,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         if self.random.chance(600) {
-let event = self.clients.read_newest();
-                self.give(id, event);
-} else {
-self.ask_for_command(id)
-}
+            let event = self.clients.read_newest();
+            self.give(id, event);
+        } else {
+            self.ask_for_command(id)
+        }
         let after = self.random.between(100 * MICRO, 5 * MILLI);
         self.at(after, SimEvent::ReadOn(id, until));
     }

@@ -44,7 +44,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         others.retain(|id| *id != leader);
         let new = self.begin_replacement(leader, others[0]);
         if self.step_until(|world| world.is_promoting(leader, new))? {
-            self.log_event(format!("{leader} and {new} are partitioned from {others:?}"));
+            self.log_event(format!(
+                "{leader} and {new} are partitioned from {others:?}"
+            ));
             self.part(&BTreeSet::from([leader, new]), SECOND);
             self.drop_partitioned_messages();
             self.read_once_replaced(leader)?;

@@ -134,7 +134,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let until = self.now + LATE;
         while self.now < until {
             self.pass(20 * MILLI)?;
-            let initial_member = wiped.iter().find(|id| is_asked && self.claims_leadership(**id));
+            let initial_member = wiped
+                .iter()
+                .find(|id| is_asked && self.claims_leadership(**id));
             self.ensure(initial_member.is_none(), "single bootstrap", || {
                 format!(
                     "wiped replica {initial_member:?} became leader although {last} has all data"

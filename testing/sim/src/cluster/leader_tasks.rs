@@ -96,7 +96,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                     }
                 }
             };
-            let running = self.hosts.get_mut(&id).and_then(|seat| seat.running.as_mut());
+            let running = self
+                .hosts
+                .get_mut(&id)
+                .and_then(|seat| seat.running.as_mut());
             *running.expect("replica should be running").on_duty() = Some(on_duty);
         }
         self.at(INTERVAL, SimEvent::RunLeaderTasks);
@@ -139,7 +142,9 @@ impl<M: RawStateMachine> RunningTasks<M> {
         if let Some(found) = self.found.take_if(|found| found.is_ready()) {
             self.duties = found.wait().ok();
             let term = self.term;
-            self.duties.iter_mut().for_each(|duties| duties.lead(term, time));
+            self.duties
+                .iter_mut()
+                .for_each(|duties| duties.lead(term, time));
         }
         if self.found.is_none() && self.duties.is_none() {
             // The read failed. Retry at the next poll.

@@ -31,7 +31,7 @@ pub(super) enum DataLoss {
     Corrupted(u64, PathBuf),
     /// The replica has detected corruption and is requesting re-admission. The flag is true if its
     /// state machine's files are intact.
-    Damaged(u64, bool),
+    Corrupt(u64, bool),
     /// Only the replica's state is corrupted, and it is fetching a snapshot. The flag is the same
     /// as above.
     Stateless(u64, bool),
@@ -52,7 +52,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns whether this replica may have lost entries, which happens when their only local copy
     /// is a received snapshot that has been corrupted.
     pub(super) fn may_forget(&self, id: u64) -> bool {
-        let has_arrived = |path: &Path| path.extension().is_some_and(|extension| extension == "part");
+        let has_arrived = |path: &Path| {
+            path.extension()
+                .is_some_and(|extension| extension == "part")
+        };
         matches!(&self.data_loss, Some(DataLoss::Corrupted(rotten, path)) if *rotten == id && has_arrived(path))
     }
 
@@ -137,10 +140,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let path = self.random.pick(&seat.disk.paths());
         let damage = if path.starts_with(LOG_DIR) {
-self.random.pick(&Corruption::ALL)
-} else {
-Corruption::Bit
-};
+            self.random.pick(&Corruption::ALL)
+        } else {
+            Corruption::Bit
+        };
         if let Some(at) = damage.inject(&seat.disk, &path, &mut self.random) {
             self.reach(damage.name());
             let file = path.display();
@@ -156,7 +159,10 @@ Corruption::Bit
     /// Restarts a corrupted replica. It must either detect the corruption or have lost nothing.
     pub(super) fn restart_corrupted(&mut self) {
         if let Some(DataLoss::Corrupted(id, _)) = self.data_loss {
-            self.hosts.get_mut(&id).expect("replica should exist").running = None;
+            self.hosts
+                .get_mut(&id)
+                .expect("replica should exist")
+                .running = None;
             self.hosts[&id].disk.survive_kill();
             self.start(id);
         }
@@ -174,7 +180,10 @@ Corruption::Bit
         if let Some(DataLoss::Corrupted(_, path)) = rotten
             && !error.contains(&*self.known_as(id, &path).to_string_lossy())
         {
-            let text = format!("the error of replica {id} does not name the corrupted file {}: {error}", path.display());
+            let text = format!(
+                "the error of replica {id} does not name the corrupted file {}: {error}",
+                path.display()
+            );
             self.violate("corruption reporting", text);
         }
         self.reach("corruption detected");
@@ -183,17 +192,21 @@ Corruption::Bit
         seat.running = None;
         seat.is_gone = true;
         if seat.setup.heals {
-self.found_damage(id, has_log, has_state)
-} else {
-self.at(MILLI, SimEvent::Operate)
-}
+            self.found_damage(id, has_log, has_state)
+        } else {
+            self.at(MILLI, SimEvent::Operate)
+        }
     }
 
     /// Returns the path that the error must contain. A missing snapshot can only be reported by its
     /// directory. A received snapshot is renamed when it is installed, so its final name is
     /// reported.
     fn known_as<'p>(&self, id: u64, path: &'p Path) -> &'p Path {
-        let is_gone = !self.hosts[&id].disk.paths().iter().any(|existing| existing == path);
+        let is_gone = !self.hosts[&id]
+            .disk
+            .paths()
+            .iter()
+            .any(|existing| existing == path);
         match path.extension().and_then(OsStr::to_str) {
             Some("snapshot") if is_gone => path.parent().unwrap_or(path),
             Some("part") => Path::new("snapshot"),
@@ -207,7 +220,7 @@ self.at(MILLI, SimEvent::Operate)
         let is_busy = !self.changes.is_empty() || members.is_empty();
         match self.data_loss {
             None | Some(DataLoss::Corrupted(..) | DataLoss::Healing(_)) => return,
-            Some(DataLoss::Damaged(id, _)) => self.ask_for_renewal(id),
+            Some(DataLoss::Corrupt(id, _)) => self.ask_for_renewal(id),
             Some(DataLoss::Stateless(id, has_state)) => self.fetch_state(id, has_state),
             _ if is_busy => {}
             Some(DataLoss::Lost(id)) if members.contains(&id) => {
@@ -220,15 +233,13 @@ self.at(MILLI, SimEvent::Operate)
                 // A replica is added at the original address of its ID, which another replica may
                 // have taken after a move.
                 let new = if self.random.chance(500) && !self.faults.allows(Fault::Move) {
-self.return_under_old_id(id)
-} else {
-self.newcomer(is_witness)
-};
+                    self.return_under_old_id(id)
+                } else {
+                    self.newcomer(is_witness)
+                };
                 self.data_loss = Some(DataLoss::Replaced(new));
             }
-            Some(DataLoss::Replaced(new)) if members.contains(&new) => {
-                self.poll_replacement(new)
-            }
+            Some(DataLoss::Replaced(new)) if members.contains(&new) => self.poll_replacement(new),
             Some(DataLoss::Replaced(new)) => self.change(new, vec![self.joining(new)]),
         }
         let after = self.random.between(50 * MILLI, 300 * MILLI);

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::RawStateMachine;
-use little_raft_engine::{MissingState, SnapshotRefused, SourceRequest};
+use little_raft_engine::{MissingState, SnapshotRejected, SourceRequest};
 
-use super::disk::MACHINE_DIR;
 use super::any_replica::AnyReplica;
+use super::disk::MACHINE_DIR;
 use super::lost_data::{DataLoss, SNAPSHOTS_DIR, survives};
 use super::world::World;
 
@@ -64,7 +64,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         match fetched {
             Ok(()) => self.start_with_fetched_state(id, from),
-            Err(why) => self.log_event(format!("{id} failed to fetch a snapshot from {from}: {why}")),
+            Err(why) => self.log_event(format!(
+                "{id} failed to fetch a snapshot from {from}: {why}"
+            )),
         }
     }
 
@@ -89,14 +91,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let stored = missing.store(&base, &mut &stream[..]);
         match stored {
-            Err(SnapshotRefused::OtherHistory(at)) => {
+            Err(SnapshotRejected::ConflictingLog(at)) => {
                 let text = format!("replicas {id} and {from} committed different entries at {at}");
                 self.violate("state machine safety", text);
             }
             // The data directory was bound after this snapshot was saved. A real member would fetch
             // the latest state; the simulated one is re-admitted instead.
-            Err(SnapshotRefused::OtherGroup) => {
-                self.data_loss = Some(DataLoss::Damaged(id, false));
+            Err(SnapshotRejected::OtherCluster) => {
+                self.data_loss = Some(DataLoss::Corrupt(id, false));
             }
             _ => {}
         }
@@ -109,7 +111,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.log_event(format!("{id} fetched a snapshot from {from}"));
         self.checks.regain(id);
         self.data_loss = None;
-        self.hosts.get_mut(&id).expect("replica should exist").is_gone = false;
+        self.hosts
+            .get_mut(&id)
+            .expect("replica should exist")
+            .is_gone = false;
         self.down(id);
     }
 }

@@ -164,7 +164,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Requests addresses from all reachable members when `to` cannot be found.
     fn ask_others(&mut self, from: u64, to: u64) {
         let others = self.look_up_members(from).into_iter();
-        let others: Vec<u64> = others.filter(|other| *other != from && *other != to).collect();
+        let others: Vec<u64> = others
+            .filter(|other| *other != from && *other != to)
+            .collect();
         for other in others {
             if self.dial(from, other).is_some() {
                 self.tell_reports(from, other);
@@ -229,7 +231,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let settled = raft.settled_membership()?;
             // A promotion is still pending, and the learner may replace the only member that does
             // not move.
-            let is_complete = !settled.members.iter().any(|member| member.promote_when_caught_up);
+            let is_complete = !settled
+                .members
+                .iter()
+                .any(|member| member.promote_when_caught_up);
             (raft.durable() >= raft.committed() && is_complete).then_some(settled.version)
         };
         let mut versions = members.iter().map(version);
@@ -248,7 +253,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if !is_whole || !members.contains(&id) || self.misplaced().is_some() {
             return;
         }
-        let others: Vec<u64> = members.iter().copied().filter(|other| *other != id).collect();
+        let others: Vec<u64> = members
+            .iter()
+            .copied()
+            .filter(|other| *other != id)
+            .collect();
         let moving = match self.random.below(3) {
             0 if !others.is_empty() => {
                 let other = self.random.pick(&others);
@@ -282,7 +291,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         let is_witness = self.draws_witness();
-        let new = self.hosts.keys().last().expect("at least one replica should exist") + 1;
+        let new = self
+            .hosts
+            .keys()
+            .last()
+            .expect("at least one replica should exist")
+            + 1;
         self.seat(new, Vec::new(), is_witness);
         self.ask_to_join(new, asked);
     }
@@ -338,7 +352,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     fn ask_again(&mut self, id: u64) {
         let members = self.members();
-        let running: Vec<u64> = self.running().filter(|other| members.contains(other)).collect();
+        let running: Vec<u64> = self
+            .running()
+            .filter(|other| members.contains(other))
+            .collect();
         if self.data_loss.is_some() || running.is_empty() || !self.injects_faults {
             // The operator stops retrying. A member that never starts would be removed manually.
             return self.at(MILLI, SimEvent::Start(id));

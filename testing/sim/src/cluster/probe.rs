@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use little_raft::Context;
-use little_raft::raw::{Encoding, LibraryState, Position, Question, RawStateMachine};
+use little_raft::raw::{Encoding, LeaderQuery, LibraryState, Position, RawStateMachine};
 use little_raft_core::Codec;
 use little_raft_engine::raw::Kind;
 
@@ -30,7 +30,12 @@ pub(super) struct Probe<M> {
 }
 
 impl<M: RawStateMachine> Probe<M> {
-    pub(super) fn new(machine: M, version: u32, incarnation: Incarnation, ledger: SharedLedger) -> Self {
+    pub(super) fn new(
+        machine: M,
+        version: u32,
+        incarnation: Incarnation,
+        ledger: SharedLedger,
+    ) -> Self {
         Self {
             machine,
             version,
@@ -75,7 +80,11 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
             let digest = self.machine.digest();
             self.ledger.open().compare(self.incarnation, place, digest);
         }
-        let tag = u64::from_le_bytes(*tagged.first_chunk().expect("command should start with a tag"));
+        let tag = u64::from_le_bytes(
+            *tagged
+                .first_chunk()
+                .expect("command should start with a tag"),
+        );
         self.ledger
             .open()
             .check_version(self.incarnation, self.version, tag, context);
@@ -114,8 +123,8 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
     }
 
     /// Returns the query's read index, so that the client can check it.
-    fn answer(&self, question: &Question) -> Bytes {
-        question.index.to_bytes()
+    fn answer(&self, query: &LeaderQuery) -> Bytes {
+        query.index.to_bytes()
     }
 
     fn digest(&self) -> Option<u64> {

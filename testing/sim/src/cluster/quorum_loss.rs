@@ -1,5 +1,5 @@
 //! Quorum-loss recovery. The operator recovers the cluster from the surviving replica with
-//! `recover_group`. That replica has all committed entries, so nothing may be lost. Some of the
+//! `recover_cluster`. That replica has all committed entries, so nothing may be lost. Some of the
 //! lost replicas return later and must not be able to rejoin.
 
 use std::fmt::Debug;
@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use little_raft::raw::RawStateMachine;
-use little_raft_tools::recover::{RecoveryEnv, Recovery, recover_group_in};
+use little_raft_tools::recover::{Recovery, RecoveryEnv, recover_cluster_in};
 
 use super::disk::Failure;
 use super::world::World;
@@ -29,7 +29,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             if number < back_max {
                 self.down(id);
             } else {
-                self.hosts.get_mut(&id).expect("replica should exist").is_gone = true;
+                self.hosts
+                    .get_mut(&id)
+                    .expect("replica should exist")
+                    .is_gone = true;
             }
         }
         self.end(survivor);
@@ -89,7 +92,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             random: self.random.next(),
         };
         let recovery = Recovery::accept_data_loss();
-        let recovered = recover_group_in(around, Path::new("replica"), &recovery);
+        let recovered = recover_cluster_in(around, Path::new("replica"), &recovery);
         recovered
             .map(|recovered| recovered.cluster)
             .map_err(|error| error.to_string())

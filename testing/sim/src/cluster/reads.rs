@@ -71,7 +71,8 @@ impl Read {
         let (invariant, floor) = (self.invariant, self.floor);
         match self.pending.wait() {
             Ok(applied) if applied < floor => {
-                let what = format!("a read observed index {applied}, but must observe at least {floor}");
+                let what =
+                    format!("a read observed index {applied}, but must observe at least {floor}");
                 Err(Violation { invariant, what })
             }
             ended => Ok(ended.is_ok().then_some(invariant)),

@@ -60,14 +60,20 @@ fn acknowledged_commands_survive_power_failures() {
     for incarnation in 1..=50 {
         let replica = start(&disk);
         let count = |machine: &Histogram| machine.0.get(&0).copied().unwrap_or(0);
-        let there = replica.read(count).wait().expect("single replica should serve reads");
+        let there = replica
+            .read(count)
+            .wait()
+            .expect("single replica should serve reads");
         assert!(
             there >= acknowledged,
             "incarnation {incarnation} has only {there} of {acknowledged} commands"
         );
         disk.fail_after(random.below(200), Failure::Power);
         acknowledged = acknowledged.max(propose_until_it_stops(&replica));
-        replica.stop().wait().expect_err("replica should report the disk failure");
+        replica
+            .stop()
+            .wait()
+            .expect_err("replica should report the disk failure");
         disk.cut_power(&mut random);
     }
     assert!(

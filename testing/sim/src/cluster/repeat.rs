@@ -33,7 +33,9 @@ pub(super) fn command(seed: u64, options: &Options) -> String {
 pub(super) fn wanted() -> Option<(u64, Options)> {
     let run = env::var(VARIABLE).ok()?;
     let decoded = decode(&run);
-    Some(decoded.unwrap_or_else(|| panic!("invalid {VARIABLE}={run}; use the value printed by a failed run")))
+    Some(decoded.unwrap_or_else(|| {
+        panic!("invalid {VARIABLE}={run}; use the value printed by a failed run")
+    }))
 }
 
 fn encode(seed: u64, options: &Options) -> String {
@@ -64,13 +66,16 @@ mod tests {
     fn run_encoding_round_trips() {
         let mut options = Options {
             replicas: Some((3, 5)),
-            faults: "kill,all-lose-power".parse().expect("fault names should be valid"),
+            faults: "kill,all-lose-power"
+                .parse()
+                .expect("fault names should be valid"),
             rough_ms: 5_333,
             trace: true,
             ..Options::default()
         };
         assert_eq!(decode(&encode(7, &options)), Some((7, options.clone())));
-        (options.replicas, options.faults) = (None, "none".parse().expect("`none` should be valid"));
+        (options.replicas, options.faults) =
+            (None, "none".parse().expect("`none` should be valid"));
         assert_eq!(decode(&encode(8, &options)), Some((8, options)));
         assert_eq!(decode("7"), None);
     }

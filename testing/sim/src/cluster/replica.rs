@@ -14,22 +14,22 @@ use little_raft::error::StopReason;
 use little_raft::internals::{Campaign, WalStorage};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::{Event, RaftEvent, State};
-use little_raft::storage::{SnapshotMeta, Identity, SnapshotFiles, Storage, Write};
+use little_raft::storage::{Identity, SnapshotFiles, SnapshotMeta, Storage, Write};
 use little_raft_core::message::SnapshotOutcome;
 use little_raft_core::{Config, Entry, Input, Now};
 use little_raft_engine::storage::save;
 use little_raft_engine::{
-    Applier, ApplierConfig, ApplyWork, ReplicaParts, Engine, EngineConfig, EngineInput, FileWork, Files,
-    FullSnapshot, Job, SnapshotLabel, LogWork, LogWriter, Opening, ChunkReader, ReadTask, Reading,
-    Recording, Source, SourceRequest, StoredChunk,
+    Applier, ApplierConfig, ApplyWork, ChunkReader, Engine, EngineConfig, EngineInput, FileWork,
+    FileWorker, FullSnapshot, Job, LogWork, LogWriter, ReadTask, SnapshotRead, RecordingChunk,
+    ReplicaParts, SnapshotLabel, Source, SourceRequest, StartingReplica, StoredChunk,
 };
 use little_raft_tools::record::player::Player;
 use little_raft_wal::Options;
 
 use super::checks::{Durable, RecordingStorage};
 use super::disk::{Failure, SimDisk};
-use super::leader_tasks::RunningTasks;
 use super::fault::Fault;
+use super::leader_tasks::RunningTasks;
 use super::progress::Progress;
 use crate::random::Random;
 
@@ -59,7 +59,7 @@ pub(super) struct Setup {
     pub(super) applier: ApplierConfig,
     pub(super) segment_bytes: u64,
     pub(super) tail_bytes: usize,
-    pub(super) piece_bytes: usize,
+    pub(super) chunk_bytes: usize,
     /// The state machine persists its state once in this many commits. Zero means that it is in
     /// memory only.
     pub(super) stored_every: u64,
@@ -85,10 +85,10 @@ impl Setup {
 pub(super) struct Replica<M: RawStateMachine> {
     pub(super) engine: Engine<M>,
     log: LogWriter,
-    files: Files,
+    files: FileWorker,
     applier: Applier<M>,
     snapshots: Arc<dyn SnapshotFiles>,
-    piece_bytes: usize,
+    chunk_bytes: usize,
     /// The startup time, on the replica's monotonic clock.
     began: u64,
     inbox: VecDeque<EngineInput<M>>,
@@ -157,7 +157,7 @@ pub(super) struct StepOutput {
     pub(super) messages: Vec<Message>,
     pub(super) write: Option<Write>,
     /// The next part of the flight recording.
-    pub(super) record: Option<Recording>,
+    pub(super) record: Option<RecordingChunk>,
     /// The reason for stopping, if the replica stops.
     pub(super) stop: Option<StopReason>,
     /// A coverage point.
@@ -182,7 +182,7 @@ impl<M: RawStateMachine> Replica<M> {
         now: Now,
     ) -> Result<Self, String> {
         let storage = setup.storage(disk, durable);
-        let opening = Opening::open(storage, &setup.bootstrap, &mut machine, now)
+        let opening = StartingReplica::open(storage, &setup.bootstrap, &mut machine, now)
             .map_err(|error| error.to_string())?;
         let config = config(Config::new(opening.identity()));
         let begun = opening.begin(machine, config, setup.engine, setup.applier, now);
@@ -205,7 +205,7 @@ impl<M: RawStateMachine> Replica<M> {
             files,
             applier,
             snapshots,
-            piece_bytes: setup.piece_bytes,
+            chunk_bytes: setup.chunk_bytes,
             began: now.monotonic,
             inbox: VecDeque::new(),
             is_woken: false,
@@ -328,7 +328,7 @@ impl<M: RawStateMachine> Replica<M> {
         let outputs = self.engine.take_outputs(now);
         if let Some(part) = &outputs.record {
             let bytes = part.bytes.clone();
-            let played = self.player.play(bytes, part.begins_piece, &mut |_, _| {});
+            let played = self.player.play(bytes, part.begins_chunk, &mut |_, _| {});
             assert!(played.is_ok(), "replay diverged from the flight recording");
         }
         let mut output = StepOutput {
@@ -378,11 +378,11 @@ impl<M: RawStateMachine> Replica<M> {
                 continue;
             };
             let begin = (offset as usize).min(reader.stream.len());
-            let end = (begin + self.piece_bytes).min(reader.stream.len());
+            let end = (begin + self.chunk_bytes).min(reader.stream.len());
             let (data, done) = (reader.stream.slice(begin..end), end == reader.stream.len());
-            let piece = reader.label.piece(offset, data, done);
-            let reading = Reading::Piece(piece.into());
-            self.inbox.push_back(EngineInput::Reading(*to, reading));
+            let chunk = reader.label.chunk(offset, data, done);
+            let reading = SnapshotRead::Chunk(chunk.into());
+            self.inbox.push_back(EngineInput::SnapshotRead(*to, reading));
         }
     }
 
@@ -394,7 +394,8 @@ impl<M: RawStateMachine> Replica<M> {
             self.late_reads.insert(read.to, read);
             return output;
         }
-        let is_in_log = |entry: &Entry| raft.term_at(entry.position.index) == Some(entry.position.term);
+        let is_in_log =
+            |entry: &Entry| raft.term_at(entry.position.index) == Some(entry.position.term);
         if raft.state() == State::Leader && !read.entries.iter().all(is_in_log) {
             output.noted = Some("fetched entries no longer in the log");
         }
@@ -414,7 +415,10 @@ impl<M: RawStateMachine> Replica<M> {
             if self.delays_reads || late.is_none_or(|read| read.first != fetch.first) {
                 continue;
             }
-            let read = self.late_reads.remove(&fetch.to).expect("delayed read should exist");
+            let read = self
+                .late_reads
+                .remove(&fetch.to)
+                .expect("delayed read should exist");
             let is_replaced = |entry: &Entry| {
                 let term = self.engine.raft().term_at(entry.position.index);
                 term.is_some_and(|term| term != entry.position.term)
@@ -429,7 +433,7 @@ impl<M: RawStateMachine> Replica<M> {
 
     fn run_store(&mut self, work: FileWork) -> StepOutput {
         let is_question = match &work {
-            FileWork::Piece(_, piece) => piece.data.is_empty() && !piece.done,
+            FileWork::Chunk(_, chunk) => chunk.data.is_empty() && !chunk.done,
             FileWork::Fetch(fetch) => {
                 let (first, term) = (fetch.first, self.engine.raft().term());
                 if let EngineInput::Raft(Input::Fetched(to, entries)) = self.files.run::<M>(work) {
@@ -466,7 +470,7 @@ impl<M: RawStateMachine> Replica<M> {
         let writes = mem::replace(&mut self.writes, later);
         let outcome = self.log.run(writes).map_err(|error| error.to_string())?;
         self.is_full = outcome.retry;
-        outcome.tell(|input| self.give(EngineInput::Raft(input)));
+        outcome.for_each_input(|input| self.give(EngineInput::Raft(input)));
         if random.chance(50) {
             self.log.maintain().map_err(|error| error.to_string())?;
         }
@@ -497,25 +501,25 @@ impl<M: RawStateMachine> Replica<M> {
             let late = late.map(|index| EngineInput::Raft(Input::Applied(index)));
             self.inbox.extend(late);
         }
-        if let Some((question, answer)) = done.answered {
-            self.give(EngineInput::Raft(Input::Answer(question, answer)));
+        if let Some((query, answer)) = done.answered {
+            self.give(EngineInput::Raft(Input::Answer(query, answer)));
         }
         if let Some(to) = done.source_failed {
-            self.give(EngineInput::Reading(to, Reading::Failed));
+            self.give(EngineInput::SnapshotRead(to, SnapshotRead::Failed));
         }
         match done.job {
             None => {}
             Some(Job::Save(base, snapshot)) => self.saving = Some((base, snapshot)),
             Some(Job::Serve(to, source)) => {
-                let found = self.open(to, source).unwrap_or(Reading::Failed);
-                self.give(EngineInput::Reading(to, found));
+                let found = self.open(to, source).unwrap_or(SnapshotRead::Failed);
+                self.give(EngineInput::SnapshotRead(to, found));
             }
         }
         Ok(())
     }
 
     /// Reads a whole snapshot into memory. The engine requests its chunks later.
-    fn open(&mut self, to: ReplicaId, mut source: Source<M::Snapshot>) -> io::Result<Reading> {
+    fn open(&mut self, to: ReplicaId, mut source: Source<M::Snapshot>) -> io::Result<SnapshotRead> {
         let mut stream = Vec::new();
         source.write_from(0, &mut stream)?;
         let (offsets, wanted) = channel();
@@ -527,14 +531,16 @@ impl<M: RawStateMachine> Replica<M> {
             next: None,
         };
         self.readers.push((to, reader));
-        Ok(Reading::Found(ChunkReader { label, offsets }))
+        Ok(SnapshotRead::Found(ChunkReader { label, offsets }))
     }
 
     fn run_saver(&mut self) {
         if let Some((base, mut snapshot)) = self.saving.take() {
             let saved = save(&*self.snapshots, &base, &mut snapshot);
             self.give(EngineInput::SnapshotSaved(
-                saved.map(|()| base).map_err(|error| error.to_string().into()),
+                saved
+                    .map(|()| base)
+                    .map_err(|error| error.to_string().into()),
             ));
         }
     }
@@ -559,7 +565,10 @@ impl<M: RawStateMachine> Replica<M> {
     pub(super) fn end_in_the_middle(mut self, disk: &SimDisk, random: &mut Random) {
         disk.fail_after(random.below(6), Failure::Power);
         let parts = [Part::Log, Part::Applier, Part::Store, Part::Saver];
-        let busy: Vec<Part> = parts.into_iter().filter(|part| self.has_work(*part)).collect();
+        let busy: Vec<Part> = parts
+            .into_iter()
+            .filter(|part| self.has_work(*part))
+            .collect();
         if !busy.is_empty() {
             let discarded = self.run(random.pick(&busy), Now::default(), random);
             drop(discarded);

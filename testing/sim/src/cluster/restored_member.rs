@@ -73,7 +73,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// restored member lacks.
     fn silence(&mut self, id: u64) {
         self.break_down(id, Fault::Kill);
-        let is_its = |due: &SimEvent| matches!(due, SimEvent::Arrive(message) if message.from.0 == id);
+        let is_its =
+            |due: &SimEvent| matches!(due, SimEvent::Arrive(message) if message.from.0 == id);
         self.due.retain(|_, due| !is_its(due));
     }
 }

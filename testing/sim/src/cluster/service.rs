@@ -73,7 +73,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let gone = self.checks.newest_time().saturating_sub(earlier);
         if gone > passed * 5 / 4 + SECOND {
             let seconds = gone / SECOND;
-            let text = format!("entry timestamps advanced by {seconds} s after the wall clocks jumped");
+            let text =
+                format!("entry timestamps advanced by {seconds} s after the wall clocks jumped");
             self.violate("times", text);
         }
         self.check()

@@ -18,11 +18,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Non-members are ignored: a forged message may have raised their term, and they are not
     /// notified if their addition was lost.
     pub(super) fn leader(&self) -> Option<u64> {
-        let running = self.hosts.values().filter_map(|replica| replica.running.as_ref());
+        let running = self
+            .hosts
+            .values()
+            .filter_map(|replica| replica.running.as_ref());
         // Replicas left over from before a quorum-loss recovery may have higher terms.
         let ours = running.filter(|replica| replica.raft().config().cluster == self.cluster);
         let ours: Vec<_> = ours.map(AnyReplica::raft).collect();
-        let leaders = ours.iter().filter(|replica| replica.state() == State::Leader);
+        let leaders = ours
+            .iter()
+            .filter(|replica| replica.state() == State::Leader);
         let newest = leaders.max_by_key(|replica| replica.term())?;
         // The leader ignores a member whose data directory was wiped, regardless of its term.
         let is_member = |config: &Config| {
@@ -44,7 +49,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// higher commit index.
     pub(super) fn is_replaced(&self, id: u64) -> bool {
         let running = self.hosts[&id].running.as_ref();
-        let is_behind = running.is_some_and(|replica| replica.raft().committed() < self.checks.committed());
+        let is_behind =
+            running.is_some_and(|replica| replica.raft().committed() < self.checks.committed());
         is_behind && self.claims_leadership(id) && self.leader().is_some_and(|newest| newest != id)
     }
 
@@ -55,7 +61,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .and_then(|id| self.hosts[&id].running.as_ref());
         let settled = leader.and_then(|leader| leader.raft().settled_membership());
         let members = settled.map(|settled| settled.members.iter());
-        members.into_iter().flatten().map(|member| member.id.0).collect()
+        members
+            .into_iter()
+            .flatten()
+            .map(|member| member.id.0)
+            .collect()
     }
 
     pub(super) fn members_running(&self) -> impl Iterator<Item = &AnyReplica<M>> {
@@ -94,9 +104,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks that all members have the same state.
     pub(super) fn check_digests(&self) {
-        let digests: Vec<_> = self.members_running().filter_map(AnyReplica::digest).collect();
+        let digests: Vec<_> = self
+            .members_running()
+            .filter_map(AnyReplica::digest)
+            .collect();
         if digests.iter().any(|digest| *digest != digests[0]) {
-            let text = format!("all members applied the same entries, but their digests differ: {digests:x?}");
+            let text = format!(
+                "all members applied the same entries, but their digests differ: {digests:x?}"
+            );
             self.violate("state machine safety", text);
         }
     }
@@ -119,14 +134,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(DataLoss::Lost(id) | DataLoss::Replaced(id)) = self.data_loss {
             return format!("replica {id} has not been removed or promoted yet");
         }
-        if let Some(DataLoss::Damaged(id, _) | DataLoss::Stateless(id, _) | DataLoss::Healing(id)) =
+        if let Some(DataLoss::Corrupt(id, _) | DataLoss::Stateless(id, _) | DataLoss::Healing(id)) =
             self.data_loss
         {
             return format!("replica {id} has not been repaired");
         }
         if !self.clients.open.is_empty() || !self.changes.is_empty() {
             let (operations, changes) = (self.clients.open.len(), self.changes.len());
-            return format!("{operations} operations and {changes} membership changes are still pending");
+            return format!(
+                "{operations} operations and {changes} membership changes are still pending"
+            );
         }
         if !self.joins.is_empty() {
             return "a new replica is still waiting to join".into();

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use little_raft::raw::RawStateMachine;
 
-use super::disk::SimDisk;
-use super::leader_tasks::{LeaderTasks, TaskFactory};
-use super::fault::{Fault, Faults};
 use super::coverage_points::coverage;
+use super::disk::SimDisk;
+use super::fault::{Fault, Faults};
+use super::leader_tasks::{LeaderTasks, TaskFactory};
 use super::repeat;
 use super::world::World;
 use super::{Chance, Failed, Passed};

@@ -30,7 +30,11 @@ impl Stall {
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn standstill(&mut self, id: u64) -> &mut Stall {
-        &mut self.hosts.get_mut(&id).expect("replica should exist").standstill
+        &mut self
+            .hosts
+            .get_mut(&id)
+            .expect("replica should exist")
+            .standstill
     }
 
     /// Returns the event if it can run now, and defers it otherwise.

@@ -7,9 +7,9 @@ use std::io;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Config, Now};
 
+use super::any_replica::AnyReplica;
 use super::checks::Durable;
 use super::disk::{Failure, SimDisk};
-use super::any_replica::AnyReplica;
 use super::fault::Fault;
 use super::ledger::Incarnation;
 use super::probe::Probe;
@@ -42,12 +42,17 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.note_failed_reads(id, "read error during startup");
         match opened {
             Ok(running) => self.started(id, running),
-            Err(error) if self.hosts[&id].disk.has_failed_operation() => self.stop_after_disk_failure(id, &error),
+            Err(error) if self.hosts[&id].disk.has_failed_operation() => {
+                self.stop_after_disk_failure(id, &error)
+            }
             Err(error) if self.is_too_old(&error) => self.lock_out(id),
             Err(error) if self.is_corrupted(id) => self.give_up(id, &error),
             Err(error) => {
                 self.violate("restart", format!("replica {id} failed to start: {error}"));
-                self.hosts.get_mut(&id).expect("replica should exist").last_error = error;
+                self.hosts
+                    .get_mut(&id)
+                    .expect("replica should exist")
+                    .last_error = error;
             }
         }
     }
@@ -70,10 +75,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns an error if the power failed during startup, even if the replica did not detect it.
     fn survived(&self, id: u64, running: AnyReplica<M>) -> Result<AnyReplica<M>, String> {
         if self.hosts[&id].disk.cancel_power_failure() {
-Ok(running)
-} else {
-Err("simulated power failure".into())
-}
+            Ok(running)
+        } else {
+            Err("simulated power failure".into())
+        }
     }
 
     /// Opens this replica on its own disk or on a clone.

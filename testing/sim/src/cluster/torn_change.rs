@@ -20,7 +20,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let running = self.hosts[&leader].running.as_ref();
         let members = running.map(|replica| replica.membership());
-        let joint = members.filter(|membership| membership.is_joint() && membership.version > self.endangered_change);
+        let joint = members.filter(|membership| {
+            membership.is_joint() && membership.version > self.endangered_change
+        });
         let Some(version) = joint.map(|joint| joint.version) else {
             return;
         };
@@ -34,7 +36,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn tear_change(&mut self, leader: u64) {
         let running = self.hosts[&leader].running.as_ref();
         let raft = running.map(|replica| replica.raft());
-        let Some(raft) = raft.filter(|raft| self.injects_faults && raft.settled_membership().is_none())
+        let Some(raft) =
+            raft.filter(|raft| self.injects_faults && raft.settled_membership().is_none())
         else {
             return;
         };
@@ -71,7 +74,10 @@ fn side_of(leader: u64, members: &Membership, random: &mut Random) -> BTreeSet<u
             will_vote(member)
         }
     };
-    let others = members.members.iter().filter(|member| member.id.0 != leader);
+    let others = members
+        .members
+        .iter()
+        .filter(|member| member.id.0 != leader);
     let mut others: Vec<&Member> = others.filter(belongs).collect();
     // Prefer voters that are only in this half, so that the other side keeps a majority of the
     // other half.

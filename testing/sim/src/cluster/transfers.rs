@@ -40,7 +40,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.reach("leadership transfer completed");
             let leads = self.leaders.values().any(|known| *known == leader.0);
             if !leads || leader.0 == id {
-                let text = format!("replica {leader} was reported as the successor of {id}, but did not take over");
+                let text = format!(
+                    "replica {leader} was reported as the successor of {id}, but did not take over"
+                );
                 self.violate("valid leader", text);
             }
         }

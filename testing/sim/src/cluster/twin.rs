@@ -9,8 +9,8 @@ use little_raft::cluster::ReplicaId;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::Now;
 
-use super::checks::Durable;
 use super::any_replica::AnyReplica;
+use super::checks::Durable;
 use super::fault::Fault;
 use super::replica::Part;
 use super::world::{SimEvent, World, time};
@@ -99,9 +99,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         messages.into_iter().for_each(|message| self.send(message));
         if is_over {
-self.twin = None
-} else {
-self.at(wake.saturating_sub(self.now).max(MILLI), SimEvent::Twin)
-}
+            self.twin = None
+        } else {
+            self.at(wake.saturating_sub(self.now).max(MILLI), SimEvent::Twin)
+        }
     }
 }

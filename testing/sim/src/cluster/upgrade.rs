@@ -10,7 +10,7 @@ use little_raft::Context;
 use little_raft::error::{StartError, StopReason};
 use little_raft::raw::RawStateMachine;
 
-use super::ledger::{Ledger, Incarnation};
+use super::ledger::{Incarnation, Ledger};
 use super::world::{SimEvent, World};
 use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
@@ -42,7 +42,13 @@ pub(super) struct Observed {
 
 impl Ledger {
     /// Checks that a binary may apply a command in this context.
-    pub(super) fn check_version(&mut self, by: Incarnation, binary: u32, tag: u64, context: &Context) {
+    pub(super) fn check_version(
+        &mut self,
+        by: Incarnation,
+        binary: u32,
+        tag: u64,
+        context: &Context,
+    ) {
         let Context { index, version, .. } = *context;
         self.upgrade.version = self.upgrade.version.max(version);
         if version > binary {
@@ -73,7 +79,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         let is_new = !self.injects_faults || self.random.chance(800);
-        let binary = &mut self.hosts.get_mut(&id).expect("replica should exist").binary;
+        let binary = &mut self
+            .hosts
+            .get_mut(&id)
+            .expect("replica should exist")
+            .binary;
         binary.was_new |= is_new;
         if std::mem::replace(&mut binary.is_new, is_new) && !is_new {
             self.reach(ROLLED_BACK);
@@ -122,7 +132,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.log_event(format!("the binary of {id} is too old"));
         let seat = &self.hosts[&id];
         if !seat.binary.was_new && !seat.setup.bootstrap.initial_members.is_empty() {
-            let text = format!("the version increased, but replica {id} has never run the new binary");
+            let text =
+                format!("the version increased, but replica {id} has never run the new binary");
             self.violate("version gating", text);
         }
         self.hosts[&id].disk.survive_kill();
@@ -147,7 +158,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.holdout = None;
         self.pass(10 * self.election_nanos())?;
         self.settle()?;
-        let versions = self.members_running().filter_map(|replica| replica.cluster_version());
+        let versions = self
+            .members_running()
+            .filter_map(|replica| replica.cluster_version());
         if let Some(version) = versions.min().filter(|version| *version < NEW) {
             let text = format!("all members are upgraded, but the version is still {version}");
             self.violate("upgrade completion", text);
@@ -163,13 +176,16 @@ mod tests {
 
     #[test]
     fn rolling_upgrade_survives_faults() {
-        let mut simulation = Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);
+        let mut simulation =
+            Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);
         simulation.options.upgrade = true;
         let mut coverage = Coverage::default();
         for seed in 1..=12 {
             let report = simulation.run(seed);
             if let Some(Violation { invariant, what }) = report.violation {
-                panic!("{invariant}: {what}\nReproduce it with `--upgrade --start {seed} --seeds 1`.");
+                panic!(
+                    "{invariant}: {what}\nReproduce it with `--upgrade --start {seed} --seeds 1`."
+                );
             }
             coverage.add(&report.coverage);
         }

@@ -16,16 +16,16 @@ use little_raft_core::{Entry, Input, Leases, Now};
 use little_raft_engine::{ApplierConfig, EngineConfig, EngineInput};
 use little_raft_tools::record::playback::{self, Record};
 
+use super::any_replica::AnyReplica;
 use super::calls::Call;
 use super::checks::{Checks, Durable, Step};
 use super::clients::{Clients, sessions_max};
 use super::conditions::Change;
 use super::disk::SimDisk;
-use super::leader_tasks::TaskFactory;
-use super::any_replica::AnyReplica;
 use super::environment::{Environment, draw_timing};
 use super::fault::{Fault, Faults};
 use super::healing::Renewal;
+use super::leader_tasks::TaskFactory;
 use super::ledger::SharedLedger;
 use super::lost_data::DataLoss;
 use super::network::{Joining, Network};
@@ -58,7 +58,7 @@ pub(super) enum SimEvent {
     Arrive(Box<Message>),
     /// A replica is notified that its messages to a peer may have been lost.
     Unreachable(u64, u64),
-    Ask,
+    Query,
     Fault,
     /// A fault is injected into a replica that is receiving a snapshot.
     Interrupt(u64),
@@ -272,7 +272,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         for id in self.hosts.keys().copied().collect::<Vec<_>>() {
             self.start(id);
         }
-        self.at(MILLI, SimEvent::Ask);
+        self.at(MILLI, SimEvent::Query);
         self.at(50 * MILLI, SimEvent::Fault);
         self.run_leader_tasks();
         self.continue_upgrade();
@@ -332,9 +332,15 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     pub(super) fn step(&mut self) -> Result<(), Violation> {
         if self.due.len() > DUE_MAX {
-            self.violate("no message storms", format!("more than {DUE_MAX} events are scheduled"));
+            self.violate(
+                "no message storms",
+                format!("more than {DUE_MAX} events are scheduled"),
+            );
         }
-        let ((time, _), due) = self.due.pop_first().expect("event queue should never be empty");
+        let ((time, _), due) = self
+            .due
+            .pop_first()
+            .expect("event queue should never be empty");
         self.now = time;
         self.clients.history.now = time;
         self.ledger.open().now = time;
@@ -365,7 +371,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 let input = Input::Unreachable(ReplicaId(peer));
                 self.give(id, EngineInput::Raft(input));
             }
-            SimEvent::Ask => self.ask(),
+            SimEvent::Query => self.ask(),
             SimEvent::Fault => self.next_fault(),
             SimEvent::Interrupt(id) => self.interrupt(id),
             SimEvent::Start(id) => self.start(id),
@@ -432,7 +438,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             replica: ReplicaId(id),
             directory_id,
             initial_members,
-            boot: 0,
+            incarnation: 0,
         };
         let setup = Setup {
             bootstrap,
@@ -461,7 +467,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             },
             segment_bytes: random.pick(&[4 << 10, 16 << 10, 64 << 10]),
             tail_bytes: random.pick(&[0, 1 << 10, 1 << 20]),
-            piece_bytes: random.between(16, 2_000) as usize,
+            chunk_bytes: random.between(16, 2_000) as usize,
             stored_every: self.stored_every,
             piece_pause_max: random.pick(&[MILLI, 10 * MILLI, 100 * MILLI]),
         };
@@ -547,10 +553,10 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             MILLI
         };
         let store_max = if running.is_reading() {
-environment.read_max
-} else {
-slow * MILLI
-};
+            environment.read_max
+        } else {
+            slow * MILLI
+        };
         let mut todo = Vec::new();
         for (part, most) in [
             (Part::Core, 30 * MICRO),
@@ -572,7 +578,10 @@ slow * MILLI
         // A busy engine checks its deadline without being woken.
         if deadline != u64::MAX && wake < seat.wake_at && !seat.busy.contains(&Part::Core) {
             seat.wake_at = wake;
-            todo.push((wake.saturating_sub(self.now), SimEvent::Wake(id, seat.start)));
+            todo.push((
+                wake.saturating_sub(self.now),
+                SimEvent::Wake(id, seat.start),
+            ));
         }
         todo.into_iter()
             .for_each(|(after, due)| self.at(after, due));
@@ -599,7 +608,7 @@ slow * MILLI
             let record = self.records.entry(id);
             let record = record.or_insert_with(|| Record::new(&address(id)));
             record.add(playback::Part {
-                begins_piece: part.begins_piece,
+                begins_chunk: part.begins_chunk,
                 bytes: part.bytes,
                 ahead: self.now.wrapping_sub(now.monotonic) as i64,
             });
@@ -635,7 +644,8 @@ slow * MILLI
             self.schedule_change_partition(id);
         }
         self.pause_in_round(id, &output.messages);
-        output.messages
+        output
+            .messages
             .into_iter()
             .for_each(|message| self.send(message));
         self.schedule(id);
@@ -659,10 +669,16 @@ slow * MILLI
         seat.last_error = reason.to_string();
         self.log_event(format!("{id} stops: {reason}"));
         if is_removed {
-            self.hosts.get_mut(&id).expect("replica should exist").is_gone = true;
+            self.hosts
+                .get_mut(&id)
+                .expect("replica should exist")
+                .is_gone = true;
             self.reach("replica removed");
         } else {
-            self.violate("no unexpected stops", format!("replica {id} stops: {reason}"));
+            self.violate(
+                "no unexpected stops",
+                format!("replica {id} stops: {reason}"),
+            );
         }
     }
 
@@ -673,7 +689,10 @@ slow * MILLI
             true => self.stop_after_disk_failure(id, error),
             false if self.is_too_old(error) => self.lock_out(id),
             false if self.is_corrupted(id) => self.give_up(id, error),
-            false => self.violate("no unexpected stops", format!("replica {id} stops: {error}")),
+            false => self.violate(
+                "no unexpected stops",
+                format!("replica {id} stops: {error}"),
+            ),
         }
     }
 
@@ -703,10 +722,10 @@ slow * MILLI
             return;
         }
         let environment = if self.faults.allows(Fault::Loss) {
-self.environment
-} else {
-self.environment.without_loss()
-};
+            self.environment
+        } else {
+            self.environment.without_loss()
+        };
         let is_cut = self.cut.contains(&(from, to));
         // The sender cannot tell which direction of a link has failed.
         let is_doubted = is_cut || self.cut.contains(&(to, from));
@@ -750,7 +769,7 @@ self.environment.without_loss()
             }
         }
         let after = self.random.between(MILLI, 40 * MILLI);
-        self.at(after, SimEvent::Ask);
+        self.at(after, SimEvent::Query);
     }
 
     /// Schedules a burst of requests from clients that were waiting for a leader.
@@ -798,11 +817,13 @@ fn initial_members(replicas: u64, witnesses: Option<&mut Random>) -> Vec<Member>
     let count = witnesses.map_or(0, |random| {
         random.between(replicas.min(2) - 1, replicas / 2)
     });
-    let one = |id| if id > replicas - count {
-Member::witness(id, address(id))
-} else {
-Member::voter(id, address(id))
-};
+    let one = |id| {
+        if id > replicas - count {
+            Member::witness(id, address(id))
+        } else {
+            Member::voter(id, address(id))
+        }
+    };
     (1..=replicas).map(one).collect()
 }
 

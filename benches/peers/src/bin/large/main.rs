@@ -25,7 +25,9 @@ type Times = Vec<(&'static str, f64)>;
 
 fn main() -> ExitCode {
     let options = Options::from_command_line();
-    let etcd: String = options.find("--etcd").expect("--etcd must be the path of the etcd binary");
+    let etcd: String = options
+        .find("--etcd")
+        .expect("--etcd must be the path of the etcd binary");
     let default = "../../target/release/little-raft".to_owned();
     let ours = options.or("--little-raft", default);
     let ours = format!("{ours} serve");
@@ -84,7 +86,9 @@ async fn write(member: &Member, keys: usize) {
     let mut writing = JoinSet::new();
     for writer in 0..WRITERS {
         let client = Client::connect([&member.client], None).await;
-        let mut client = client.expect("server should accept connections").kv_client();
+        let mut client = client
+            .expect("server should accept connections")
+            .kv_client();
         writing.spawn(async move {
             for first in (writer * KEYS_PER_TXN..keys).step_by(WRITERS * KEYS_PER_TXN) {
                 let numbers = first..keys.min(first + KEYS_PER_TXN);
@@ -111,9 +115,17 @@ fn value(seed: usize) -> Vec<u8> {
 async fn backup(client: &mut Client, path: &Path) {
     use std::io::Write;
     let mut file = std::fs::File::create(path).expect("backup file should be writable");
-    let mut pieces = client.snapshot().await.expect("snapshot download should succeed");
-    while let Some(piece) = pieces.message().await.expect("snapshot download should succeed") {
-        file.write_all(piece.blob()).expect("backup file should be writable");
+    let mut pieces = client
+        .snapshot()
+        .await
+        .expect("snapshot download should succeed");
+    while let Some(piece) = pieces
+        .message()
+        .await
+        .expect("snapshot download should succeed")
+    {
+        file.write_all(piece.blob())
+            .expect("backup file should be writable");
     }
     file.sync_all().expect("backup file should be writable");
     std::fs::remove_file(path).expect("backup file should be removable");

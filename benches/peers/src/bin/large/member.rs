@@ -98,5 +98,8 @@ fn spawn(command: &[String]) -> Child {
 /// Returns a URL with a currently unused port.
 pub fn free_url() -> String {
     let socket = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
-    format!("http://{}", socket.local_addr().expect("socket should be bound"))
+    format!(
+        "http://{}",
+        socket.local_addr().expect("socket should be bound")
+    )
 }

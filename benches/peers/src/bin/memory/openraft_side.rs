@@ -74,11 +74,7 @@ impl Group {
             max_payload_entries: 1024,
             ..Config::default()
         };
-        let config = Arc::new(
-            config
-                .validate()
-                .expect("config should be valid"),
-        );
+        let config = Arc::new(config.validate().expect("config should be valid"));
         let hub = Hub::default();
         let mut replicas = Vec::new();
         for id in 0..3 {
@@ -94,9 +90,14 @@ impl Group {
             replicas.push(replica);
         }
         let members: BTreeMap<u64, ()> = (0..3).map(|id| (id, ())).collect();
-        replicas[0].initialize(members).await.expect("cluster should initialize");
+        replicas[0]
+            .initialize(members)
+            .await
+            .expect("cluster should initialize");
         let wait = replicas[0].wait(Some(Duration::from_secs(20)));
-        wait.current_leader(0, "replica 0 is leader").await.expect("leader should be elected in time");
+        wait.current_leader(0, "replica 0 is leader")
+            .await
+            .expect("leader should be elected in time");
         // The leader accepts writes once a majority has replied to it.
         while replicas[0].client_write(Nothing).await.is_err() {
             tokio::time::sleep(Duration::from_millis(5)).await;

@@ -79,9 +79,13 @@ fn processor_time(process: &Child) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", process.id()));
     let stat = stat.expect("/proc/PID/stat should be readable");
     // Skip the process name, which is in parentheses and may contain spaces.
-    let (_, fields) = stat.rsplit_once(')').expect("stat should contain the process name");
+    let (_, fields) = stat
+        .rsplit_once(')')
+        .expect("stat should contain the process name");
     let ticks = fields.split_whitespace().skip(11).take(2);
-    let ticks: u32 = ticks.map(|field| field.parse::<u32>().expect("CPU time should be a number")).sum();
+    let ticks: u32 = ticks
+        .map(|field| field.parse::<u32>().expect("CPU time should be a number"))
+        .sum();
     TICK * ticks
 }
 

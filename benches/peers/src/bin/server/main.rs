@@ -75,7 +75,9 @@ fn clusters(options: &Options) -> Vec<(&'static str, Cluster)> {
         sides.push((OURS, Cluster::start(OURS, &ours, &["serve"], &dir)));
     }
     if only.as_deref().is_none_or(|only| only == THEIRS) {
-        let etcd: PathBuf = options.find("--etcd").expect("--etcd must be the path of the etcd binary");
+        let etcd: PathBuf = options
+            .find("--etcd")
+            .expect("--etcd must be the path of the etcd binary");
         sides.push((THEIRS, Cluster::start(THEIRS, &etcd, &[], &dir)));
     }
     sides

@@ -152,7 +152,8 @@ impl Versions {
 
     fn record(&mut self, index: u64, report: Report) {
         let member = self.members.get_mut(&report.id);
-        let Some(member) = member.filter(|member| member.directory_id == Some(report.directory_id)) else {
+        let Some(member) = member.filter(|member| member.directory_id == Some(report.directory_id))
+        else {
             return;
         };
         member.round = member.round.max(report.round);
@@ -160,7 +161,11 @@ impl Versions {
             member.version = report.version;
             self.round = index;
         }
-        if self.members.values().all(|member| member.round == self.round) {
+        if self
+            .members
+            .values()
+            .all(|member| member.round == self.round)
+        {
             self.cluster = self.next().or(self.cluster);
         }
     }

@@ -37,7 +37,9 @@ impl Log {
             checksum: 0,
             payload,
         };
-        self.versions.apply(&entry).expect("payload should be valid");
+        self.versions
+            .apply(&entry)
+            .expect("payload should be valid");
         let restored = Versions::from_bytes(self.versions.to_bytes());
         assert_eq!(restored.as_ref(), Ok(&self.versions));
     }
@@ -58,7 +60,10 @@ impl Log {
     /// Runs the replicas `(id, binary version)` until they have nothing to report. Returns the
     /// cluster version and the blockers.
     fn run(&mut self, replicas: &[(u64, u32)]) -> (u32, Vec<u64>) {
-        while let Some(report) = replicas.iter().find_map(|replica| self.report(replica.0, replica.1)) {
+        while let Some(report) = replicas
+            .iter()
+            .find_map(|replica| self.report(replica.0, replica.1))
+        {
             assert!(self.last < 100, "reporting should terminate");
             self.command(VersionCommand::Report(report));
         }
@@ -109,7 +114,9 @@ fn member_that_is_down_blocks_despite_its_report() {
 #[test]
 fn delayed_report_confirms_no_later_round() {
     let mut log = Log::new();
-    let delayed = log.report(1, 2).expect("upgraded member should have a report");
+    let delayed = log
+        .report(1, 2)
+        .expect("upgraded member should have a report");
     log.run(&[(1, 2)]);
     log.run(&[(2, 2), (3, 2)]);
     log.command(VersionCommand::Report(delayed));
@@ -140,7 +147,9 @@ fn added_member_blocks_until_it_is_removed() {
 #[test]
 fn reports_of_a_replaced_directory_do_not_count() {
     let mut log = Log::new();
-    let delayed = log.report(3, 2).expect("upgraded member should have a report");
+    let delayed = log
+        .report(3, 2)
+        .expect("upgraded member should have a report");
     log.run(&[(3, 2)]);
     let mut members = [1, 2, 3].map(voter);
     members[2].directory_id = Some(33);

@@ -7,12 +7,12 @@ use little_raft_core::{
     Change, Entry, Input, Member, Membership, Now, Raft, Rejection, ReplicaId, Role,
 };
 
-use self::open::Open;
+use self::open::PendingChange;
 use crate::error::MembersError;
-use crate::pending::Answer;
 use crate::flight_recorder::RecordedRaft;
+use crate::pending::Answer;
 use crate::requests::completions::Completions;
-use crate::requests::numbers::Numbers;
+use crate::requests::numbers::NumberGenerator;
 
 mod open;
 
@@ -34,13 +34,13 @@ pub struct ChangeRequest {
 /// All pending membership changes.
 #[derive(Default)]
 pub struct Changes {
-    open: Vec<Open>,
+    open: Vec<PendingChange>,
 }
 
 impl Changes {
     /// Adds a request.
     pub fn add(&mut self, now: Now, request: ChangeRequest) {
-        self.open.push(Open::new(now, request));
+        self.open.push(PendingChange::new(now, request));
     }
 
     /// Returns the number of pending changes.
@@ -50,14 +50,14 @@ impl Changes {
 
     /// Returns when [`send`](Self::send) should next be called, or `u64::MAX` for never.
     pub fn send_at(&self, raft: &Raft) -> u64 {
-        let earliest = self.open.iter().map(Open::send_at).min();
+        let earliest = self.open.iter().map(PendingChange::send_at).min();
         earliest
             .filter(|_| raft.leader().is_some())
             .unwrap_or(u64::MAX)
     }
 
     /// Proposes the changes that are due, if a leader is known.
-    pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, numbers: &mut Numbers) {
+    pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, numbers: &mut NumberGenerator) {
         for open in &mut self.open {
             if open.send_at() <= now.monotonic && raft.leader().is_some() {
                 let number = numbers.take();
@@ -73,18 +73,18 @@ impl Changes {
     }
 
     /// Handles the rejection of the proposal with this number.
-    pub fn refused(
+    pub fn rejected(
         &mut self,
         now: Now,
         number: u64,
-        refusal: Rejection,
+        rejection: Rejection,
         raft: &Raft,
         ended: &mut Completions,
     ) {
         let Some(at) = self.open.iter().position(|open| open.is_sent_as(number)) else {
             return;
         };
-        if let Err(error) = self.open[at].refused(now, refusal, raft.membership()) {
+        if let Err(error) = self.open[at].rejected(now, rejection, raft.membership()) {
             self.open.swap_remove(at).end(Err(error), ended);
         }
     }
@@ -95,7 +95,7 @@ impl Changes {
     }
 
     /// Completes the changes whose outcome is known.
-    pub fn look(&mut self, now: Now, raft: &Raft, ended: &mut Completions) {
+    pub fn complete_decided(&mut self, now: Now, raft: &Raft, ended: &mut Completions) {
         let mut at = 0;
         while at < self.open.len() {
             match self.open[at].outcome(now, raft) {

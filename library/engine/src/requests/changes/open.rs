@@ -20,7 +20,7 @@ use crate::{RETRY, after};
 const ANSWER: Duration = Duration::from_secs(1);
 
 /// A pending membership change.
-pub struct Open {
+pub struct PendingChange {
     request: ChangeRequest,
     step: Step,
     stage: StepState,
@@ -48,11 +48,11 @@ enum StepState {
         committed: u64,
     },
     /// Appended to the local log.
-    Placed(Position),
+    Appended(Position),
     Committed,
 }
 
-impl Open {
+impl PendingChange {
     /// Creates a pending change from a request.
     pub fn new(now: Now, request: ChangeRequest) -> Self {
         Self {
@@ -113,47 +113,47 @@ impl Open {
         if (entry.proposal, entry.position.term, entry.kind)
             == (number, term, EntryKind::Membership)
         {
-            self.stage = StepState::Placed(entry.position);
+            self.stage = StepState::Appended(entry.position);
         }
     }
 
     /// Handles a rejection of the step. Returns an error if the request has failed permanently.
-    pub fn refused(
+    pub fn rejected(
         &mut self,
         now: Now,
-        refusal: Rejection,
+        rejection: Rejection,
         members: &Membership,
     ) -> Result<(), MembersError> {
         self.try_again(now);
-        let (reason, may_pass) = self.why(refusal);
+        let (reason, is_transient) = self.why(rejection);
         self.reason = reason;
-        if may_pass {
-Ok(())
-} else {
-Err(self.ending(members))
-}
+        if is_transient {
+            Ok(())
+        } else {
+            Err(self.final_error(members))
+        }
     }
 
     /// Returns the outcome, if it is known.
     pub fn outcome(&mut self, now: Now, raft: &Raft) -> Option<Result<Membership, MembersError>> {
-        match self.stage.fate(raft) {
+        match self.stage.step_outcome(raft) {
             StepOutcome::Open => {}
             StepOutcome::Committed => self.stage = StepState::Committed,
             StepOutcome::Lost => self.try_again(now),
             // The membership itself shows whether a new member has been promoted.
-            StepOutcome::Unknown if self.is_made() => {}
+            StepOutcome::Unknown if self.awaits_only_promotion() => {}
             StepOutcome::Unknown => return Some(Err(MembersError::Unknown)),
         }
-        if matches!(self.stage, StepState::Committed) || self.is_made() {
+        if matches!(self.stage, StepState::Committed) || self.awaits_only_promotion() {
             let settled = raft.settled_membership();
-            let ended = settled.and_then(|members| self.go_on(members));
+            let ended = settled.and_then(|members| self.advance(members));
             if ended.is_some() {
                 return ended;
             }
         }
         self.request
             .answer
-            .set_timeout_error(self.ending(raft.membership()));
+            .set_timeout_error(self.final_error(raft.membership()));
         None
     }
 
@@ -168,7 +168,7 @@ Err(self.ending(members))
         let is_asked = |us| self.request.changes == [Change::Remove(us)];
         let left = left.filter(|raft| is_asked(raft.config().id));
         let outcome = match (left, self.step, &self.stage) {
-            (Some(raft), ..) => Ok(without_us(raft)),
+            (Some(raft), ..) => Ok(membership_without_self(raft)),
             (None, Step::Change, StepState::Waiting(_)) => Err(error.clone()),
             _ => Err(MembersError::Unknown),
         };
@@ -176,7 +176,7 @@ Err(self.ending(members))
     }
 
     /// Continues after a step is committed and no other change is in progress.
-    fn go_on(&mut self, members: &Membership) -> Option<Result<Membership, MembersError>> {
+    fn advance(&mut self, members: &Membership) -> Option<Result<Membership, MembersError>> {
         let mut laggards = self.request.laggards(members);
         if laggards.is_empty() {
             return Some(Ok(members.clone()));
@@ -186,7 +186,7 @@ Err(self.ending(members))
         if !laggards.is_empty() {
             return Some(Err(MembersError::Undone { members: laggards }));
         }
-        if !self.is_made() {
+        if !self.awaits_only_promotion() {
             (self.step, self.stage) = (Step::Votes, StepState::Waiting(self.last_attempt));
             self.reason = MembersError::NoLeader;
         }
@@ -200,39 +200,39 @@ Err(self.ending(members))
     }
 
     /// Returns the error for a rejection, and whether a retry may succeed.
-    fn why(&self, refusal: Rejection) -> (MembersError, bool) {
-        match refusal {
+    fn why(&self, rejection: Rejection) -> (MembersError, bool) {
+        match rejection {
             Rejection::NoLeader | Rejection::Transferring | Rejection::PrefixInUse => {
                 (MembersError::NoLeader, true)
             }
             Rejection::Busy => (MembersError::Busy, true),
-            Rejection::DiskFull => (MembersError::DiskFull, self.is_made()),
+            Rejection::DiskFull => (MembersError::DiskFull, self.awaits_only_promotion()),
             Rejection::Change(ChangeError::InProgress) => (MembersError::InProgress, true),
             Rejection::OtherVersion(found) => {
                 let expected = self.request.expecting.unwrap_or_default();
                 let error = MembersError::OtherVersion { expected, found };
-                (error, self.is_made())
+                (error, self.awaits_only_promotion())
             }
             Rejection::Change(error) => {
-                let may_pass = self.is_made() && may_pass(&error);
-                (MembersError::Refused(error), may_pass)
+                let is_transient = self.awaits_only_promotion() && is_transient(&error);
+                (MembersError::Rejected(error), is_transient)
             }
             // An unrecognized rejection does not guarantee that nothing was changed.
-            _ => (MembersError::Unknown, self.is_made()),
+            _ => (MembersError::Unknown, self.awaits_only_promotion()),
         }
     }
 
     /// Returns whether the change is committed, and only the promotion of new voters is
     /// outstanding.
-    fn is_made(&self) -> bool {
+    fn awaits_only_promotion(&self) -> bool {
         self.step == Step::Votes
     }
 
     /// Returns the error to report if the request ends now.
-    fn ending(&self, members: &Membership) -> MembersError {
+    fn final_error(&self, members: &Membership) -> MembersError {
         match (&self.stage, self.step, self.reason.clone()) {
             (StepState::Waiting(_), Step::Change, reason) => reason,
-            (StepState::Waiting(_), Step::Votes, MembersError::Refused(why)) => {
+            (StepState::Waiting(_), Step::Votes, MembersError::Rejected(why)) => {
                 let members = self.request.laggards(members);
                 MembersError::NotCaughtUp { members, why }
             }
@@ -242,14 +242,14 @@ Err(self.ending(members))
 }
 
 /// Returns whether the error is transient.
-fn may_pass(error: &ChangeError) -> bool {
-    use ChangeError::{Lagging, NoQuorum, NoEligibleLeader};
+fn is_transient(error: &ChangeError) -> bool {
+    use ChangeError::{Lagging, NoEligibleLeader, NoQuorum};
     matches!(error, Lagging(..) | NoQuorum(_) | NoEligibleLeader)
 }
 
 /// Returns the membership without this replica. A removed replica never receives it, so it is
 /// derived from the previous one.
-fn without_us(raft: &Raft) -> Membership {
+fn membership_without_self(raft: &Raft) -> Membership {
     let mut members = raft.membership().leave_joint();
     let us = raft.config().id;
     members.members.retain(|member| member.id != us);
@@ -270,13 +270,15 @@ enum StepOutcome {
 impl StepState {
     /// Terms never decrease along the log, so once an entry of a later term is committed, a step
     /// that does not precede it is lost.
-    fn fate(&self, raft: &Raft) -> StepOutcome {
+    fn step_outcome(&self, raft: &Raft) -> StepOutcome {
         match *self {
             Self::Waiting(_) | Self::Committed => StepOutcome::Open,
-            Self::Sent { term, .. } if raft.term_at(raft.committed()) <= Some(term) => StepOutcome::Open,
+            Self::Sent { term, .. } if raft.term_at(raft.committed()) <= Some(term) => {
+                StepOutcome::Open
+            }
             Self::Sent { committed, .. } if committed < raft.base().index => StepOutcome::Unknown,
             Self::Sent { .. } => StepOutcome::Lost,
-            Self::Placed(position) => {
+            Self::Appended(position) => {
                 let is_decided = position.index <= raft.committed();
                 match raft.term_at(position.index.min(raft.committed())) {
                     None => StepOutcome::Unknown,

@@ -1,4 +1,4 @@
-use little_raft_core::{SnapshotMeta, Config, Identity, Input, Member, Restored, State};
+use little_raft_core::{Config, Identity, Input, Member, Restored, SnapshotMeta, State};
 
 use super::*;
 use crate::pending::{Pending, Wait};
@@ -7,15 +7,15 @@ use crate::requests::deadlines::Deadlines;
 const SECOND: u64 = 1_000_000_000;
 
 /// A single-replica cluster and its pending changes.
-struct Alone {
+struct SingleReplica {
     raft: RecordedRaft,
     now: Now,
     changes: Changes,
-    numbers: Numbers,
+    numbers: NumberGenerator,
     deadlines: Deadlines,
 }
 
-impl Alone {
+impl SingleReplica {
     /// Creates a leader whose first entry is not synced yet.
     fn new() -> Self {
         let initial_members = vec![Member::voter(1, "one")];
@@ -23,7 +23,7 @@ impl Alone {
             cluster: 9,
             replica: ReplicaId(1),
             directory_id: 5,
-            boot: 1,
+            incarnation: 1,
             initial_members: initial_members.clone(),
         };
         let base = SnapshotMeta {
@@ -40,7 +40,7 @@ impl Alone {
             raft: RecordedRaft::new(raft),
             now: Now::default(),
             changes: Changes::default(),
-            numbers: Numbers::pair(7).0,
+            numbers: NumberGenerator::pair(7).0,
             deadlines: Deadlines::default(),
         };
         alone.raft.step(alone.now, Input::Wake);
@@ -75,22 +75,22 @@ impl Alone {
     /// Runs one round of the engine's handling of membership changes.
     fn work(&mut self) {
         let answers = self.ask();
-        self.hear(answers);
+        self.receive(answers);
     }
 
     fn ask(&mut self) -> Vec<(u64, Rejection)> {
         self.changes
             .send(self.now, &mut self.raft, &mut self.numbers);
-        self.raft.outputs(self.now).refused
+        self.raft.outputs(self.now).rejected
     }
 
-    fn hear(&mut self, answers: Vec<(u64, Rejection)>) {
+    fn receive(&mut self, answers: Vec<(u64, Rejection)>) {
         let (now, mut ended) = (self.now, Completions::default());
-        for (number, refusal) in answers {
+        for (number, rejection) in answers {
             self.changes
-                .refused(now, number, refusal, &self.raft, &mut ended);
+                .rejected(now, number, rejection, &self.raft, &mut ended);
         }
-        self.changes.look(now, &self.raft, &mut ended);
+        self.changes.complete_decided(now, &self.raft, &mut ended);
         self.deadlines.expire(now.monotonic, &mut ended);
         ended.wake_all();
     }
@@ -99,21 +99,21 @@ impl Alone {
 /// This also holds if each response takes a third of a second.
 #[test]
 fn blocked_change_times_out_as_under_way() {
-    let mut alone = Alone::new();
+    let mut alone = SingleReplica::new();
     let pending = alone.change(Change::SetPriority(ReplicaId(1), 7));
     while alone.now.monotonic < 8 * SECOND {
-        assert!(!pending.is_ready(), "the change should be retried until the deadline");
+        assert!(
+            !pending.is_ready(),
+            "the change should be retried until the deadline"
+        );
         let answers = alone.ask();
         alone.now.monotonic += SECOND / 3;
-        alone.hear(Vec::new());
-        alone.hear(answers);
+        alone.receive(Vec::new());
+        alone.receive(answers);
     }
-    let error = pending
-        .wait()
-        .expect_err("change should time out");
+    let error = pending.wait().expect_err("change should time out");
     assert_eq!(error, MembersError::InProgress);
-    let text =
-        "another membership change is still in progress; nothing was changed, retry when it has \
+    let text = "another membership change is still in progress; nothing was changed, retry when it has \
          finished";
     assert_eq!(error.to_string(), text);
     assert_eq!(alone.raft.membership().version, 1);
@@ -122,24 +122,25 @@ fn blocked_change_times_out_as_under_way() {
 /// Otherwise, the replica would busy-loop until a leader is elected.
 #[test]
 fn no_retry_is_scheduled_without_a_leader() {
-    let mut alone = Alone::new();
+    let mut alone = SingleReplica::new();
     let _waits = alone.change(Change::SetPriority(ReplicaId(1), 7));
     alone.work();
     assert!(alone.changes.send_at(&alone.raft) < SECOND);
     let config = alone.raft.config().clone();
-    let leaderless = Raft::new(config, Restored::default(), alone.now).expect("config should be valid");
+    let leaderless =
+        Raft::new(config, Restored::default(), alone.now).expect("config should be valid");
     assert_eq!(alone.changes.send_at(&leaderless), u64::MAX);
 }
 
 #[test]
 fn stop_fails_changes_as_stopped_or_unknown() {
-    let mut alone = Alone::new();
+    let mut alone = SingleReplica::new();
     let waits = alone.change(Change::SetPriority(ReplicaId(1), 7));
     alone.work();
     stop(&mut alone);
     assert_eq!(waits.wait(), Err(MembersError::Stopped));
 
-    let mut alone = Alone::new();
+    let mut alone = SingleReplica::new();
     alone.flush();
     let is_in_the_log = alone.change(Change::SetPriority(ReplicaId(1), 7));
     alone.work();
@@ -147,7 +148,7 @@ fn stop_fails_changes_as_stopped_or_unknown() {
     assert_eq!(is_in_the_log.wait(), Err(MembersError::Unknown));
 }
 
-fn stop(alone: &mut Alone) {
+fn stop(alone: &mut SingleReplica) {
     let mut ended = Completions::default();
     alone
         .changes

@@ -4,14 +4,14 @@ use std::io::Write;
 use std::sync::Arc;
 
 use little_raft_core::message::{Content, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
-use little_raft_core::{SnapshotMeta, Fetch, Input, ReplicaId};
+use little_raft_core::{Fetch, Input, ReplicaId, SnapshotMeta};
 
 use crate::error::StorageError;
 use crate::event::Observer;
 use crate::inputs::EngineInput;
 use crate::raw::RawStateMachine;
-use crate::snapshots::stream::is_whole;
-use crate::storage::{Arriving, LogReader, SnapshotFiles};
+use crate::snapshots::stream::is_intact;
+use crate::storage::{LogReader, PartialSnapshot, SnapshotFiles};
 
 /// File I/O that must run off the Raft thread, so that it does not delay heartbeats.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub enum FileWork {
     /// Read entries.
     Fetch(Fetch),
     /// Store a snapshot chunk from the given replica.
-    Piece(ReplicaId, Box<InstallSnapshot>),
+    Chunk(ReplicaId, Box<InstallSnapshot>),
 }
 
 /// The result of storing a snapshot chunk.
@@ -34,7 +34,7 @@ pub struct StoredChunk {
 }
 
 /// Executes [`FileWork`].
-pub struct Files {
+pub struct FileWorker {
     reader: Arc<dyn LogReader>,
     /// The store for incoming snapshots.
     pub snapshots: Arc<dyn SnapshotFiles>,
@@ -43,17 +43,17 @@ pub struct Files {
     /// Receives warnings about non-fatal failures.
     pub observer: Option<Observer>,
     /// Set when a read from the log detects corruption.
-    pub has_met_damage: bool,
+    pub has_found_corruption: bool,
 }
 
 struct Receiving {
     from: ReplicaId,
     base: SnapshotMeta,
     content: Content,
-    arriving: Arriving,
+    arriving: PartialSnapshot,
 }
 
-impl Files {
+impl FileWorker {
     /// Creates a worker for this log and snapshot store.
     pub fn new(reader: Arc<dyn LogReader>, snapshots: Arc<dyn SnapshotFiles>) -> Self {
         Self {
@@ -61,7 +61,7 @@ impl Files {
             snapshots,
             receiving: None,
             observer: None,
-            has_met_damage: false,
+            has_found_corruption: false,
         }
     }
 
@@ -69,7 +69,7 @@ impl Files {
     pub fn run<M: RawStateMachine>(&mut self, work: FileWork) -> EngineInput<M> {
         match work {
             FileWork::Fetch(fetch) => EngineInput::Raft(self.fetch(&fetch)),
-            FileWork::Piece(from, piece) => EngineInput::ChunkStored(self.receive(from, &piece)),
+            FileWork::Chunk(from, chunk) => EngineInput::ChunkStored(self.receive(from, &chunk)),
         }
     }
 
@@ -83,7 +83,7 @@ impl Files {
         let read = self
             .reader
             .entries(fetch.first, fetch.last, fetch.bytes_max);
-        self.has_met_damage |= matches!(read, Err(StorageError::Damaged(_)));
+        self.has_found_corruption |= matches!(read, Err(StorageError::Corrupt(_)));
         let entries = read.unwrap_or_else(|error| {
             let Fetch {
                 to, first, last, ..
@@ -96,21 +96,19 @@ impl Files {
         Input::Fetched(fetch.to, entries)
     }
 
-    fn receive(&mut self, from: ReplicaId, piece: &InstallSnapshot) -> StoredChunk {
-        let outcome = self.store(from, piece).unwrap_or_else(|error| {
-            self.warn(format!(
-                "cannot receive a snapshot from {from}: {error}"
-            ));
+    fn receive(&mut self, from: ReplicaId, chunk: &InstallSnapshot) -> StoredChunk {
+        let outcome = self.store(from, chunk).unwrap_or_else(|error| {
+            self.warn(format!("cannot receive a snapshot from {from}: {error}"));
             if let Some(receiving) = self.receiving.take() {
                 receiving.arriving.sink.discard();
             }
-            SnapshotOutcome::Refused
+            SnapshotOutcome::Rejected
         });
         StoredChunk {
             from,
-            base: piece.base.clone(),
+            base: chunk.base.clone(),
             reply: InstallSnapshotReply {
-                number: piece.number,
+                number: chunk.number,
                 outcome,
             },
         }
@@ -125,22 +123,25 @@ impl Files {
     fn store(
         &mut self,
         from: ReplicaId,
-        piece: &InstallSnapshot,
+        chunk: &InstallSnapshot,
     ) -> Result<SnapshotOutcome, StorageError> {
-        let is_of = |receiving: &Receiving| receiving.is_of(from, piece);
+        let is_of = |receiving: &Receiving| receiving.is_of(from, chunk);
         if !self.receiving.as_ref().is_some_and(is_of) {
-            if piece.offset > 0 && self.receiving.is_some() {
+            if chunk.offset > 0 && self.receiving.is_some() {
                 // This may be a delayed chunk. If its sender is still active, it restarts from
                 // offset 0.
                 return Ok(SnapshotOutcome::Stored(0));
             }
             self.receiving = None;
-            self.receiving = Some(Receiving::begin(&*self.snapshots, from, piece)?);
+            self.receiving = Some(Receiving::begin(&*self.snapshots, from, chunk)?);
         }
-        let receiving = self.receiving.as_mut().expect("transfer should have been started above");
-        if piece.offset == receiving.arriving.length {
-            receiving.append(piece)?;
-            if piece.done {
+        let receiving = self
+            .receiving
+            .as_mut()
+            .expect("transfer should have been started above");
+        if chunk.offset == receiving.arriving.length {
+            receiving.append(chunk)?;
+            if chunk.done {
                 return self.finish();
             }
         }
@@ -149,8 +150,8 @@ impl Files {
 
     fn finish(&mut self) -> Result<SnapshotOutcome, StorageError> {
         // Verify the checksum before the snapshot becomes visible.
-        let is_whole = |receiving: &mut Receiving| is_whole(receiving.arriving.checksum);
-        match self.receiving.take_if(is_whole) {
+        let is_intact = |receiving: &mut Receiving| is_intact(receiving.arriving.checksum);
+        match self.receiving.take_if(is_intact) {
             Some(receiving) => receiving.arriving.sink.finish()?,
             None => return Err(StorageError::fatal("checksum mismatch")),
         }
@@ -163,51 +164,54 @@ impl Receiving {
     fn begin(
         files: &dyn SnapshotFiles,
         from: ReplicaId,
-        piece: &InstallSnapshot,
+        chunk: &InstallSnapshot,
     ) -> Result<Self, StorageError> {
-        let content = match piece.content {
+        let content = match chunk.content {
             Content::Streamed(number) => format!("{:x}-{number:x}", from.0),
             Content::Stored { length, checksum } => format!("{length:x}-{checksum:x}-kept"),
         };
-        let mut arriving = files.receive(&piece.base, &content)?;
-        if arriving.length > length_max(piece) {
+        let mut arriving = files.receive(&chunk.base, &content)?;
+        if arriving.length > length_max(chunk) {
             arriving.sink.discard();
-            arriving = files.receive(&piece.base, &content)?;
+            arriving = files.receive(&chunk.base, &content)?;
         }
         Ok(Self {
             from,
-            base: piece.base.clone(),
-            content: piece.content,
+            base: chunk.base.clone(),
+            content: chunk.content,
             arriving,
         })
     }
 
     /// Returns whether the chunk belongs to this snapshot. Two replicas may serialize the same
     /// state differently.
-    fn is_of(&self, from: ReplicaId, piece: &InstallSnapshot) -> bool {
+    fn is_of(&self, from: ReplicaId, chunk: &InstallSnapshot) -> bool {
         let may_come = match self.content {
             Content::Streamed(_) => self.from == from,
             Content::Stored { .. } => true,
         };
-        may_come && self.content == piece.content && self.base == piece.base
+        may_come && self.content == chunk.content && self.base == chunk.base
     }
 
-    fn append(&mut self, piece: &InstallSnapshot) -> Result<(), StorageError> {
-        if piece.end() > length_max(piece) {
-            return Err(StorageError::fatal("received more data than the announced length"));
+    fn append(&mut self, chunk: &InstallSnapshot) -> Result<(), StorageError> {
+        if chunk.end() > length_max(chunk) {
+            return Err(StorageError::fatal(
+                "received more data than the announced length",
+            ));
         }
         let arriving = &mut self.arriving;
-        arriving.sink.write_all(&piece.data).map_err(|error| {
-            StorageError::fatal(format!("cannot store a chunk: {error}"))
-        })?;
-        arriving.checksum = crc32c::crc32c_append(arriving.checksum, &piece.data);
-        arriving.length = piece.end();
+        arriving
+            .sink
+            .write_all(&chunk.data)
+            .map_err(|error| StorageError::fatal(format!("cannot store a chunk: {error}")))?;
+        arriving.checksum = crc32c::crc32c_append(arriving.checksum, &chunk.data);
+        arriving.length = chunk.end();
         Ok(())
     }
 }
 
-fn length_max(piece: &InstallSnapshot) -> u64 {
-    match piece.content {
+fn length_max(chunk: &InstallSnapshot) -> u64 {
+    match chunk.content {
         Content::Streamed(_) => u64::MAX,
         Content::Stored { length, .. } => length,
     }

@@ -18,38 +18,40 @@ const NEXT_LEADER: ReplicaId = ReplicaId(3);
 
 struct Receiver {
     storage: MemoryStorage,
-    store: Files,
+    store: FileWorker,
 }
 
 impl Receiver {
     fn new() -> Self {
         let storage = MemoryStorage::new();
         Self {
-            store: Files::new(storage.reader(), storage.snapshots()),
+            store: FileWorker::new(storage.reader(), storage.snapshots()),
             storage,
         }
     }
 
-    fn take(&mut self, from: ReplicaId, piece: InstallSnapshot) -> SnapshotOutcome {
-        take(&mut self.store, from, piece)
+    fn take(&mut self, from: ReplicaId, chunk: InstallSnapshot) -> SnapshotOutcome {
+        take(&mut self.store, from, chunk)
     }
 
     fn received(&self) -> Option<Vec<u8>> {
         let mut stream = self.storage.snapshots().open(AT).ok()?;
         let mut read = Vec::new();
-        stream.read_to_end(&mut read).expect("reading from memory should succeed");
+        stream
+            .read_to_end(&mut read)
+            .expect("reading from memory should succeed");
         Some(read)
     }
 }
 
-fn take(store: &mut Files, from: ReplicaId, piece: InstallSnapshot) -> SnapshotOutcome {
-    match store.run::<Nothing>(FileWork::Piece(from, piece.into())) {
+fn take(store: &mut FileWorker, from: ReplicaId, chunk: InstallSnapshot) -> SnapshotOutcome {
+    match store.run::<Nothing>(FileWork::Chunk(from, chunk.into())) {
         EngineInput::ChunkStored(stored) => stored.reply.outcome,
         _ => panic!("expected the result of storing a chunk"),
     }
 }
 
-fn whole(state: &str) -> Vec<u8> {
+fn intact_stream(state: &str) -> Vec<u8> {
     let (mut stream, view) = (Vec::new(), state.as_bytes().to_vec());
     let sessions = Bytes::new();
     let written = FullSnapshot { sessions, view }.write_to(&mut stream);
@@ -66,7 +68,7 @@ fn kept(stream: &[u8]) -> Content {
 }
 
 /// Returns `stream[range]` as a chunk of `content`.
-fn piece(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> InstallSnapshot {
+fn chunk(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> InstallSnapshot {
     InstallSnapshot {
         number: 1,
         base: SnapshotMeta {
@@ -80,31 +82,31 @@ fn piece(content: Content, stream: &[u8], range: std::ops::Range<usize>) -> Inst
     }
 }
 
-fn question(piece: &InstallSnapshot) -> InstallSnapshot {
+fn query(chunk: &InstallSnapshot) -> InstallSnapshot {
     InstallSnapshot {
         offset: 0,
         data: Bytes::new(),
         done: false,
-        ..piece.clone()
+        ..chunk.clone()
     }
 }
 
 #[test]
 fn received_snapshot_is_intact_or_absent() {
     let mut receiver = Receiver::new();
-    let sound = whole("a state");
+    let sound = intact_stream("a state");
     for place in 0..sound.len() {
         let mut bad = sound.clone();
         bad[place] ^= 1;
         let content = Content::Streamed(place as u64);
-        receiver.take(LEADER, piece(content, &bad, 0..9));
-        let outcome = receiver.take(LEADER, piece(content, &bad, 9..bad.len()));
-        assert_eq!(outcome, SnapshotOutcome::Refused, "byte {place}");
+        receiver.take(LEADER, chunk(content, &bad, 0..9));
+        let outcome = receiver.take(LEADER, chunk(content, &bad, 9..bad.len()));
+        assert_eq!(outcome, SnapshotOutcome::Rejected, "byte {place}");
         assert_eq!(receiver.received(), None, "byte {place}");
     }
     let content = kept(&sound);
-    receiver.take(LEADER, piece(content, &sound, 0..9));
-    let outcome = receiver.take(LEADER, piece(content, &sound, 9..sound.len()));
+    receiver.take(LEADER, chunk(content, &sound, 0..9));
+    let outcome = receiver.take(LEADER, chunk(content, &sound, 9..sound.len()));
     assert!(outcome == SnapshotOutcome::Received);
     assert_eq!(receiver.received(), Some(sound));
 }
@@ -112,12 +114,12 @@ fn received_snapshot_is_intact_or_absent() {
 #[test]
 fn stored_snapshot_can_be_resumed_by_another_sender() {
     let mut receiver = Receiver::new();
-    let stream = whole("a state");
+    let stream = intact_stream("a state");
     let content = kept(&stream);
-    receiver.take(LEADER, piece(content, &stream, 0..9));
-    let rest = piece(content, &stream, 9..stream.len());
+    receiver.take(LEADER, chunk(content, &stream, 0..9));
+    let rest = chunk(content, &stream, 9..stream.len());
     let other = InstallSnapshot { number: 77, ..rest };
-    let outcome = receiver.take(NEXT_LEADER, question(&other));
+    let outcome = receiver.take(NEXT_LEADER, query(&other));
     assert_eq!(outcome, SnapshotOutcome::Stored(9));
     let outcome = receiver.take(NEXT_LEADER, other);
     assert!(outcome == SnapshotOutcome::Received);
@@ -126,7 +128,7 @@ fn stored_snapshot_can_be_resumed_by_another_sender() {
 
 #[test]
 fn chunks_of_different_snapshots_are_never_mixed() {
-    let (one, two) = (whole("one state"), whole("the state"));
+    let (one, two) = (intact_stream("one state"), intact_stream("the state"));
     assert_eq!(one.len(), two.len());
     let mut members = SnapshotMeta {
         position: AT,
@@ -136,33 +138,33 @@ fn chunks_of_different_snapshots_are_never_mixed() {
     members.membership.version = 7;
     let with_other_members = InstallSnapshot {
         base: members,
-        ..piece(kept(&one), &two, 9..two.len())
+        ..chunk(kept(&one), &two, 9..two.len())
     };
     for (what, from, other) in [
-        ("kept", LEADER, piece(kept(&two), &two, 9..two.len())),
+        ("kept", LEADER, chunk(kept(&two), &two, 9..two.len())),
         (
             "made",
             LEADER,
-            piece(Content::Streamed(1), &two, 9..two.len()),
+            chunk(Content::Streamed(1), &two, 9..two.len()),
         ),
         ("other membership", LEADER, with_other_members),
     ] {
         let mut receiver = Receiver::new();
-        receiver.take(LEADER, piece(kept(&one), &one, 0..9));
+        receiver.take(LEADER, chunk(kept(&one), &one, 0..9));
         let outcome = receiver.take(from, other.clone());
         assert_eq!(
             outcome,
             SnapshotOutcome::Stored(0),
             "{what}: the second snapshot should be empty"
         );
-        let rest = piece(kept(&one), &one, 9..one.len());
-        let outcome = receiver.take(LEADER, question(&rest));
+        let rest = chunk(kept(&one), &one, 9..one.len());
+        let outcome = receiver.take(LEADER, query(&rest));
         assert_eq!(
             outcome,
             SnapshotOutcome::Stored(9),
             "{what}: the first snapshot should be kept"
         );
-        let outcome = receiver.take(from, question(&other));
+        let outcome = receiver.take(from, query(&other));
         assert_eq!(
             outcome,
             SnapshotOutcome::Stored(0),
@@ -181,37 +183,37 @@ fn chunks_of_different_snapshots_are_never_mixed() {
 #[test]
 fn streamed_snapshot_can_only_be_resumed_by_its_sender() {
     let mut receiver = Receiver::new();
-    let stream = whole("a state");
+    let stream = intact_stream("a state");
     let content = Content::Streamed(1);
-    receiver.take(LEADER, piece(content, &stream, 0..9));
-    let rest = piece(content, &stream, 9..stream.len());
-    let outcome = receiver.take(LEADER, question(&rest));
+    receiver.take(LEADER, chunk(content, &stream, 0..9));
+    let rest = chunk(content, &stream, 9..stream.len());
+    let outcome = receiver.take(LEADER, query(&rest));
     assert_eq!(outcome, SnapshotOutcome::Stored(9));
-    let outcome = receiver.take(NEXT_LEADER, question(&rest));
+    let outcome = receiver.take(NEXT_LEADER, query(&rest));
     assert_eq!(outcome, SnapshotOutcome::Stored(0));
 }
 
 #[test]
 fn invalid_chunks_are_rejected() {
     let mut receiver = Receiver::new();
-    let stream = whole("a state");
+    let stream = intact_stream("a state");
     let content = kept(&stream);
-    receiver.take(LEADER, piece(content, &stream, 0..9));
+    receiver.take(LEADER, chunk(content, &stream, 0..9));
     let beyond = InstallSnapshot {
         offset: u64::MAX,
-        ..piece(content, &stream, 9..stream.len())
+        ..chunk(content, &stream, 9..stream.len())
     };
     assert_eq!(receiver.take(LEADER, beyond), SnapshotOutcome::Stored(9));
     let too_long = InstallSnapshot {
         offset: 9,
-        ..piece(content, &stream, 0..stream.len())
+        ..chunk(content, &stream, 0..stream.len())
     };
-    assert_eq!(receiver.take(LEADER, too_long), SnapshotOutcome::Refused);
+    assert_eq!(receiver.take(LEADER, too_long), SnapshotOutcome::Rejected);
     let endless = Content::Stored {
         length: u64::MAX,
         checksum: 7,
     };
-    let outcome = receiver.take(LEADER, piece(endless, &stream, 0..9));
+    let outcome = receiver.take(LEADER, chunk(endless, &stream, 0..9));
     assert_eq!(
         outcome,
         SnapshotOutcome::Stored(9),

@@ -60,7 +60,7 @@ struct Recipient {
 struct Snapshot {
     reader: ChunkReader,
     /// The last chunk that was read, kept for retransmission.
-    piece: Option<Box<InstallSnapshot>>,
+    chunk: Option<Box<InstallSnapshot>>,
     /// The offset of the next chunk, or `None` if the follower must be probed for it.
     next: Option<u64>,
 }
@@ -68,18 +68,18 @@ struct Snapshot {
 /// An action that the sender requests.
 #[derive(Debug)]
 pub(crate) enum SenderAction {
-    /// Find a snapshot, and respond with [`Reading::Found`].
+    /// Find a snapshot, and respond with [`SnapshotRead::Found`].
     Find(SourceRequest),
     /// Send a chunk to the follower.
     Send(ReplicaId, Box<InstallSnapshot>),
 }
 
 /// The result of finding or reading a snapshot for the sender.
-pub enum Reading {
+pub enum SnapshotRead {
     /// A snapshot was found, and its chunks can be read.
     Found(ChunkReader),
     /// The chunk that was requested from a [`ChunkReader`].
-    Piece(Box<InstallSnapshot>),
+    Chunk(Box<InstallSnapshot>),
     /// The snapshot is missing or unreadable.
     Failed,
 }
@@ -139,28 +139,36 @@ impl SnapshotSender {
     }
 
     /// Handles the result of a read for this follower.
-    pub fn handle_reading(&mut self, now: u64, election: u64, to: ReplicaId, reading: Reading) {
+    pub fn handle_snapshot_read(
+        &mut self,
+        now: u64,
+        election: u64,
+        to: ReplicaId,
+        reading: SnapshotRead,
+    ) {
         let Some(recipient) = self.recipients.get_mut(&to) else {
             return;
         };
         match reading {
-            Reading::Found(reader) => {
+            SnapshotRead::Found(reader) => {
                 recipient.snapshot = Some(Snapshot {
                     reader,
-                    piece: None,
+                    chunk: None,
                     next: None,
                 });
                 recipient.due = now;
             }
-            Reading::Piece(piece) => {
+            SnapshotRead::Chunk(chunk) => {
                 let snapshot = recipient.snapshot.as_mut();
-                if let Some(snapshot) = snapshot.filter(|snapshot| snapshot.reader.label.is_of(&piece)) {
-                    snapshot.piece = Some(piece);
+                if let Some(snapshot) =
+                    snapshot.filter(|snapshot| snapshot.reader.label.is_of(&chunk))
+                {
+                    snapshot.chunk = Some(chunk);
                     recipient.due = now;
                 }
             }
             // Back off, because an immediate retry would probably fail too.
-            Reading::Failed => recipient.end(true, now + election),
+            SnapshotRead::Failed => recipient.end(true, now + election),
         }
     }
 
@@ -192,7 +200,7 @@ impl SnapshotSender {
             // Give the follower time to report its new log position before starting another
             // snapshot.
             SnapshotOutcome::Received => recipient.end(false, now + election),
-            SnapshotOutcome::Refused => recipient.end(true, now + 10 * election),
+            SnapshotOutcome::Rejected => recipient.end(true, now + 10 * election),
         }
         reply.outcome == SnapshotOutcome::Received
     }
@@ -201,7 +209,9 @@ impl SnapshotSender {
     /// changed.
     pub fn stored(&self, by: ReplicaId) -> (u64, u64) {
         let recipient = self.recipients.get(&by);
-        recipient.map(|recipient| recipient.stored).unwrap_or_default()
+        recipient
+            .map(|recipient| recipient.stored)
+            .unwrap_or_default()
     }
 
     /// Abandons all transfers, which stops their readers.
@@ -219,7 +229,7 @@ impl SenderAction {
     fn bytes(&self) -> usize {
         match self {
             Self::Find(_) => 0,
-            Self::Send(_, piece) => piece.data.len(),
+            Self::Send(_, chunk) => chunk.data.len(),
         }
     }
 }
@@ -248,9 +258,9 @@ impl Recipient {
                 except: self.except,
             }));
         };
-        let mut piece = match (snapshot.next, &snapshot.piece) {
-            (None, _) => snapshot.reader.label.piece(0, Bytes::new(), false).into(),
-            (Some(next), Some(piece)) if piece.offset == next => piece.clone(),
+        let mut chunk = match (snapshot.next, &snapshot.chunk) {
+            (None, _) => snapshot.reader.label.chunk(0, Bytes::new(), false).into(),
+            (Some(next), Some(chunk)) if chunk.offset == next => chunk.clone(),
             (Some(next), _) => {
                 snapshot.reader.read(next);
                 return None;
@@ -258,8 +268,8 @@ impl Recipient {
         };
         snapshot.next = None;
         self.due = timeout;
-        piece.number = self.number;
-        Some(SenderAction::Send(to, piece))
+        chunk.number = self.number;
+        Some(SenderAction::Send(to, chunk))
     }
 
     /// Abandons the snapshot, and schedules the next attempt for `due`.

@@ -3,11 +3,11 @@
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use little_raft_core::SnapshotMeta;
-use little_raft_core::message::SnapshotOutcome::{Received, Refused, Stored};
+use little_raft_core::message::SnapshotOutcome::{Received, Rejected, Stored};
 
 use super::*;
-use crate::snapshots::stream::FullSnapshot;
 use crate::snapshots::source::{SnapshotLabel, Source};
+use crate::snapshots::stream::FullSnapshot;
 
 const FOLLOWER: ReplicaId = ReplicaId(2);
 const SECOND: u64 = 1_000_000_000;
@@ -57,13 +57,16 @@ impl Leader {
             needs_snapshot: self.needs,
         };
         let all = self.sender.run(self.now, ELECTION, [follower].into_iter());
-        let wanted = self.wanted.as_ref().and_then(|offsets| offsets.try_recv().ok());
+        let wanted = self
+            .wanted
+            .as_ref()
+            .and_then(|offsets| offsets.try_recv().ok());
         if let Some(offset) = wanted {
             self.reads += 1;
             let (begin, end) = (offset as usize, offset as usize + 4);
             let data = Bytes::from_static(&STATE[begin..end]);
-            let piece = label(9).piece(offset, data, end == STATE.len());
-            self.read(Reading::Piece(piece.into()));
+            let chunk = label(9).chunk(offset, data, end == STATE.len());
+            self.read(SnapshotRead::Chunk(chunk.into()));
             return self.run();
         }
         let words = all.iter().map(|sending| match sending {
@@ -71,13 +74,13 @@ impl Leader {
                 None => format!("find {}", wanted.index_min),
                 Some(position) => format!("find {} except {position}", wanted.index_min),
             },
-            SenderAction::Send(_, piece) => {
-                self.number = piece.number;
-                if piece.data.is_empty() {
-"probe".into()
-} else {
-format!("chunk at {}", piece.offset)
-}
+            SenderAction::Send(_, chunk) => {
+                self.number = chunk.number;
+                if chunk.data.is_empty() {
+                    "probe".into()
+                } else {
+                    format!("chunk at {}", chunk.offset)
+                }
             }
         });
         words.collect::<Vec<_>>().join(", ")
@@ -92,12 +95,12 @@ format!("chunk at {}", piece.offset)
         let (offsets, wanted) = channel();
         self.wanted = Some(wanted);
         let label = label(index);
-        self.read(Reading::Found(ChunkReader { label, offsets }));
+        self.read(SnapshotRead::Found(ChunkReader { label, offsets }));
     }
 
-    fn read(&mut self, reading: Reading) {
+    fn read(&mut self, reading: SnapshotRead) {
         let (now, sender) = (self.now, &mut self.sender);
-        sender.handle_reading(now, ELECTION, FOLLOWER, reading);
+        sender.handle_snapshot_read(now, ELECTION, FOLLOWER, reading);
     }
 
     /// Delivers the follower's reply to the last message.
@@ -127,9 +130,13 @@ fn label(index: u64) -> SnapshotLabel {
 #[test]
 fn p45_duplicate_replies_are_ignored() {
     let mut leader = Leader::sending();
-    let question = leader.number;
+    let query = leader.number;
     assert_eq!(leader.reply(Stored(0)), "chunk at 0");
-    assert_eq!(leader.reply_to(question, Stored(0)), "", "a duplicate reply should be ignored");
+    assert_eq!(
+        leader.reply_to(query, Stored(0)),
+        "",
+        "a duplicate reply should be ignored"
+    );
     let first = leader.number;
     assert_eq!(leader.reply(Stored(4)), "chunk at 4");
     assert_eq!(leader.reply_to(first, Stored(4)), "");
@@ -148,7 +155,11 @@ fn p45_late_reply_of_an_earlier_snapshot() {
     leader.find(20);
     assert_eq!(leader.run(), "probe");
     assert_eq!(leader.reply_to(earlier, Received), "");
-    assert_eq!(leader.run_after(ELECTION), "probe", "the transfer should continue");
+    assert_eq!(
+        leader.run_after(ELECTION),
+        "probe",
+        "the transfer should continue"
+    );
 }
 
 #[test]
@@ -172,7 +183,11 @@ fn p53_slow_link_gets_each_chunk_once() {
     let first = leader.number;
     assert_eq!(leader.reply(Stored(4)), "chunk at 4");
     for _ in 0..20 {
-        assert_eq!(leader.reply_to(first, Stored(4)), "", "replies to old probes should be ignored");
+        assert_eq!(
+            leader.reply_to(first, Stored(4)),
+            "",
+            "replies to old probes should be ignored"
+        );
     }
 }
 
@@ -210,7 +225,10 @@ fn p45_snapshot_without_replies_is_given_up() {
     leader.needs = None;
     assert_eq!(leader.run_after(KEPT - 1), "");
     let is_over = |leader: &Leader| {
-        let wanted = leader.wanted.as_ref().expect("snapshot should have been found");
+        let wanted = leader
+            .wanted
+            .as_ref()
+            .expect("snapshot should have been found");
         wanted.try_recv() == Err(TryRecvError::Disconnected)
     };
     assert!(!is_over(&leader));
@@ -224,7 +242,7 @@ fn p45_snapshot_without_replies_is_given_up() {
 #[test]
 fn p45_rejected_snapshot_is_retried_after_backoff() {
     let mut leader = Leader::sending();
-    assert_eq!(leader.reply(Refused), "");
+    assert_eq!(leader.reply(Rejected), "");
     assert_eq!(leader.run_after(10 * ELECTION - 1), "");
     assert_eq!(leader.run_after(1), "find 9 except 9@1");
 }
@@ -236,17 +254,17 @@ fn p45_rejected_snapshot_is_not_resent() {
         leader.reply(end);
         leader.run_after(10 * ELECTION)
     };
-    assert_eq!(next_after(Refused), "find 9 except 9@1");
+    assert_eq!(next_after(Rejected), "find 9 except 9@1");
     assert_eq!(next_after(Received), "find 9");
 }
 
 #[test]
 fn unreadable_snapshot_is_retried_after_backoff() {
     let mut leader = Leader::sending();
-    leader.read(Reading::Failed);
+    leader.read(SnapshotRead::Failed);
     assert_eq!(leader.run_after(ELECTION - 1), "");
     assert_eq!(leader.run_after(1), "find 9 except 9@1");
-    leader.read(Reading::Failed);
+    leader.read(SnapshotRead::Failed);
     assert_eq!(leader.run_after(ELECTION - 1), "");
     assert_eq!(leader.run_after(1), "find 9");
 }

@@ -47,7 +47,9 @@ impl Printer {
         let mut text = format!("found {} leases", answer.leases.len());
         text.extend(leases.clone().map(|lease| format!("\n{:016x}", lease.id)));
         let leases: Value = leases.map(|lease| json!({"id": lease.id})).collect();
-        self.text_or_json(&text, || merge_header(&answer.header, json!({"leases": leases})))
+        self.text_or_json(&text, || {
+            merge_header(&answer.header, json!({"leases": leases}))
+        })
     }
 
     pub fn lease_kept(&mut self, answer: &LeaseKeepAliveResponse) -> Result<(), ClientError> {

@@ -258,10 +258,10 @@ impl Printer {
         let of = |nanos: u64| Duration::from_nanos(nanos);
         let (heartbeat, election) = (of(answer.heartbeat_ns), of(answer.election_ns));
         let whose = if answer.agreed {
-"all replicas"
-} else {
-"from this replica's flags; no cluster-wide setting"
-};
+            "all replicas"
+        } else {
+            "from this replica's flags; no cluster-wide setting"
+        };
         match self.format {
             OutputFormat::Simple => Ok(writeln!(
                 self.out,
@@ -285,11 +285,13 @@ impl Printer {
             "Member {:16x} added{part} to cluster {cluster:16x}",
             added.id
         )?;
-        let called = |member: &Member| if member.id == added.id {
-name.to_owned()
-} else {
-member.name.clone()
-};
+        let called = |member: &Member| {
+            if member.id == added.id {
+                name.to_owned()
+            } else {
+                member.name.clone()
+            }
+        };
         let urls = |member: &Member| {
             let named = member
                 .peer_ur_ls
@@ -304,10 +306,10 @@ member.name.clone()
         writeln!(self.out, "ETCD_INITIAL_ADVERTISE_PEER_URLS={own:?}")?;
         writeln!(self.out, "ETCD_INITIAL_CLUSTER_STATE=\"existing\"")?;
         if added.is_witness {
-writeln!(self.out, "LITTLE_RAFT_WITNESS=\"true\"")
-} else {
-Ok(())
-}
+            writeln!(self.out, "LITTLE_RAFT_WITNESS=\"true\"")
+        } else {
+            Ok(())
+        }
     }
 
     /// Prints rows as etcdctl does, with an extra column if any member is a witness.
@@ -426,10 +428,10 @@ Ok(())
 
     fn line(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.hex {
-write!(self.out, "{}", hexadecimal(bytes))?
-} else {
-self.out.write_all(bytes)?
-}
+            write!(self.out, "{}", hexadecimal(bytes))?
+        } else {
+            self.out.write_all(bytes)?
+        }
         self.out.write_all(b"\n")
     }
 }

@@ -11,8 +11,8 @@ use little_raft_api::etcdserverpb::watch_client::WatchClient;
 use little_raft_api::etcdserverpb::watch_request::RequestUnion;
 use little_raft_api::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use little_raft_api::mvccpb::KeyValue;
-use little_raft_page::answers::events;
 use little_raft_page::frame::Text;
+use little_raft_page::handlers::events;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{Sender, channel};
 use tonic::Status;
@@ -53,7 +53,7 @@ pub async fn put(stage: &DemoState, key: &str, value: &str) -> ActionResult {
                 });
             }
             // The write was not applied, so it is safe to try another replica.
-            Outcome::Refused | Outcome::Unsent => {}
+            Outcome::Rejected | Outcome::Unsent => {}
         }
     }
     Err(no_leader())
@@ -94,32 +94,35 @@ fn gone(revision: i64) -> Value {
 }
 
 #[derive(Deserialize)]
-pub struct Watched {
+pub struct WatchedKey {
     key: String,
 }
 
 /// Streams the current value of a key and then every change, failing over between replicas.
-pub async fn watch(Given(stage): Given<Arc<DemoState>>, Query(watched): Query<Watched>) -> Response {
-    let (tell, told) = channel(16);
+pub async fn watch(
+    Given(stage): Given<Arc<DemoState>>,
+    Query(watched): Query<WatchedKey>,
+) -> Response {
+    let (sender, receiver) = channel(16);
     tokio::spawn(async move {
         tokio::select! {
-            () = tell.closed() => {}
-            () = watch_for_ever(&stage, &watched.key, &tell) => {}
+            () = sender.closed() => {}
+            () = watch_forever(&stage, &watched.key, &sender) => {}
         }
     });
-    events(unfold(told, |mut told| async {
-        let value: Value = told.recv().await?;
-        Some((value, told))
+    events(unfold(receiver, |mut receiver| async {
+        let value: Value = receiver.recv().await?;
+        Some((value, receiver))
     }))
 }
 
-async fn watch_for_ever(stage: &DemoState, key: &str, tell: &Sender<Value>) {
+async fn watch_forever(stage: &DemoState, key: &str, sender: &Sender<Value>) {
     let mut last = None;
     loop {
         for which in stage.reachable() {
             tokio::select! {
                 // If the watch fails, move on to the next replica.
-                _ = watch_at(&stage.clients[which], key, &mut last, tell) => {}
+                _ = watch_at(&stage.clients[which], key, &mut last, sender) => {}
                 () = until_unreachable(stage, which) => {}
             }
         }
@@ -140,7 +143,7 @@ async fn watch_at(
     client: &Client,
     key: &str,
     last: &mut Option<i64>,
-    tell: &Sender<Value>,
+    sender: &Sender<Value>,
 ) -> Result<(), Status> {
     let create = WatchCreateRequest {
         key: key.to_owned().into(),
@@ -155,7 +158,10 @@ async fn watch_at(
     let mut answers = answers.into_inner();
     // The watch is active once the first response arrives, so reading the key afterwards misses no
     // change.
-    let begun = answers.message().await?.and_then(|response| response.header);
+    let begun = answers
+        .message()
+        .await?
+        .and_then(|response| response.header);
     let begun = begun.map_or(0, |header| header.revision);
     let found = client.get(key, TIMEOUT).await?;
     let mut values = vec![found.map_or_else(|| gone(begun), value)];
@@ -163,7 +169,7 @@ async fn watch_at(
         for value in values {
             if last.is_none_or(|last| last < value.revision) {
                 *last = Some(value.revision);
-                let _ = tell.send(value).await;
+                let _ = sender.send(value).await;
             }
         }
         let Some(answer) = answers.message().await? else {

@@ -11,9 +11,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use little_raft_page::answers::{About, Mode, events, files, same_origin_only};
-use little_raft_page::frame::{Condition, Frame, Kind, PageEvent, Part, Text};
-use little_raft_page::moments::now;
+use little_raft_page::feed::now;
+use little_raft_page::frame::{Condition, Frame, Kind, MemberRole, PageEvent, Text};
+use little_raft_page::handlers::{About, Mode, events, files, same_origin_only};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -24,7 +24,7 @@ use super::controls::{Action, ActionResult};
 use super::replicas::{COUNT, SEATS, State};
 use super::watch::{DemoState, lock};
 use crate::client::Connection;
-use crate::page::{Followed, follow};
+use crate::page::{ClusterSubscription, follow};
 
 /// The dashboard server, which stops on drop.
 pub struct Page {
@@ -70,7 +70,7 @@ impl Page {
     }
 }
 
-fn followed(stage: &Arc<DemoState>) -> Arc<Followed> {
+fn followed(stage: &Arc<DemoState>) -> Arc<ClusterSubscription> {
     let (endpoints, stage) = (endpoints(stage), Arc::clone(stage));
     let group = follow(endpoints, Connection::to, move |frame| {
         show_processes(&stage, frame);
@@ -104,7 +104,7 @@ fn show_processes(stage: &DemoState, frame: &mut Frame) {
     // Hide removed members whose process has exited.
     frame
         .replicas
-        .retain(|replica| replica.part != Part::None || replica.condition != Condition::Down);
+        .retain(|replica| replica.part != MemberRole::None || replica.condition != Condition::Down);
 }
 
 fn seat(name: &str) -> Option<usize> {
@@ -112,7 +112,7 @@ fn seat(name: &str) -> Option<usize> {
     (1..=SEATS).contains(&number).then(|| number - 1)
 }
 
-fn router(stage: &Arc<DemoState>, group: Arc<Followed>, address: SocketAddr) -> Router {
+fn router(stage: &Arc<DemoState>, group: Arc<ClusterSubscription>, address: SocketAddr) -> Router {
     let about = About {
         mode: Mode::Demo,
         endpoints: endpoints(stage),
@@ -128,14 +128,18 @@ fn router(stage: &Arc<DemoState>, group: Arc<Followed>, address: SocketAddr) -> 
     same_origin_only(own, address)
 }
 
-async fn act(Given(stage): Given<Arc<DemoState>>, Json(wish): Json<DashboardRequest>) -> Response {
+async fn act(
+    Given(stage): Given<Arc<DemoState>>,
+    Json(next_command): Json<DashboardRequest>,
+) -> Response {
     if !stage.controls_enabled.load(Ordering::Relaxed) {
         return answer(Err(Text {
-            en: "The tour is still running. Wait for it to finish, or skip it with --no-tour.".into(),
+            en: "The tour is still running. Wait for it to finish, or skip it with --no-tour."
+                .into(),
             zh: "演示还在进行，结束后就轮到您；加上 --no-tour 则立即开始。".into(),
         }));
     }
-    let (deed, replica) = match wish {
+    let (deed, replica) = match next_command {
         DashboardRequest::Kill { replica } => (Action::Kill, replica),
         DashboardRequest::Pause { replica } => (Action::Pause, replica),
         DashboardRequest::Resume { replica } => (Action::Resume, replica),
@@ -149,7 +153,9 @@ async fn act(Given(stage): Given<Arc<DemoState>>, Json(wish): Json<DashboardRequ
             });
         }
         DashboardRequest::Add => return answer(stage.add().await),
-        DashboardRequest::Put { key, value } => return answer(key::put(&stage, &key, &value).await),
+        DashboardRequest::Put { key, value } => {
+            return answer(key::put(&stage, &key, &value).await);
+        }
         DashboardRequest::Get { key } => {
             return match key::get(&stage, &key).await {
                 Some(value) => Json(value).into_response(),

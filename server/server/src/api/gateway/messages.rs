@@ -50,10 +50,10 @@ impl Messages {
         };
         let message = api.work.decode(self.origin, bytes, read).await??;
         if message.len() > api.message_bytes_max {
-Err(message_too_large(message.len(), api.message_bytes_max))
-} else {
-Ok(Some(message))
-}
+            Err(message_too_large(message.len(), api.message_bytes_max))
+        } else {
+            Ok(Some(message))
+        }
     }
 }
 

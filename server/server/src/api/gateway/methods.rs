@@ -108,7 +108,8 @@ pub fn find(path: &str) -> Option<Result<MethodDescriptor, Status>> {
         found.map(|(_, method)| (service, method))
     })?;
     let described = SCHEMA.get_service_by_name(service);
-    let found = described.and_then(|descriptor| descriptor.methods().find(|rpc| rpc.name() == *method));
+    let found =
+        described.and_then(|descriptor| descriptor.methods().find(|rpc| rpc.name() == *method));
     let missing = || Status::unimplemented(format!("{service}.{method} is not implemented"));
     Some(found.ok_or_else(missing))
 }

@@ -54,7 +54,7 @@ async fn answer(
         Some(Err(status)) => Err(status),
         None => Err(Status::not_found("Not Found")),
     };
-    answer.unwrap_or_else(|status| refusal(&status))
+    answer.unwrap_or_else(|status| rejection(&status))
 }
 
 impl Gateway {
@@ -159,7 +159,7 @@ fn stream_error(status: &Status) -> Value {
 }
 
 /// Builds the response for a failed request.
-fn refusal(status: &Status) -> Response {
+fn rejection(status: &Status) -> Response {
     let text = status.message();
     let body = json!({"error": text, "message": text, "code": status.code() as i32});
     page(http_status(status.code()), body.to_string())

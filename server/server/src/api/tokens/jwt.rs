@@ -214,7 +214,8 @@ mod tests {
 
     #[test]
     fn public_key_verifies_tokens_signed_with_private_key() {
-        let [one, other] = [(); 2].map(|()| KeyPair::generate().expect("key generation should succeed"));
+        let [one, other] =
+            [(); 2].map(|()| KeyPair::generate().expect("key generation should succeed"));
         let private = file("private", &one.serialize_pem());
         let public = file("public", &one.public_key_pem());
         let others = file("other", &other.public_key_pem());
@@ -227,12 +228,16 @@ mod tests {
         let foreign = tokens(None, Some(&others)).expect("key should be valid");
         let token = signs.make(&auth(), "ann").expect("signing should succeed");
         for knows in [&signs, &checks] {
-            let caller = knows.caller(&auth(), &token).expect("token should be valid");
+            let caller = knows
+                .caller(&auth(), &token)
+                .expect("token should be valid");
             assert_eq!((&caller.user[..], caller.auth_revision), ("ann", 7));
         }
         assert!(foreign.caller(&auth(), &token).is_none());
-        let refused = checks.make(&auth(), "ann").expect_err("signing should fail without a private key");
-        assert!(refused.message().contains("verify-only"), "{refused}");
+        let rejected = checks
+            .make(&auth(), "ann")
+            .expect_err("signing should fail without a private key");
+        assert!(rejected.message().contains("verify-only"), "{rejected}");
         // The user's password has changed since the token was issued.
         let mut later = auth();
         later.users[0].since = 8;
@@ -242,7 +247,9 @@ mod tests {
             (Some(&public), None, "contains no valid ES256 key"),
             (None, None, "set priv-key=FILE"),
         ] {
-            let error = tokens(private, public).err().expect("keys should be rejected");
+            let error = tokens(private, public)
+                .err()
+                .expect("keys should be rejected");
             assert!(error.to_string().contains(text), "{error}");
         }
         for path in [private, public, others] {
@@ -290,7 +297,8 @@ mod tests {
         ] {
             for (method, counts) in [(Algorithm::HS256, counts), (Algorithm::HS512, false)] {
                 let key = EncodingKey::from_secret(b"secret");
-                let token = encode(&Header::new(method), &claims, &key).expect("signing should succeed");
+                let token =
+                    encode(&Header::new(method), &claims, &key).expect("signing should succeed");
                 let caller = jwt.caller(&auth(), &token);
                 assert_eq!(caller.is_some(), counts, "{method:?} {claims}");
             }

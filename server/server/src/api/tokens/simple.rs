@@ -25,13 +25,13 @@ pub struct Simple {
     key: KeyPair,
     /// The lifetime of a token after its last use.
     ttl: Duration,
-    used: Mutex<HashMap<String, Used>>,
+    used: Mutex<HashMap<String, CachedToken>>,
 }
 
 /// A token that was recently used on this member. Its signature is verified only once, because
 /// verification is slower than a read.
 #[derive(Clone)]
-struct Used {
+struct CachedToken {
     claims: Claims,
     /// The member that signed the token.
     member: u64,
@@ -80,14 +80,14 @@ impl Simple {
         token: &str,
         key_of: impl Fn(u64) -> Option<Bytes>,
     ) -> Option<Claims> {
-        match self.use_again(token) {
+        match self.refresh_cached(token) {
             Some(used) => (key_of(used.member)? == used.key).then_some(used.claims),
-            None => self.use_first(token, key_of),
+            None => self.verify_and_cache(token, key_of),
         }
     }
 
     /// Refreshes a recently used token. Returns `None` if the token is not in the cache.
-    fn use_again(&self, token: &str) -> Option<Used> {
+    fn refresh_cached(&self, token: &str) -> Option<CachedToken> {
         let mut all = self.used();
         let used = all.get_mut(token).filter(|used| self.is_recent(used))?;
         used.last = Instant::now();
@@ -95,7 +95,11 @@ impl Simple {
     }
 
     /// Verifies a token's signature and age, and caches it.
-    fn use_first(&self, token: &str, key_of: impl Fn(u64) -> Option<Bytes>) -> Option<Claims> {
+    fn verify_and_cache(
+        &self,
+        token: &str,
+        key_of: impl Fn(u64) -> Option<Bytes>,
+    ) -> Option<Claims> {
         let member = decode_header(token).ok()?.kid?.parse().ok()?;
         let key = key_of(member)?;
         let mut validation = Validation::new(Algorithm::EdDSA);
@@ -106,7 +110,7 @@ impl Simple {
         if claims.iat?.saturating_add(self.ttl.as_secs()) < now() {
             return None;
         }
-        let used = Used {
+        let used = CachedToken {
             claims: claims.clone(),
             member,
             key,
@@ -118,11 +122,11 @@ impl Simple {
         Some(claims)
     }
 
-    fn is_recent(&self, used: &Used) -> bool {
+    fn is_recent(&self, used: &CachedToken) -> bool {
         used.last.elapsed() < self.ttl
     }
 
-    fn used(&self) -> MutexGuard<'_, HashMap<String, Used>> {
+    fn used(&self) -> MutexGuard<'_, HashMap<String, CachedToken>> {
         self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -172,11 +172,13 @@ mod tests {
 
     #[test]
     fn routine_deletions_do_not_hide_a_burst() {
-        let keys = (0..1_000).map(|n| if (500..600).contains(&n) && n % 2 == 0 {
-format!("/secrets/{}", n % 100)
-} else {
-format!("/pods/{n}")
-});
+        let keys = (0..1_000).map(|n| {
+            if (500..600).contains(&n) && n % 2 == 0 {
+                format!("/secrets/{}", n % 100)
+            } else {
+                format!("/pods/{n}")
+            }
+        });
         let expected = [(950, "/pods/".into(), 0), (50, "/secrets/".into(), 500)];
         assert_eq!(bursts(100, keys), expected);
     }

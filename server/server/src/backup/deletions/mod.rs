@@ -19,8 +19,8 @@ use little_raft_cli::progress;
 use prost::Message;
 
 use self::bursts::{Burst, Bursts, Cause};
-use super::PastError;
-use super::past::empty_store;
+use super::PointInTimeError;
+use super::point_in_time::empty_store;
 use crate::command::Command;
 use crate::command::command::Kind;
 use crate::store::{Store, StoreView};
@@ -34,8 +34,8 @@ struct DeletionTracker {
 }
 
 /// Lists the largest deletions after `since`, oldest first.
-pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, PastError> {
-    let dir = WorkDir::temporary(&env::temp_dir()).map_err(PastError::Directory)?;
+pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, PointInTimeError> {
+    let dir = WorkDir::temporary(&env::temp_dir()).map_err(PointInTimeError::Directory)?;
     let _sign = progress::busy("replaying");
     let clock = archive.wall_clock()?;
     let new = || {

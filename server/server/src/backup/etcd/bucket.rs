@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::{Buf, Bytes};
 
-use super::damaged;
+use super::corrupt;
 use super::page::{Entry, Page, Pages};
 
 /// The maximum tree depth. Every branch has at least two children.
@@ -39,11 +39,13 @@ impl<'a> Entries<'a> {
     ///
     /// Returns an error if the bucket's first page cannot be read.
     pub fn of_bucket(pages: &'a Pages, mut value: Bytes) -> io::Result<Self> {
-        let wrong = || damaged("invalid bucket header");
+        let wrong = || corrupt("invalid bucket header");
         let root = value.try_get_u64_le().map_err(|_| wrong())?;
         let _sequence = value.try_get_u64_le().map_err(|_| wrong())?;
         let page = match root {
-            0 => Page::new(value).filter(|page| page.is_leaf).ok_or_else(wrong)?,
+            0 => Page::new(value)
+                .filter(|page| page.is_leaf)
+                .ok_or_else(wrong)?,
             root => pages.page(root)?,
         };
         Ok(Self::below(pages, page))
@@ -58,7 +60,7 @@ impl<'a> Entries<'a> {
     }
 
     fn advance(&mut self) -> io::Result<Option<Entry>> {
-        let wrong = |what| damaged(format!("a page {what}"));
+        let wrong = |what| corrupt(format!("a page {what}"));
         while let Some((page, next)) = self.path.last_mut() {
             let index = *next;
             *next += 1;

@@ -13,7 +13,7 @@ use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
 
-use super::damaged;
+use super::corrupt;
 
 pub const HEADER_BYTES: usize = 16;
 pub const ELEMENT_BYTES: usize = 16;
@@ -52,7 +52,7 @@ impl Pages {
     /// # Errors
     ///
     /// Returns an error if the file cannot be read.
-    pub fn are_in(file: &File) -> io::Result<bool> {
+    pub fn has_magic(file: &File) -> io::Result<bool> {
         let mut magic = [0; 4];
         match file.read_exact_at(&mut magic, HEADER_BYTES as u64) {
             Ok(()) => Ok(u32::from_le_bytes(magic) == MAGIC),
@@ -75,13 +75,13 @@ impl Pages {
             found.extend(second.filter(|meta| meta.page_bytes == size));
         }
         let newest = found.into_iter().max_by_key(|meta| meta.transaction);
-        let meta = newest.ok_or_else(|| damaged("both meta pages are invalid"))?;
+        let meta = newest.ok_or_else(|| corrupt("both meta pages are invalid"))?;
         if !PAGE_SIZES.contains(&meta.page_bytes) {
-            return Err(damaged("invalid page size"));
+            return Err(corrupt("invalid page size"));
         }
         let end = meta.count.checked_mul(meta.page_bytes);
         if end.is_none_or(|end| end > bytes) {
-            return Err(damaged("the file is truncated"));
+            return Err(corrupt("the file is truncated"));
         }
         Ok(Self {
             file,
@@ -102,7 +102,7 @@ impl Pages {
     ///
     /// Returns an error if the file cannot be read or `id` is not a valid branch or leaf page.
     pub fn page(&self, id: u64) -> io::Result<Page> {
-        let wrong = || damaged(format!("page {id} is not a valid tree page"));
+        let wrong = || corrupt(format!("page {id} is not a valid tree page"));
         if !(2..self.count).contains(&id) {
             return Err(wrong());
         }

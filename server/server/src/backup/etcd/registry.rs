@@ -7,7 +7,7 @@ use little_raft_api::authpb::{Permission, UserAddOptions};
 use prost::Message;
 
 use super::page::Entry;
-use super::{AUTH, AUTH_ROLES, AUTH_USERS, LEASE, damaged};
+use super::{AUTH, AUTH_ROLES, AUTH_USERS, LEASE, corrupt};
 use crate::command::{Auth, Lease, Role, User};
 use crate::store::{Registry, TTL_MAX};
 
@@ -66,8 +66,7 @@ pub fn decode(entries: impl Fn(&str) -> io::Result<Vec<Entry>>) -> io::Result<Re
             ENABLED => auth.enabled = value[..] == [1],
             REVISION => {
                 let revision = value[..].try_into();
-                let revision =
-                    revision.map_err(|_| damaged("invalid auth revision"))?;
+                let revision = revision.map_err(|_| corrupt("invalid auth revision"))?;
                 auth.revision = u64::from_be_bytes(revision);
             }
             _ => {}
@@ -83,11 +82,13 @@ pub fn decode(entries: impl Fn(&str) -> io::Result<Vec<Entry>>) -> io::Result<Re
 fn lease(entry: Entry) -> io::Result<(i64, Lease)> {
     let stored = StoredLease::decode(entry.value).ok();
     let is_sound = |lease: &StoredLease| {
-        lease.id.to_be_bytes() == entry.key[..] && lease.id != 0 && (1..=TTL_MAX).contains(&lease.ttl)
+        lease.id.to_be_bytes() == entry.key[..]
+            && lease.id != 0
+            && (1..=TTL_MAX).contains(&lease.ttl)
     };
     let StoredLease { id, ttl } = stored
         .filter(is_sound)
-        .ok_or_else(|| damaged("invalid lease record"))?;
+        .ok_or_else(|| corrupt("invalid lease record"))?;
     let granted = 0;
     Ok((id, Lease { id, ttl, granted }))
 }
@@ -95,7 +96,7 @@ fn lease(entry: Entry) -> io::Result<(i64, Lease)> {
 fn user(entry: Entry) -> io::Result<User> {
     let stored = StoredUser::decode(entry.value).ok();
     let stored = stored.filter(|user| user.name.as_bytes() == entry.key);
-    let mut stored = stored.ok_or_else(|| damaged("invalid user record"))?;
+    let mut stored = stored.ok_or_else(|| corrupt("invalid user record"))?;
     stored.roles.sort_unstable();
     Ok(User {
         name: stored.name,
@@ -109,7 +110,7 @@ fn user(entry: Entry) -> io::Result<User> {
 fn role(entry: Entry) -> io::Result<Role> {
     let stored = StoredRole::decode(entry.value).ok();
     let stored = stored.filter(|role| role.name.as_bytes() == entry.key);
-    let mut stored = stored.ok_or_else(|| damaged("invalid role record"))?;
+    let mut stored = stored.ok_or_else(|| corrupt("invalid role record"))?;
     stored.permissions.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(Role {
         name: stored.name,

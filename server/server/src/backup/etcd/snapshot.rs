@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::bucket::Entries;
 use super::page::{Entry, Pages};
-use super::{KEY, META, damaged, registry, version};
+use super::{KEY, META, corrupt, registry, version};
 use crate::store::{Checkpoint, REVISION_MAX, Record, Revision, Summary};
 
 /// The keys of the finished and the scheduled compaction revision.
@@ -34,7 +34,7 @@ impl Snapshot {
     ///
     /// Returns an error if the file cannot be read.
     pub fn is_in(file: &File) -> io::Result<bool> {
-        Pages::are_in(file)
+        Pages::has_magic(file)
     }
 
     /// Reads and verifies the first `bytes` bytes of a file.
@@ -51,7 +51,7 @@ impl Snapshot {
                 key,
                 value,
             } => Ok((key, value)),
-            Entry { key, .. } => Err(damaged(format!("{} is not a bucket", key.escape_ascii()))),
+            Entry { key, .. } => Err(corrupt(format!("{} is not a bucket", key.escape_ascii()))),
         });
         let buckets = buckets.collect::<io::Result<_>>()?;
         let mut snapshot = Self {
@@ -101,13 +101,17 @@ impl Snapshot {
 
     fn meta(&self, name: &str) -> io::Result<Option<Bytes>> {
         let mut entries = self.entries(META)?;
-        let entry = entries.find(|result| result.as_ref().map_or(true, |found| found.key == name.as_bytes()));
+        let entry = entries.find(|result| {
+            result
+                .as_ref()
+                .map_or(true, |found| found.key == name.as_bytes())
+        });
         Ok(entry.transpose()?.map(|found| found.value))
     }
 
     fn check_version(&self) -> io::Result<()> {
         if !self.buckets.contains_key(KEY.as_bytes()) {
-            return Err(damaged("not an etcd database: the key bucket is missing"));
+            return Err(corrupt("not an etcd database: the key bucket is missing"));
         }
         let Some(stored) = self.meta(STORAGE_VERSION)? else {
             return Ok(());
@@ -119,7 +123,7 @@ impl Snapshot {
             _ => {
                 let (major, minor) = NEWEST;
                 let known = format!("the latest supported version is {major}.{minor}");
-                Err(damaged(format!("written by etcd {stored}, but {known}")))
+                Err(corrupt(format!("written by etcd {stored}, but {known}")))
             }
         }
     }
@@ -137,7 +141,7 @@ impl Snapshot {
                 if name == KEY.as_bytes() {
                     let (revision, _) = version::decode(&key, &value)?;
                     if revision <= newest {
-                        return Err(damaged(format!("duplicate revision {revision}")));
+                        return Err(corrupt(format!("duplicate revision {revision}")));
                     }
                     newest = revision;
                     summary.records += 1;
@@ -162,7 +166,7 @@ impl Snapshot {
             .max(self.summary.revision)
             .max(point.compacted);
         if point.revision > REVISION_MAX {
-            return Err(damaged("revision is too high"));
+            return Err(corrupt("revision is too high"));
         }
         point.registry = registry::decode(|name| self.entries(name)?.collect())?;
         Ok(point)

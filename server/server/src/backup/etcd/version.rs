@@ -9,7 +9,7 @@ use std::io;
 use little_raft_api::mvccpb::KeyValue;
 use prost::Message;
 
-use super::damaged;
+use super::corrupt;
 use crate::store::{Record, Revision};
 
 const DELETION: u8 = b't';
@@ -34,7 +34,7 @@ pub fn decode_revision(key: &[u8]) -> io::Result<(Revision, bool)> {
         let is_deletion = end == [DELETION];
         (revision.main >= 0 && (is_deletion || end.is_empty())).then_some((revision, is_deletion))
     };
-    decode().ok_or_else(|| damaged(format!("invalid revision: {}", key.escape_ascii())))
+    decode().ok_or_else(|| corrupt(format!("invalid revision: {}", key.escape_ascii())))
 }
 
 /// Encodes a version.
@@ -59,7 +59,7 @@ pub fn decode(key: &[u8], value: &[u8]) -> io::Result<(Revision, Option<Record>)
     if value.is_empty() {
         return Ok((revision, None));
     }
-    let wrong = || damaged(format!("invalid record at revision {revision}"));
+    let wrong = || corrupt(format!("invalid record at revision {revision}"));
     // Decode from a slice so that the data is copied. Sharing the buffer would keep the whole page
     // in memory.
     let version = KeyValue::decode(value).map_err(|_| wrong())?;
@@ -71,15 +71,15 @@ pub fn decode(key: &[u8], value: &[u8]) -> io::Result<(Revision, Option<Record>)
         return Err(wrong());
     }
     let record = if is_deletion {
-Record::tombstone(version.key)
-} else {
-Record {
+        Record::tombstone(version.key)
+    } else {
+        Record {
             key: version.key,
             value: version.value,
             create: version.create_revision,
             version: version.version,
             lease: version.lease,
         }
-};
+    };
     Ok((revision, Some(record)))
 }

@@ -36,7 +36,7 @@ const CHARACTERS: [&[u8]; 11] = [
 ];
 
 /// Overwrites the authority in a header block if the HTTP/2 library would reject it.
-pub(super) fn overwrite_refused_name(fields: &mut [u8]) {
+pub(super) fn overwrite_rejected_name(fields: &mut [u8]) {
     let Some((at, name)) = find_name(fields) else {
         return;
     };
@@ -93,10 +93,10 @@ impl<'a> Text<'a> {
     /// Decodes the string. Returns `None` if it contains a character with a long Huffman code.
     fn text(&self) -> Option<Cow<'a, [u8]>> {
         if self.is_compressed {
-decompress(self.bytes).map(Cow::Owned)
-} else {
-Some(Cow::Borrowed(self.bytes))
-}
+            decompress(self.bytes).map(Cow::Owned)
+        } else {
+            Some(Cow::Borrowed(self.bytes))
+        }
     }
 }
 

@@ -106,7 +106,7 @@ impl AuthorityFilter {
                 let Some(fields) = payload.get_mut(..length) else {
                     return at;
                 };
-                hpack::overwrite_refused_name(fields);
+                hpack::overwrite_rejected_name(fields);
             }
             self.until_frame = FRAME_HEADER_BYTES + length;
         }

@@ -20,7 +20,7 @@ const HEALTHY: &[&[u8]] = &[
     b"[::1]:2379",
     b"etcd-0.etcd",
 ];
-const REFUSED: &[&[u8]] = &[
+const REJECTED: &[&[u8]] = &[
     b"http://127.0.0.1:2379",
     b"#initially=[127.0.0.1:2379]",
     b"#initially=[https://etcd-0.etcd:2379;https://etcd-1.etcd:2379;https://etcd-2.etcd:2379;https://etcd-3.etcd:2379;https://etcd-4.etcd:2379]",
@@ -32,12 +32,12 @@ const DRAWN_BYTES: u32 = 16 << 10;
 /// The time budget for random connections, each of which takes about 20 ms.
 const BUDGET: Duration = Duration::from_secs(1);
 
-/// Returns the filtered form of `sent` when it arrives in chunks of `piece_bytes` and is read
+/// Returns the filtered form of `sent` when it arrives in chunks of `chunk_bytes` and is read
 /// `read_bytes` at a time.
-fn overwritten(sent: &[u8], piece_bytes: usize, read_bytes: usize) -> Vec<u8> {
+fn overwritten(sent: &[u8], chunk_bytes: usize, read_bytes: usize) -> Vec<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     runtime.expect("runtime should start").block_on(async {
-        let (mut client, mut server) = tokio::io::duplex(piece_bytes);
+        let (mut client, mut server) = tokio::io::duplex(chunk_bytes);
         let send = async move { client.write_all(sent).await.expect("write should succeed") };
         let receive = async {
             let (mut names, mut seen) = (AuthorityFilter::new(), Vec::new());
@@ -109,10 +109,10 @@ fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
         ];
         for number in 0..draw.int_in_range(0..=3)? {
             let length = if draw.ratio(1, 50)? {
-draw.int_in_range(0..=200)?
-} else {
-draw.int_in_range(0..=3)?
-};
+                draw.int_in_range(0..=200)?
+            } else {
+                draw.int_in_range(0..=3)?
+            };
             let value = vec![draw.int_in_range(b' '..=b'~')?; length];
             fields.push((format!("x-{number}").into(), value));
         }
@@ -144,8 +144,8 @@ draw.int_in_range(0..=3)?
 fn valid_connection_is_unchanged() {
     arbtest(|draw| {
         let requests = requests(draw, HEALTHY)?;
-        let (piece, read) = (draw.int_in_range(1..=500)?, draw.int_in_range(1..=500)?);
-        assert!(overwritten(&requests.sent, piece, read) == requests.sent);
+        let (chunk, read) = (draw.int_in_range(1..=500)?, draw.int_in_range(1..=500)?);
+        assert!(overwritten(&requests.sent, chunk, read) == requests.sent);
         Ok(())
     })
     .size_min(DRAWN_BYTES)
@@ -155,9 +155,9 @@ fn valid_connection_is_unchanged() {
 #[test]
 fn only_invalid_authority_is_overwritten() {
     arbtest(|draw| {
-        let requests = requests(draw, REFUSED)?;
-        let (piece, read) = (draw.int_in_range(1..=500)?, draw.int_in_range(1..=500)?);
-        let seen = overwritten(&requests.sent, piece, read);
+        let requests = requests(draw, REJECTED)?;
+        let (chunk, read) = (draw.int_in_range(1..=500)?, draw.int_in_range(1..=500)?);
+        let seen = overwritten(&requests.sent, chunk, read);
         assert_eq!(seen.len(), requests.sent.len());
         let mut decoder = Decoder::default();
         for (mut block, sent) in blocks(&seen).into_iter().zip(requests.fields) {
@@ -169,10 +169,10 @@ fn only_invalid_authority_is_overwritten() {
             for ((name, value, _), (sent_name, sent_value)) in fields.into_iter().zip(sent) {
                 assert_eq!(name, sent_name);
                 if name == NAME {
-assert!(value.iter().all(|byte| *byte == b'x'), "{value:?}")
-} else {
-assert_eq!(value, sent_value)
-}
+                    assert!(value.iter().all(|byte| *byte == b'x'), "{value:?}")
+                } else {
+                    assert_eq!(value, sent_value)
+                }
             }
         }
         Ok(())

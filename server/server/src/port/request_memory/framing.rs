@@ -2,8 +2,8 @@
 
 use tonic::Status;
 
-use crate::status::{message_too_large, refused};
-use crate::store::Refusal;
+use crate::status::{message_too_large, rejected};
+use crate::store::Rejection;
 
 /// The size of the gRPC message prefix: a compression flag and a length.
 pub(crate) const GRPC_HEADER_BYTES: usize = 5;
@@ -58,7 +58,7 @@ impl Json {
         while let Some(byte) = text.get(self.seen) {
             self.seen += 1;
             match byte {
-                _ if self.seen > bytes_max => return Err(refused(Refusal::TooLarge)),
+                _ if self.seen > bytes_max => return Err(rejected(Rejection::TooLarge)),
                 _ if self.is_escaped => self.is_escaped = false,
                 b'\\' => self.is_escaped = self.in_string,
                 b'"' => self.in_string = !self.in_string,

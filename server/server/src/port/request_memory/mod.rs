@@ -27,7 +27,7 @@ use tonic::Status;
 
 pub(crate) use framing::{Framing, GRPC_HEADER_BYTES, Json};
 
-use super::anonymous::Login;
+use super::anonymous::AuthState;
 use crate::status::too_many_requests;
 
 /// The maximum number of bytes buffered per connection. A request that exceeds it is rejected.
@@ -46,12 +46,12 @@ const REST_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct RequestBudget {
     connection_bytes: Arc<AtomicUsize>,
-    all: Arc<Mutex<All>>,
+    all: Arc<Mutex<BudgetState>>,
     message_bytes_max: usize,
 }
 
 #[derive(Default)]
-struct All {
+struct BudgetState {
     bytes: usize,
     /// The requests with buffered data, oldest first.
     calls: BTreeMap<u64, Weak<Call>>,
@@ -105,7 +105,7 @@ impl RequestBudget {
         &self,
         body: Body,
         framing: Framing,
-        login: &Arc<Login>,
+        login: &Arc<AuthState>,
     ) -> (Body, impl Future<Output = ()> + Send + use<>) {
         let call = Arc::new(Call::default());
         let messages = Messages {
@@ -139,12 +139,12 @@ impl RequestBudget {
         &self,
         body: &mut Fuse<BodyDataStream>,
         call: &Arc<Call>,
-        login: &Login,
+        login: &AuthState,
     ) -> Result<(), Status> {
         while let Some(bytes) = body.next().await {
             let bytes = bytes.map_err(|error| Status::from_error(error.into_inner()))?;
             let waiting_bytes = self.append(call, &bytes)?;
-            self.refuse_oldest_calls();
+            self.reject_oldest_calls();
             if waiting_bytes > ANONYMOUS_CALL_BYTES_MAX && login.is_anonymous() {
                 // The token in the connection's first request may not have been checked yet.
                 yield_now().await;
@@ -176,7 +176,7 @@ impl RequestBudget {
 
     /// Enforces the global limit. A well-behaved client completes its message long before it
     /// becomes the oldest.
-    fn refuse_oldest_calls(&self) {
+    fn reject_oldest_calls(&self) {
         loop {
             let mut all = lock(&self.all);
             let is_full = all.bytes > ALL_BYTES_MAX;
@@ -208,7 +208,7 @@ impl Call {
 struct Messages {
     call: Arc<Call>,
     framing: Framing,
-    login: Arc<Login>,
+    login: Arc<AuthState>,
     bytes_max: usize,
 }
 
@@ -219,10 +219,10 @@ impl Messages {
         consume_budget().await;
         loop {
             let bytes_max = if self.login.is_anonymous() {
-ANONYMOUS_MESSAGE_BYTES_MAX
-} else {
-self.bytes_max
-};
+                ANONYMOUS_MESSAGE_BYTES_MAX
+            } else {
+                self.bytes_max
+            };
             {
                 let mut buffer = lock(&self.call.buffer);
                 if let Some(length) = self.framing.find_end(&buffer.bytes, bytes_max)? {
@@ -252,7 +252,10 @@ impl Buffer {
             return take(&mut self.bytes).freeze();
         }
         let message = self.bytes.split_to(length).freeze();
-        let permit = self.permit.as_mut().expect("non-empty buffer should have a permit");
+        let permit = self
+            .permit
+            .as_mut()
+            .expect("non-empty buffer should have a permit");
         permit.resize(self.bytes.len());
         message
     }

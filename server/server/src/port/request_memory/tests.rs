@@ -4,13 +4,13 @@ use futures_util::{FutureExt, stream};
 use tonic::Code;
 
 use super::*;
-use crate::port::anonymous::Anonymous;
+use crate::port::anonymous::AnonymousConnections;
 
 const MIB: usize = 1 << 20;
 const MESSAGE_BYTES_MAX: usize = 64 * MIB;
 
-async fn user() -> Arc<Login> {
-    let login = Anonymous::new().add(None).await;
+async fn user() -> Arc<AuthState> {
+    let login = AnonymousConnections::new().add(None).await;
     login.succeed();
     login
 }
@@ -24,7 +24,7 @@ fn header(length: usize) -> Bytes {
 /// parts have been read.
 async fn call(
     memory: &RequestBudget,
-    login: &Arc<Login>,
+    login: &Arc<AuthState>,
     framing: Framing,
     parts: Vec<Bytes>,
 ) -> BodyDataStream {
@@ -36,18 +36,20 @@ async fn call(
     let parts = stream::iter(parts).chain(silence).map(Ok::<_, Infallible>);
     let (messages, reader) = memory.split(Body::from_stream(parts), framing, login);
     tokio::spawn(reader);
-    is_sent.await.expect_err("sender should be dropped without sending");
+    is_sent
+        .await
+        .expect_err("sender should be dropped without sending");
     messages.into_data_stream()
 }
 
 /// Starts a request with an incomplete message of almost 64 MiB.
-async fn unfinished(memory: &RequestBudget, login: &Arc<Login>) -> BodyDataStream {
+async fn unfinished(memory: &RequestBudget, login: &Arc<AuthState>) -> BodyDataStream {
     let parts = vec![header(MESSAGE_BYTES_MAX), vec![0; 63 * MIB].into()];
     call(memory, login, Framing::Grpc, parts).await
 }
 
 /// Returns the status code if the request was rejected.
-fn refusal(messages: &mut BodyDataStream) -> Option<Code> {
+fn rejection(messages: &mut BodyDataStream) -> Option<Code> {
     let error = messages.next().now_or_never()??.err()?;
     Some(Status::from_error(error.into_inner()).code())
 }
@@ -80,7 +82,7 @@ async fn connection_limit_rejects_the_newest_request() {
     for _ in 0..3 {
         calls.push(unfinished(&memory, &login).await);
     }
-    let refusals: Vec<_> = calls.iter_mut().map(refusal).collect();
+    let refusals: Vec<_> = calls.iter_mut().map(rejection).collect();
     assert_eq!(refusals, [None, None, Some(Code::ResourceExhausted)]);
 }
 
@@ -92,18 +94,18 @@ async fn global_limit_rejects_the_oldest_request() {
         calls.push(unfinished(&first.next(), &login).await);
     }
     assert!(lock(&first.all).bytes <= ALL_BYTES_MAX);
-    assert_eq!(refusal(&mut calls[0]), Some(Code::ResourceExhausted));
-    assert!(calls[1..].iter_mut().all(|call| refusal(call).is_none()));
+    assert_eq!(rejection(&mut calls[0]), Some(Code::ResourceExhausted));
+    assert!(calls[1..].iter_mut().all(|call| rejection(call).is_none()));
 }
 
 #[tokio::test]
 async fn unauthenticated_requests_have_tight_limits() {
     let memory = RequestBudget::new(MESSAGE_BYTES_MAX);
-    let login = Anonymous::new().add(None).await;
+    let login = AnonymousConnections::new().add(None).await;
     let large = vec![header(ANONYMOUS_MESSAGE_BYTES_MAX + 1)];
     let many = vec![header(0); ANONYMOUS_CALL_BYTES_MAX];
     for parts in [large, many] {
         let mut messages = call(&memory, &login, Framing::Grpc, parts).await;
-        assert_eq!(refusal(&mut messages), Some(Code::ResourceExhausted));
+        assert_eq!(rejection(&mut messages), Some(Code::ResourceExhausted));
     }
 }

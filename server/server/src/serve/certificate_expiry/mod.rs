@@ -37,11 +37,11 @@ pub(super) fn watch(config: &Config, metrics: &Metrics) {
         empty: gauges(),
     });
     for source in sources {
-        tokio::spawn(warn_in_time(source.clone()));
+        tokio::spawn(warn_before_expiry(source.clone()));
     }
 }
 
-async fn warn_in_time(source: CertificateSource) {
+async fn warn_before_expiry(source: CertificateSource) {
     let mut warnings = Warnings::default();
     loop {
         let read = source.clone();
@@ -86,7 +86,9 @@ impl Collector for Metric {
             for expiry in expiries(source) {
                 // A generated certificate has a new serial number on every scrape, which would
                 // create a new series each time.
-                let (file, serial) = file.as_ref().map_or(("", ""), |path| (path, &expiry.serial));
+                let (file, serial) = file
+                    .as_ref()
+                    .map_or(("", ""), |path| (path, &expiry.serial));
                 let gauge = gauges.with_label_values(&[source.flag, file, &expiry.subject, serial]);
                 gauge.set(expiry.at.unix_timestamp());
             }

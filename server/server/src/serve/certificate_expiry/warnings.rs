@@ -51,10 +51,10 @@ impl Warnings {
 fn end(at: OffsetDateTime, now: OffsetDateTime) -> String {
     let moment = format!("{} {:02}:{:02} UTC", at.date(), at.hour(), at.minute());
     if at < now {
-format!("expired at {moment}, so new connections that depend on it fail")
-} else {
-format!("expires at {moment}, after which new connections that depend on it will fail")
-}
+        format!("expired at {moment}, so new connections that depend on it fail")
+    } else {
+        format!("expires at {moment}, after which new connections that depend on it will fail")
+    }
 }
 
 fn advice(flag: &str) -> &'static str {
@@ -101,11 +101,14 @@ mod tests {
     #[test]
     fn warns_immediately_on_expiry_or_new_certificate() {
         let mut warnings = Warnings::default();
-        let mut due = |file: &[Expiry], now| warnings.due(&source(), file, now).expect("a warning should be due");
+        let mut due = |file: &[Expiry], now| {
+            warnings
+                .due(&source(), file, now)
+                .expect("a warning should be due")
+        };
         let file = [ending("CN=one", day(40)), ending("CN=ca", day(90))];
         let before = due(&file, day(40) - Duration::MINUTE);
-        let begins =
-            r#"--cert-file: the certificate of "CN=one" in one.pem expires at 1970-02-10 00:00 UTC"#;
+        let begins = r#"--cert-file: the certificate of "CN=one" in one.pem expires at 1970-02-10 00:00 UTC"#;
         assert!(before.starts_with(begins), "{before}");
         assert!(!before.contains("more in this file"), "{before}");
         let now = day(40) + Duration::MINUTE;

@@ -88,12 +88,12 @@ pub(crate) fn open(file: &File) -> Result<Store, StoreError> {
 
 /// A kind of file corruption.
 #[derive(Clone, Copy, Debug)]
-enum Damage {
+enum Corruption {
     Bit(usize),
     Sector(usize),
 }
 
-impl Damage {
+impl Corruption {
     /// Corrupts the file. Returns `false` if that left it unchanged.
     fn strike(self, file: &File) -> bool {
         let mut bytes = file.bytes();
@@ -130,7 +130,12 @@ fn commands() -> Vec<Kind> {
 
 /// Returns the checksums of a store's records and of its history.
 fn held(driven: &TestStore) -> io::Result<(u32, Option<u64>)> {
-    let failure = |_| driven.reader().failure().expect("failure should be recorded");
+    let failure = |_| {
+        driven
+            .reader()
+            .failure()
+            .expect("failure should be recorded")
+    };
     let hash = driven.reader().hash().map_err(failure)?;
     Ok((hash, driven.store.digest()))
 }
@@ -151,7 +156,7 @@ fn written(commands: &[Kind]) -> (File, (u32, Option<u64>)) {
 
 /// Opens the file and returns the error if it is rejected as corrupt. Otherwise, checks that
 /// replaying the rest of the log produces the expected state.
-fn refusal(file: &File, commands: &[Kind], expected: (u32, Option<u64>)) -> Option<StoreError> {
+fn rejection(file: &File, commands: &[Kind], expected: (u32, Option<u64>)) -> Option<StoreError> {
     let mut driven = match open(file) {
         Ok(store) => TestStore::new(store),
         Err(error) => {
@@ -175,34 +180,34 @@ fn assert_names_the_file(error: &impl ToString) {
 #[test]
 fn corruption_at_rest_is_detected_or_harmless() {
     let commands = commands();
-    let (whole, expected) = written(&commands);
-    let (mut refused, mut harmless) = (0, 0);
-    for damage in Damage::all(&whole, 8191) {
-        let file = whole.copy();
-        if !damage.strike(&file) {
+    let (intact, expected) = written(&commands);
+    let (mut rejected, mut harmless) = (0, 0);
+    for corruption in Corruption::all(&intact, 8191) {
+        let file = intact.copy();
+        if !corruption.strike(&file) {
             continue;
         }
-        println!("{damage:?}");
-        match refusal(&file, &commands, expected) {
-            Some(_) => refused += 1,
+        println!("{corruption:?}");
+        match rejection(&file, &commands, expected) {
+            Some(_) => rejected += 1,
             None => harmless += 1,
         }
     }
-    assert!(refused > 50 && harmless > 50, "{refused}, {harmless}");
+    assert!(rejected > 50 && harmless > 50, "{rejected}, {harmless}");
 }
 
 #[test]
 fn corruption_while_running_is_detected_or_harmless() {
     let commands = commands();
-    let (whole, expected) = written(&commands);
+    let (intact, expected) = written(&commands);
     let (mut ended, mut harmless) = (0, 0);
-    for damage in Damage::all(&whole, 8191) {
-        let file = whole.copy();
+    for corruption in Corruption::all(&intact, 8191) {
+        let file = intact.copy();
         let mut driven = TestStore::new(open(&file).unwrap());
-        if !damage.strike(&file) {
+        if !corruption.strike(&file) {
             continue;
         }
-        println!("{damage:?}");
+        println!("{corruption:?}");
         match finish_log(&mut driven, &commands) {
             Ok(held) => {
                 assert_eq!(held, expected);
@@ -212,13 +217,13 @@ fn corruption_while_running_is_detected_or_harmless() {
                 assert_names_the_file(&error);
                 let failure = driven.reader().failure().expect("store should have failed");
                 assert_names_the_file(&failure);
-                assert_eq!(contents(&driven.reader(), 0), Err(Refusal::Corrupt));
+                assert_eq!(contents(&driven.reader(), 0), Err(Rejection::Corrupt));
                 ended += 1;
             }
         }
         drop(driven);
         // Later writes may have given corrupt pages valid checksums.
-        drop(refusal(&file, &commands, expected));
+        drop(rejection(&file, &commands, expected));
     }
     assert!(ended > 50 && harmless > 50, "{ended}, {harmless}");
 }
@@ -297,9 +302,7 @@ fn misordered_records_are_detected_despite_valid_checksums() {
     write.commit().unwrap();
     let error = open(&file).map(drop).unwrap_err();
     assert_names_the_file(&error);
-    let is_exact = error
-        .to_string()
-        .contains("revision 2.0 is out of order");
+    let is_exact = error.to_string().contains("revision 2.0 is out of order");
     assert!(is_exact, "{error}");
 }
 

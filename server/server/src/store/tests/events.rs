@@ -85,6 +85,6 @@ fn snapshot_installed_during_flush_loses_no_events() {
         .unwrap();
     driven.commit();
     driven.store.shared().write().flushed(written);
-    let heard = |driven: &TestStore| events(&driven.reader(), &EventFilter::all(), 15);
-    assert_eq!(heard(&driven), heard(&source));
+    let received = |driven: &TestStore| events(&driven.reader(), &EventFilter::all(), 15);
+    assert_eq!(received(&driven), received(&source));
 }

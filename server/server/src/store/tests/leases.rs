@@ -15,15 +15,15 @@ fn grant(id: i64, ttl: i64) -> Kind {
 /// Sends a lease query to the store as if it were the leader.
 fn ask(store: &Store, (term, seconds): (u64, u64), id: i64, keeps_alive: bool) -> LeaseTime {
     let ids = vec![id];
-    let question = Question {
+    let query = LeaderQuery {
         from: ReplicaId(1),
         number: 1,
         term,
         index: 0,
         time: seconds * SECOND,
-        question: LeaseQuestion { ids, keeps_alive }.encode_to_vec().into(),
+        query: LeaseQuery { ids, keeps_alive }.encode_to_vec().into(),
     };
-    let answer = LeaseAnswer::decode(store.answer(&question)).unwrap();
+    let answer = LeaseAnswer::decode(store.answer(&query)).unwrap();
     answer.times[0]
 }
 
@@ -89,7 +89,7 @@ fn lease_expires_without_keep_alive() {
     assert_eq!(contents(&reader, 0), Ok(pairs(&[])));
     assert_eq!(reader.revision(), revision + 1);
     assert_eq!(ask(&driven.store, (2, 29), 7, true), LeaseTime::default());
-    assert_eq!(driven.apply(bound("a", 7)), Err(Refusal::LeaseNotFound));
+    assert_eq!(driven.apply(bound("a", 7)), Err(Rejection::LeaseNotFound));
     // Expiring a lease that no longer exists is a no-op.
     driven.apply(expire(7)).unwrap();
 }

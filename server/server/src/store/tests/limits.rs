@@ -11,7 +11,11 @@ const FOUND: u64 = 256;
 /// The bytes charged for selecting and reading a two-byte key with a five-byte value.
 const READ: u64 = FOUND + 32 + 2 + 5;
 
-fn apply_within(driven: &mut TestStore, kind: Kind, limits: Option<Limits>) -> Result<(), Refusal> {
+fn apply_within(
+    driven: &mut TestStore,
+    kind: Kind,
+    limits: Option<Limits>,
+) -> Result<(), Rejection> {
     driven.index += 1;
     let kind = Some(kind);
     let command = Bytes::from(
@@ -152,7 +156,11 @@ fn all_members_agree_on_rejecting_a_command() {
             let fewer_bytes = bytes.checked_sub(1).map(|bytes| Limits { keys, bytes });
             for limits in [fewer_keys, fewer_bytes].into_iter().flatten() {
                 let applied = apply_within(&mut driven, kind.clone(), Some(limits));
-                assert_eq!(applied, Err(Refusal::ReadsTooMuch), "{kind:?}, {limits:?}");
+                assert_eq!(
+                    applied,
+                    Err(Rejection::ReadsTooMuch),
+                    "{kind:?}, {limits:?}"
+                );
                 let after = (driven.reader().hash().unwrap(), driven.store.digest());
                 assert_eq!(after, before, "rejected {kind:?} changed the store");
             }
@@ -173,13 +181,13 @@ fn small_request_with_huge_response_is_rejected() {
     let mut ops = vec![Request::RequestPut(put_request("key", "value"))];
     ops.extend(reads.clone());
     let answer = driven.apply(txn(vec![], ops));
-    assert_eq!(answer, Err(Refusal::ReadsTooMuch));
+    assert_eq!(answer, Err(Rejection::ReadsTooMuch));
     assert_eq!(contents(&driven.reader(), 0).unwrap().len(), 40);
     let Kind::Txn(only_reads) = txn(vec![], reads) else {
         unreachable!("`txn` returns a transaction");
     };
     let answer = driven.reader().txn(&Caller::default(), &only_reads);
-    assert_eq!(answer, Err(Refusal::ReadsTooMuch));
+    assert_eq!(answer, Err(Rejection::ReadsTooMuch));
     let all_at_once = driven.apply(txn(vec![], vec![Request::RequestRange(get("a", "b"))]));
     all_at_once.expect("a single full read should be within the limits");
 }
@@ -199,7 +207,11 @@ fn values_are_read_only_for_the_waiting_client() {
     let applied = driven.store.execute(position, 0, &read).unwrap();
     file.rot();
     let answer = applied.answer();
-    assert_eq!(answer, Err(Refusal::Corrupt), "values should be read lazily");
+    assert_eq!(
+        answer,
+        Err(Rejection::Corrupt),
+        "values should be read lazily"
+    );
 }
 
 #[test]
@@ -215,7 +227,7 @@ fn command_from_old_log_has_no_limits() {
     driven.apply(put("a1", "value")).unwrap();
     let read = txn(vec![], vec![Request::RequestRange(get("a", "b"))]);
     let none = Some(Limits::default());
-    let refused = apply_within(&mut driven, read.clone(), none);
-    assert_eq!(refused, Err(Refusal::ReadsTooMuch));
+    let rejected = apply_within(&mut driven, read.clone(), none);
+    assert_eq!(rejected, Err(Rejection::ReadsTooMuch));
     assert_eq!(apply_within(&mut driven, read, None), Ok(()));
 }

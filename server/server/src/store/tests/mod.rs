@@ -6,9 +6,9 @@ mod keys_only;
 mod leases;
 mod limits;
 mod model;
-mod revision_bump;
-mod range_stream;
 mod permissions;
+mod range_stream;
+mod revision_bump;
 mod shrink;
 mod staging;
 mod start;
@@ -53,18 +53,18 @@ impl TestStore {
         Self::new(Store::in_memory().expect("in-memory store should not fail"))
     }
 
-    fn apply_only(&mut self, kind: Kind) -> Result<Answer, Refusal> {
+    fn apply_only(&mut self, kind: Kind) -> Result<Answer, Rejection> {
         self.apply_command(encode(kind))
     }
 
     /// Applies a command on behalf of `caller`.
-    fn apply_for(&mut self, caller: &Caller, kind: Kind) -> Result<Answer, Refusal> {
+    fn apply_for(&mut self, caller: &Caller, kind: Kind) -> Result<Answer, Rejection> {
         let answer = self.apply_command(encode_for(Some(caller.clone()), kind));
         self.commit();
         answer
     }
 
-    fn apply_command(&mut self, command: Bytes) -> Result<Answer, Refusal> {
+    fn apply_command(&mut self, command: Bytes) -> Result<Answer, Rejection> {
         self.index += 1;
         let position = Position::new(self.index, 1);
         self.store.execute(position, self.time, &command)?.answer()
@@ -77,7 +77,7 @@ impl TestStore {
             .expect("in-memory store should not fail");
     }
 
-    fn apply(&mut self, kind: Kind) -> Result<Answer, Refusal> {
+    fn apply(&mut self, kind: Kind) -> Result<Answer, Rejection> {
         let answer = self.apply_only(kind);
         self.commit();
         answer
@@ -129,7 +129,7 @@ fn all() -> RangeRequest {
     }
 }
 
-fn contents(reader: &Reader, revision: i64) -> Result<Vec<(String, String)>, Refusal> {
+fn contents(reader: &Reader, revision: i64) -> Result<Vec<(String, String)>, Rejection> {
     let request = RangeRequest { revision, ..all() };
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let (page, _) = reader.range(&request)?;
@@ -186,7 +186,7 @@ fn only_writes_increment_the_revision() {
     assert_eq!(contents(&reader, 2), Ok(pairs(&[("a", "1")])));
     assert_eq!(contents(&reader, 3), Ok(pairs(&[("a", "2")])));
     assert_eq!(contents(&reader, 4), Ok(pairs(&[])));
-    assert_eq!(contents(&reader, 6), Err(Refusal::FutureRevision));
+    assert_eq!(contents(&reader, 6), Err(Rejection::FutureRevision));
 }
 
 #[test]
@@ -221,18 +221,21 @@ fn rejected_transaction_changes_nothing() {
         revision: 1,
         ..all()
     };
-    let refused = [
-        (Request::RequestPut(keep_missing), Refusal::KeyNotFound),
-        (Request::RequestPut(leased), Refusal::LeaseNotFound),
-        (Request::RequestRange(future), Refusal::FutureRevision),
-        (Request::RequestRange(compacted), Refusal::Compacted),
-        (Request::RequestPut(put_request("", "x")), Refusal::EmptyKey),
+    let rejected = [
+        (Request::RequestPut(keep_missing), Rejection::KeyNotFound),
+        (Request::RequestPut(leased), Rejection::LeaseNotFound),
+        (Request::RequestRange(future), Rejection::FutureRevision),
+        (Request::RequestRange(compacted), Rejection::Compacted),
+        (
+            Request::RequestPut(put_request("", "x")),
+            Rejection::EmptyKey,
+        ),
         (
             Request::RequestPut(put_request("b", "x")),
-            Refusal::DuplicateKey,
+            Rejection::DuplicateKey,
         ),
     ];
-    for (request, refusal) in refused {
+    for (request, rejection) in rejected {
         for nested in [false, true] {
             let mut driven = TestStore::in_memory();
             driven.apply(put("a", "1")).unwrap();
@@ -257,7 +260,7 @@ fn rejected_transaction_changes_nothing() {
                 success,
                 ..TxnRequest::default()
             };
-            assert_eq!(driven.apply(Kind::Txn(txn)), Err(refusal));
+            assert_eq!(driven.apply(Kind::Txn(txn)), Err(rejection));
             assert_eq!(contents(&driven.reader(), 0), Ok(pairs(&[("a", "2")])));
             assert_eq!(driven.reader().revision(), 3);
             assert_eq!(
@@ -410,14 +413,15 @@ fn compaction_cleanup_resumes_after_a_crash() {
     driven.apply(put("other", "x")).unwrap();
     driven.store.flush().unwrap();
     driven.apply(compact(53)).unwrap();
-    assert_eq!(driven.apply(compact(53)), Err(Refusal::Compacted));
-    assert_eq!(driven.apply(compact(54)), Err(Refusal::FutureRevision));
+    assert_eq!(driven.apply(compact(53)), Err(Rejection::Compacted));
+    assert_eq!(driven.apply(compact(54)), Err(Rejection::FutureRevision));
     maintenance::flush(driven.store.shared()).unwrap();
     drop(driven);
 
-    let driven = TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
+    let driven =
+        TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
     let reader = driven.reader();
-    assert_eq!(contents(&reader, 52), Err(Refusal::Compacted));
+    assert_eq!(contents(&reader, 52), Err(Rejection::Compacted));
     let before = reader.bytes();
     let hash = reader.hash().unwrap();
     driven.store.flush().unwrap();
@@ -523,7 +527,10 @@ fn reads_continue_while_a_snapshot_is_synced() {
     let during = reader.clone();
     thread::spawn(move || answer.send(contents(&during, 0)));
     let read = answered.recv_timeout(Duration::from_secs(20));
-    assert_eq!(read.expect("read should not block"), Ok(pairs(&[("old", "1")])));
+    assert_eq!(
+        read.expect("read should not block"),
+        Ok(pairs(&[("old", "1")]))
+    );
     drop(held);
     restored.join().unwrap();
     assert_eq!(contents(&reader, 0), Ok(pairs(&[("new", "1")])));
@@ -605,7 +612,7 @@ fn p58_unknown_command_stops_the_replica() {
     let mut driven = TestStore::in_memory();
     let garbage = Bytes::from_static(&[0xff; 3]);
     let answer = driven.store.execute(Position::new(1, 1), 0, &garbage);
-    assert_eq!(answer.map(drop), Err(Refusal::Corrupt));
+    assert_eq!(answer.map(drop), Err(Rejection::Corrupt));
     let error: io::Error = driven
         .store
         .commit(Position::new(1, 1), &LibraryState::default())
@@ -626,7 +633,7 @@ fn long_scans_run_one_at_a_time() {
     let long = shared.turn(&[range(b"many0")]);
     assert!(long.is_some());
     assert!(
-        shared.long_walks.not_before.try_lock().is_err(),
+        shared.long_scans.not_before.try_lock().is_err(),
         "other long scans should wait"
     );
     assert!(

@@ -34,7 +34,11 @@ impl Model {
     }
 
     fn newest(&self) -> (BTreeMap<String, KeyValue>, i64) {
-        let contents = self.history.last().expect("history should not be empty").clone();
+        let contents = self
+            .history
+            .last()
+            .expect("history should not be empty")
+            .clone();
         (contents, self.history.len() as i64)
     }
 }
@@ -94,9 +98,9 @@ fn step(driven: &mut TestStore, model: &mut Model, random: &mut Random) {
             let at = random.below(revision as u64 + 2) as i64;
             let answer = driven.apply(compact(at)).map(drop);
             let expected = if at <= model.compacted {
-                Err(Refusal::Compacted)
+                Err(Rejection::Compacted)
             } else if at > revision - 1 {
-                Err(Refusal::FutureRevision)
+                Err(Rejection::FutureRevision)
             } else {
                 model.compacted = at;
                 Ok(())
@@ -125,10 +129,10 @@ fn check(driven: &TestStore, model: &Model, random: &mut Random) {
     let answer = driven.reader().range(&request).map(|(page, _)| page);
     let at = if revision == 0 { newest } else { revision };
     if at > newest {
-        return assert_eq!(answer, Err(Refusal::FutureRevision));
+        return assert_eq!(answer, Err(Rejection::FutureRevision));
     }
     if at < model.compacted {
-        return assert_eq!(answer, Err(Refusal::Compacted));
+        return assert_eq!(answer, Err(Rejection::Compacted));
     }
     let contents = &model.history[at as usize];
     let mut kvs: Vec<KeyValue> = contents.values().cloned().collect();

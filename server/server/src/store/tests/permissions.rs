@@ -67,7 +67,7 @@ fn check(store: &Store, expected: &Auth) {
         reader.range_for(&ann, &request).map(drop)
     };
     assert_eq!(read("a"), Ok(()));
-    assert_eq!(read("b"), Err(AuthRefusal::Denied.into()));
+    assert_eq!(read("b"), Err(AuthRejection::Denied.into()));
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn auth_survives_snapshot_backup_and_revision_bump() {
         let raise = Kind::RaiseRevision(RaiseRevision { by: 1000 });
         restored.apply(raise).unwrap();
         let mut without_tokens = Auth::clone(&auth);
-        without_tokens.end_tokens();
+        without_tokens.invalidate_tokens();
         check(&restored.store, &without_tokens);
     }
 }
@@ -137,14 +137,14 @@ fn permissions_are_checked_at_apply_time() {
     };
     assert_eq!(
         driven.apply(put("a", "1")),
-        Err(AuthRefusal::NoUser.into()),
+        Err(AuthRejection::NoUser.into()),
         "anonymous write should be rejected"
     );
     assert!(driven.apply_for(&root, put("a", "1")).is_ok());
     driven.apply_for(&root, add_user("eve")).unwrap();
     assert_eq!(
         driven.apply_for(&root, put("a", "2")),
-        Err(AuthRefusal::OldRevision.into())
+        Err(AuthRejection::OldRevision.into())
     );
     assert_eq!(driven.reader().revision(), 2);
 }
@@ -203,6 +203,6 @@ fn write_to_a_lease_with_many_keys_is_fast() {
     assert!(time < Duration::from_secs(20), "{time:?} for 1000 writes");
 
     driven.apply_for(&root, bound("other".into())).unwrap();
-    let denied = Err(AuthRefusal::Denied.into());
+    let denied = Err(AuthRejection::Denied.into());
     assert_eq!(driven.apply_for(&ann, bound("k/1".into())), denied);
 }

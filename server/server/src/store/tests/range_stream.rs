@@ -25,16 +25,16 @@ fn begin(reader: &Reader, request: RangeRequest) -> RangeStream {
 
 /// Merges the chunks, as clients do.
 fn merged(mut stream: RangeStream) -> (RangeResponse, usize) {
-    let (mut all, mut pieces) = (RangeResponse::default(), 0);
+    let (mut all, mut chunks) = (RangeResponse::default(), 0);
     while all.header.is_none() {
-        let piece = stream.next().unwrap();
-        let bytes: usize = piece.kvs.iter().map(|kv| kv.value.len()).sum();
+        let chunk = stream.next().unwrap();
+        let bytes: usize = chunk.kvs.iter().map(|kv| kv.value.len()).sum();
         assert!(bytes < 300_000, "{bytes} bytes in one chunk");
-        all.kvs.extend(piece.kvs);
-        (all.header, all.more, all.count) = (piece.header, piece.more, piece.count);
-        pieces += 1;
+        all.kvs.extend(chunk.kvs);
+        (all.header, all.more, all.count) = (chunk.header, chunk.more, chunk.count);
+        chunks += 1;
     }
-    (all, pieces)
+    (all, chunks)
 }
 
 #[test]
@@ -91,9 +91,9 @@ fn merged_chunks_equal_the_whole_range() {
     ];
     for (request, expected) in cases {
         let (whole, revision) = reader.range(&request).unwrap();
-        let (all, pieces) = merged(begin(&reader, request.clone()));
+        let (all, chunks) = merged(begin(&reader, request.clone()));
         assert!(all == whole.response(revision), "{request:?}");
-        assert_eq!(pieces, expected, "{request:?}");
+        assert_eq!(chunks, expected, "{request:?}");
     }
 }
 
@@ -118,5 +118,5 @@ fn stream_ignores_later_writes_and_fails_after_compaction() {
         (&b"key99"[..], VALUE_BYTES)
     );
     driven.apply(compact(reader.revision())).unwrap();
-    assert_eq!(other.next(), Err(Refusal::Compacted));
+    assert_eq!(other.next(), Err(Rejection::Compacted));
 }

@@ -26,7 +26,8 @@ fn bump_invalidates_tokens_issued_after_the_backup() {
 #[test]
 fn p59_bump_keeps_keys_and_hides_old_revisions() {
     let folder = TempDir::new("raised");
-    let open = || TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
+    let open =
+        || TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
     let mut driven = open();
     driven.apply(put("a", "1")).unwrap();
     driven.apply(put("a", "2")).unwrap();
@@ -40,7 +41,7 @@ fn p59_bump_keeps_keys_and_hides_old_revisions() {
         let reader = driven.reader();
         assert_eq!(reader.revision(), before + 100);
         for revision in [1, before, before + 1, before + 99] {
-            assert_eq!(contents(&reader, revision), Err(Refusal::Compacted));
+            assert_eq!(contents(&reader, revision), Err(Rejection::Compacted));
         }
         for revision in [0, before + 100] {
             assert_eq!(contents(&reader, revision), Ok(keys.clone()));
@@ -69,10 +70,10 @@ fn p59_bump_keeps_keys_and_hides_old_revisions() {
 fn bump_leaves_room_for_writes() {
     let mut driven = TestStore::in_memory();
     for by in [u64::MAX, 1 << 63, (1 << 63) - 2] {
-        assert_eq!(driven.apply(raise(by)), Err(Refusal::FutureRevision));
+        assert_eq!(driven.apply(raise(by)), Err(Rejection::FutureRevision));
     }
     assert_eq!(driven.reader().revision(), 1);
     driven.apply(raise(1 << 61)).unwrap();
-    assert_eq!(driven.apply(raise(1 << 61)), Err(Refusal::FutureRevision));
+    assert_eq!(driven.apply(raise(1 << 61)), Err(Rejection::FutureRevision));
     driven.apply(put("a", "1")).unwrap();
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::*;
-use crate::store::shrink::Shrinking;
+use crate::store::shrink::Defragmenter;
 
 const MIB: u64 = 1 << 20;
 const SMALL: usize = 20;
@@ -54,7 +54,11 @@ async fn defragmentation_does_not_block_views_or_writes() {
         let count = driven.reader().range(&all()).unwrap().0.count;
         assert_eq!(count as usize, SMALL + 1);
     }
-    shrinking.await.unwrap().expect("store should be open").unwrap();
+    shrinking
+        .await
+        .unwrap()
+        .expect("store should be open")
+        .unwrap();
     let after = bytes(&folder.file());
     assert!(after < 10 * MIB, "{after} of {before}");
     assert!(!left.exists());
@@ -113,7 +117,7 @@ fn snapshot_installed_during_copy_restarts_it() {
     }
     driven.store.flush().unwrap();
 
-    let mut shrinking = Shrinking::new(driven.store.shared());
+    let mut shrinking = Defragmenter::new(driven.store.shared());
     let (answer, mut answered) = oneshot::channel();
     shrinking.waiting.push(answer);
     assert!(shrinking.step(driven.store.shared()));
@@ -121,7 +125,10 @@ fn snapshot_installed_during_copy_restarts_it() {
     driven.store.restore(&mut &snapshot[..]).unwrap();
     driven.commit();
     while answered.try_recv().is_err() {
-        assert!(shrinking.step(driven.store.shared()), "request should still be pending");
+        assert!(
+            shrinking.step(driven.store.shared()),
+            "request should still be pending"
+        );
     }
     let expected = Ok(pairs(&[("new", "1")]));
     assert_eq!(contents(&driven.reader(), 0), expected);

@@ -6,28 +6,31 @@ use little_raft_api::etcdserverpb::PutRequest;
 use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_cli::demo::client::timed;
 
-use super::roamer::FailoverClient;
+use super::failover::FailoverClient;
 use crate::rules::leases::Beat;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(800);
 
-pub async fn write(mut roamer: FailoverClient) -> Vec<Beat> {
-    let (end, mut beats) = (roamer.end(), Vec::new());
+pub async fn write(mut failover_client: FailoverClient) -> Vec<Beat> {
+    let (end, mut beats) = (failover_client.end(), Vec::new());
     let writing = async {
         loop {
             let put = PutRequest {
                 key: "beat".into(),
                 ..PutRequest::default()
             };
-            let mut kv = KvClient::new(roamer.server().channel());
+            let mut kv = KvClient::new(failover_client.server().channel());
             let answer = timed(REQUEST_TIMEOUT, kv.put(put)).await;
-            if let Ok(answer) = roamer.check_response(answer) {
+            if let Ok(answer) = failover_client.check_response(answer) {
                 beats.push(Beat {
-                    at: roamer.now(),
-                    term: answer.header.expect("response should have a header").raft_term,
+                    at: failover_client.now(),
+                    term: answer
+                        .header
+                        .expect("response should have a header")
+                        .raft_term,
                 });
             }
-            roamer.pause(50, 50).await;
+            failover_client.pause(50, 50).await;
         }
     };
     end.run_until_cancelled(writing).await;

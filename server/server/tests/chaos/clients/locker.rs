@@ -15,13 +15,13 @@ use little_raft_cli::demo::client::{Client, timed};
 use tonic::Status;
 
 use super::REQUEST_TIMEOUT;
+use super::failover::FailoverClient;
 use super::lease::{grant, keep_alive};
-use super::roamer::FailoverClient;
 use crate::rules::fencing::Held;
 
 /// The minimum TTL that servers grant, in seconds.
 const TTL: i64 = 2;
-const QUEUE_PATIENCE: Duration = Duration::from_secs(10);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 const RENEWAL: Duration = Duration::from_millis(500);
 const WRITES: u64 = 10;
 
@@ -36,41 +36,44 @@ enum End {
 }
 
 /// Acquires the lock repeatedly, and returns the revisions at which it was held.
-pub async fn hold_and_write(mut roamer: FailoverClient) -> Vec<Held> {
-    let (end, mut held) = (roamer.end(), Vec::new());
+pub async fn hold_and_write(mut failover_client: FailoverClient) -> Vec<Held> {
+    let (end, mut held) = (failover_client.end(), Vec::new());
     let holding = async {
         loop {
-            if let Some((key, guard)) = take(&mut roamer, &mut held).await {
-                hold(&mut roamer, key, guard, &mut held).await;
+            if let Some((key, guard)) = take(&mut failover_client, &mut held).await {
+                hold(&mut failover_client, key, guard, &mut held).await;
             }
-            roamer.pause(10, 100).await;
+            failover_client.pause(10, 100).await;
         }
     };
     end.run_until_cancelled(holding).await;
     held
 }
 
-async fn hold(roamer: &mut FailoverClient, key: Bytes, guard: i64, held: &mut Vec<Held>) {
-    write(roamer, &key, guard, held).await;
-    match roamer.random.pick(&[End::Unlock, End::Die, End::Sleep]) {
-        End::Unlock => unlock(roamer, key).await,
+async fn hold(failover_client: &mut FailoverClient, key: Bytes, guard: i64, held: &mut Vec<Held>) {
+    write(failover_client, &key, guard, held).await;
+    match failover_client
+        .random
+        .pick(&[End::Unlock, End::Die, End::Sleep])
+    {
+        End::Unlock => unlock(failover_client, key).await,
         End::Die => {}
         End::Sleep => {
-            roamer.pause(2_000, 4_000).await;
-            write(roamer, &key, guard, held).await;
+            failover_client.pause(2_000, 4_000).await;
+            write(failover_client, &key, guard, held).await;
         }
     }
 }
 
 /// Waits for the lock, and returns the lock key and its creation revision.
-async fn take(roamer: &mut FailoverClient, held: &mut Vec<Held>) -> Option<(Bytes, i64)> {
-    let lease = grant(&roamer.server(), TTL).await;
-    let lease = roamer.check_response(lease).ok()?.id;
-    let locked = lock(&roamer.server(), lease).await;
-    let LockResponse { header, key } = roamer.check_response(locked).ok()?;
+async fn take(failover_client: &mut FailoverClient, held: &mut Vec<Held>) -> Option<(Bytes, i64)> {
+    let lease = grant(&failover_client.server(), TTL).await;
+    let lease = failover_client.check_response(lease).ok()?.id;
+    let locked = lock(&failover_client.server(), lease).await;
+    let LockResponse { header, key } = failover_client.check_response(locked).ok()?;
     let name = String::from_utf8_lossy(&key);
-    let found = roamer.server().get(&name, REQUEST_TIMEOUT).await;
-    let guard = roamer.check_response(found).ok()??.create_revision;
+    let found = failover_client.server().get(&name, REQUEST_TIMEOUT).await;
+    let guard = failover_client.check_response(found).ok()??.create_revision;
     held.push(Held {
         revision: header?.revision,
         guard,
@@ -85,7 +88,7 @@ async fn lock(server: &Client, lease: i64) -> Result<LockResponse, Status> {
         name: "lock".into(),
         lease,
     };
-    let mut locked = pin!(timed(QUEUE_PATIENCE, locks.lock(request)));
+    let mut locked = pin!(timed(QUEUE_TIMEOUT, locks.lock(request)));
     loop {
         tokio::select! {
             locked = &mut locked => return locked,
@@ -94,27 +97,35 @@ async fn lock(server: &Client, lease: i64) -> Result<LockResponse, Status> {
     }
 }
 
-async fn unlock(roamer: &mut FailoverClient, key: Bytes) {
-    let mut locks = LockClient::new(roamer.server().channel());
+async fn unlock(failover_client: &mut FailoverClient, key: Bytes) {
+    let mut locks = LockClient::new(failover_client.server().channel());
     let unlocked = timed(REQUEST_TIMEOUT, locks.unlock(UnlockRequest { key })).await;
     // If this fails, the lock is released when the lease expires.
-    drop(roamer.check_response(unlocked));
+    drop(failover_client.check_response(unlocked));
 }
 
 /// Performs writes that succeed only while the lock key is unchanged.
-async fn write(roamer: &mut FailoverClient, key: &Bytes, guard: i64, held: &mut Vec<Held>) {
+async fn write(
+    failover_client: &mut FailoverClient,
+    key: &Bytes,
+    guard: i64,
+    held: &mut Vec<Held>,
+) {
     for _ in 0..WRITES {
-        let mut kv = KvClient::new(roamer.server().channel());
+        let mut kv = KvClient::new(failover_client.server().channel());
         let written = timed(REQUEST_TIMEOUT, kv.txn(guarded(key, guard))).await;
-        if let Ok(written) = roamer.check_response(written)
+        if let Ok(written) = failover_client.check_response(written)
             && written.succeeded
         {
             held.push(Held {
-                revision: written.header.expect("response should have a header").revision,
+                revision: written
+                    .header
+                    .expect("response should have a header")
+                    .revision,
                 guard,
             });
         }
-        roamer.pause(10, 100).await;
+        failover_client.pause(10, 100).await;
     }
 }
 

@@ -2,10 +2,10 @@
 //! [rules](crate::rules).
 
 mod beat;
+mod failover;
 mod lease;
 mod lessee;
 mod locker;
-mod roamer;
 mod watcher;
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use crate::rules::fencing::Held;
 use crate::rules::leases::{Beat, Lease};
 use crate::rules::watches::Event;
 use crate::rules::{fencing, leases, watches};
-use roamer::FailoverClient;
+use failover::FailoverClient;
 use watcher::Goal;
 
 const WATCHERS: usize = 3;
@@ -55,18 +55,18 @@ impl Clients {
     pub fn start(servers: &[Client], journal: &Arc<Journal>, random: &mut Random) -> Self {
         let end = CancellationToken::new();
         let goal = Arc::new(Goal::default());
-        let mut roamer = || FailoverClient::new(servers, journal, &end, random.branch());
+        let mut failover_client = || FailoverClient::new(servers, journal, &end, random.branch());
         Self {
             watchers: (0..WATCHERS)
-                .map(|_| tokio::spawn(watcher::watch_all(roamer(), Arc::clone(&goal))))
+                .map(|_| tokio::spawn(watcher::watch_all(failover_client(), Arc::clone(&goal))))
                 .collect(),
             lockers: (0..LOCKERS)
-                .map(|_| tokio::spawn(locker::hold_and_write(roamer())))
+                .map(|_| tokio::spawn(locker::hold_and_write(failover_client())))
                 .collect(),
             lessees: (0..LESSEES)
-                .map(|number| tokio::spawn(lessee::rent(roamer(), number)))
+                .map(|number| tokio::spawn(lessee::rent(failover_client(), number)))
                 .collect(),
-            beats: tokio::spawn(beat::write(roamer())),
+            beats: tokio::spawn(beat::write(failover_client())),
             goal,
             end,
         }
@@ -83,17 +83,13 @@ impl Clients {
         let last = write_last(&reader).await?;
         self.goal.set(last);
         let left = keys(&reader, last).await?;
-        let mut counts = format!(
-            "{} leases, {} lock observations",
-            rented.len(),
-            held.len()
-        );
-        for heard in all(self.watchers).await {
-            let mut heard = heard?;
+        let mut counts = format!("{} leases, {} lock observations", rented.len(), held.len());
+        for received in all(self.watchers).await {
+            let mut received = received?;
             // Some leases expire after the last write.
-            heard.retain(|event| event.revision <= last);
-            watches::check(&heard, &left)?;
-            counts += &format!(", {} events", heard.len());
+            received.retain(|event| event.revision <= last);
+            watches::check(&received, &left)?;
+            counts += &format!(", {} events", received.len());
         }
         fencing::check(held)?;
         leases::check(&rented, &beats)?;

@@ -11,7 +11,7 @@ use little_raft_api::mvccpb::event::EventType;
 use little_raft_cli::demo::client::Client;
 use tokio::time::timeout;
 
-use super::roamer::FailoverClient;
+use super::failover::FailoverClient;
 use crate::rules::watches::Event;
 use crate::watches::{Watches, watch};
 
@@ -47,32 +47,35 @@ fn brief(event: &mvccpb::Event) -> Option<Event> {
 }
 
 /// Collects all events up to at least the final revision.
-pub async fn watch_all(mut roamer: FailoverClient, goal: Arc<Goal>) -> Result<Vec<Event>, String> {
-    let mut heard = Vec::new();
-    while !goal.is_reached(newest(&heard)) {
-        let answers = roamer.random.between(1, ANSWERS_MAX);
-        listen(&roamer.server(), &mut heard, answers, &goal).await?;
-        roamer.switch_server();
-        roamer.pause(0, 50).await;
+pub async fn watch_all(
+    mut failover_client: FailoverClient,
+    goal: Arc<Goal>,
+) -> Result<Vec<Event>, String> {
+    let mut received = Vec::new();
+    while !goal.is_reached(newest(&received)) {
+        let answers = failover_client.random.between(1, ANSWERS_MAX);
+        listen(&failover_client.server(), &mut received, answers, &goal).await?;
+        failover_client.switch_server();
+        failover_client.pause(0, 50).await;
     }
-    Ok(heard)
+    Ok(received)
 }
 
-fn newest(heard: &[Event]) -> i64 {
-    heard.last().map_or(0, |event| event.revision)
+fn newest(received: &[Event]) -> i64 {
+    received.last().map_or(0, |event| event.revision)
 }
 
 /// Resumes watching on `server` until it fails or has sent `answers` responses. The test never
 /// compacts, so a canceled watch is an error.
 async fn listen(
     server: &Client,
-    heard: &mut Vec<Event>,
+    received: &mut Vec<Event>,
     answers: u64,
     goal: &Goal,
 ) -> Result<(), String> {
     let all = WatchCreateRequest {
         prev_kv: true,
-        ..watch("\0", "\0", newest(heard) + 1)
+        ..watch("\0", "\0", newest(received) + 1)
     };
     let first = RequestUnion::CreateRequest(all);
     let opened = Watches::open_with(server.channel(), first, false);
@@ -87,8 +90,8 @@ async fn listen(
         if answer.canceled {
             return Err(format!("a watch was canceled: {answer:?}"));
         }
-        heard.extend(answer.events.iter().filter_map(brief));
-        if goal.is_reached(newest(heard)) {
+        received.extend(answer.events.iter().filter_map(brief));
+        if goal.is_reached(newest(received)) {
             return Ok(());
         }
     }

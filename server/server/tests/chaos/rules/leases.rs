@@ -40,19 +40,21 @@ pub fn check(leases: &[Lease], beats: &[Beat]) -> Result<(), String> {
         let (sent, answered) = lease.renewed;
         let least = lease.ttl - lease.ttl / FASTER;
         if lease.gone.is_some_and(|gone| gone < sent + least) {
-            return Err(format!("a key was deleted before its lease expired: {lease:?}"));
+            return Err(format!(
+                "a key was deleted before its lease expired: {lease:?}"
+            ));
         }
         let Some(there) = lease.there.filter(|_| !lease.has_unknown_renewals) else {
             return Ok(());
         };
         let led = led(beats, answered, there);
         if led > lease.ttl + DELAY {
-Err(format!(
+            Err(format!(
                 "a key outlived its lease although the leader was stable for {led:?}: {lease:?}"
             ))
-} else {
-Ok(())
-}
+        } else {
+            Ok(())
+        }
     })
 }
 

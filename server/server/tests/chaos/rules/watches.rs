@@ -17,21 +17,23 @@ pub struct Event {
 ///
 /// Each event refers to the key's previous write, so gaps can be detected without a list of all
 /// writes.
-pub fn check(heard: &[Event], left: &BTreeMap<String, i64>) -> Result<(), String> {
+pub fn check(received: &[Event], left: &BTreeMap<String, i64>) -> Result<(), String> {
     let mut last = BTreeMap::new();
     let mut newest = 0;
-    for event in heard {
+    for event in received {
         if event.revision < newest {
             return Err(format!("received {event:?} after revision {newest}"));
         }
         newest = event.revision;
         let before = if event.is_deletion {
-last.remove(&event.key)
-} else {
-last.insert(event.key.clone(), event.revision)
-};
+            last.remove(&event.key)
+        } else {
+            last.insert(event.key.clone(), event.revision)
+        };
         if event.before != before.unwrap_or(0) {
-            return Err(format!("received {event:?}, but the key's previous revision was {before:?}"));
+            return Err(format!(
+                "received {event:?}, but the key's previous revision was {before:?}"
+            ));
         }
     }
     let is_different = |key: &&String| last.get(*key) != left.get(*key);
@@ -70,8 +72,8 @@ mod tests {
         events.map(event).into()
     }
 
-    fn check(heard: &[Event]) -> Result<(), String> {
-        super::check(heard, &BTreeMap::from([("a".into(), 6)]))
+    fn check(received: &[Event]) -> Result<(), String> {
+        super::check(received, &BTreeMap::from([("a".into(), 6)]))
     }
 
     #[test]

@@ -8,7 +8,7 @@ use little_raft_cli::demo::replicas::State;
 use tokio::task::JoinHandle;
 use tonic::Status;
 
-use super::{TIMEOUT, Three};
+use super::{TIMEOUT, TestCluster};
 
 const POLL: Duration = Duration::from_millis(10);
 
@@ -44,7 +44,7 @@ impl Change {
     }
 }
 
-impl Three {
+impl TestCluster {
     /// Requests the change in the background, starting with the server `first`.
     pub fn ask_for(&self, change: Change, first: usize) -> JoinHandle<()> {
         let mut clients = self.clients.clone();
@@ -57,7 +57,7 @@ impl Three {
 
     /// Starts a replica with an empty directory, and returns the change that adds it to `members`.
     pub fn newcomer(&mut self, which: usize, members: &[usize]) -> Change {
-        let wiped = self.replicas.let_join_once_added(which, members);
+        let wiped = self.replicas.prepare_join_after_add(which, members);
         wiped.expect("data directory should be cleared");
         self.replicas.start(which).expect("process should start");
         Change::Add(self.replicas.peer_address(which))
@@ -66,7 +66,7 @@ impl Three {
     /// Returns the change that removes a replica, and allows its process to exit.
     pub async fn leaver(&mut self, which: usize) -> Change {
         let id = self.id(which).await;
-        self.replicas.let_leave(which);
+        self.replicas.expect_removal(which);
         Change::Remove(id)
     }
 

@@ -27,12 +27,12 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The prefix of the writer's keys.
 const PREFIX: &str = "write/";
 
-pub struct Three {
+pub struct TestCluster {
     pub replicas: Replicas,
     pub clients: Vec<Client>,
 }
 
-impl Drop for Three {
+impl Drop for TestCluster {
     fn drop(&mut self) {
         self.replicas.kill_all();
         if std::thread::panicking() {
@@ -46,7 +46,7 @@ impl Drop for Three {
     }
 }
 
-impl Three {
+impl TestCluster {
     /// Starts three replicas and waits until all follow one leader.
     pub async fn start(flags: &[&str]) -> Self {
         let mut three = Self::described(flags);
@@ -77,7 +77,10 @@ impl Three {
     pub async fn channel(&self, which: usize) -> Channel {
         let address = format!("http://{}", self.replicas.client_address(which));
         let endpoint = Channel::from_shared(address).expect("URL should be valid");
-        endpoint.connect().await.expect("server should accept connections")
+        endpoint
+            .connect()
+            .await
+            .expect("server should accept connections")
     }
 
     /// Starts a writer with a short timeout, for tests that kill replicas.
@@ -151,7 +154,10 @@ impl Three {
             let states = self.states();
             let ended = |state: &State| matches!(state, State::Ended(_));
             assert!(!states.iter().any(ended), "waiting for {what}: {states:?}");
-            assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}: {states:?}");
+            assert!(
+                begun.elapsed() < TIMEOUT,
+                "timed out waiting for {what}: {states:?}"
+            );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }

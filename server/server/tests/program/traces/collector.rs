@@ -41,8 +41,11 @@ impl Collector {
     /// Starts listening on `port`, or on any port if it is 0. Returns the collector and the server
     /// flag that points to it.
     pub fn start(port: u16) -> (Self, String) {
-        let incoming = TcpIncoming::bind(([127, 0, 0, 1], port).into()).expect("port should be free");
-        let address = incoming.local_addr().expect("listener should have an address");
+        let incoming =
+            TcpIncoming::bind(([127, 0, 0, 1], port).into()).expect("port should be free");
+        let address = incoming
+            .local_addr()
+            .expect("listener should have an address");
         let collector = Self::default();
         let service = TraceServiceServer::new(collector.clone());
         tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
@@ -63,7 +66,11 @@ impl Collector {
             let mut spans = self.spans();
             spans.retain(|span| span.trace_id == trace.to_be_bytes());
             if let Some(call) = spans.pop_if(|span| span.name.contains('/')) {
-                assert!(spans.iter().all(|child| child.parent_span_id == call.span_id));
+                assert!(
+                    spans
+                        .iter()
+                        .all(|child| child.parent_span_id == call.span_id)
+                );
                 return (call, spans);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -73,7 +80,10 @@ impl Collector {
 
 /// Returns an attribute as text.
 pub fn attribute(span: &Span, key: &str) -> Option<String> {
-    let KeyValue { value, .. } = span.attributes.iter().find(|attribute| attribute.key == key)?;
+    let KeyValue { value, .. } = span
+        .attributes
+        .iter()
+        .find(|attribute| attribute.key == key)?;
     match value.clone()?.value? {
         Value::StringValue(text) => Some(text),
         Value::BoolValue(is_set) => Some(is_set.to_string()),

@@ -72,7 +72,8 @@ async fn slow_put(server: &Server, trace: u128, paused: &[Server]) {
         until(|| http(server.address(), "/metrics").contains(waits)).await;
         tokio::time::sleep(PAUSE).await;
         for server in paused {
-            kill_process(Pid::from_child(&server.child), Signal::CONT).expect("process should resume");
+            kill_process(Pid::from_child(&server.child), Signal::CONT)
+                .expect("process should resume");
         }
     };
     let (answer, ()) = tokio::join!(put(server, Some((trace, true))), resume);
@@ -93,7 +94,8 @@ async fn slow_stage(collector: &Collector, trace: u128, expected: &[&str]) -> Op
     for pair in stages.windows(2) {
         assert_eq!(pair[0].end_time_unix_nano, pair[1].start_time_unix_nano);
     }
-    let time = |span: &Span| Duration::from_nanos(span.end_time_unix_nano - span.start_time_unix_nano);
+    let time =
+        |span: &Span| Duration::from_nanos(span.end_time_unix_nano - span.start_time_unix_nano);
     let longest = stages.into_iter().max_by_key(time)?;
     (time(&longest) > PAUSE / 2).then_some(longest.name)
 }
@@ -133,7 +135,11 @@ fn trace_of_failed_put_shows_the_unfinished_stage() {
         let (call, stages) = collector.call(1).await;
         let code = attribute(&call, "rpc.response.status_code");
         assert_eq!(code.as_deref(), Some("UNAVAILABLE"));
-        assert_eq!(call.status.map(|status| status.code), Some(2), "the span should have an error status");
+        assert_eq!(
+            call.status.map(|status| status.code),
+            Some(2),
+            "the span should have an error status"
+        );
         assert_eq!(names(&stages), ["queue", "local fsync", "quorum commit"]);
         assert!(attribute(&stages[2], "little_raft.unfinished").is_some());
     });
@@ -150,13 +156,21 @@ fn client_sampling_decision_overrides_sampling_rate() {
             let instance = "ETCD_EXPERIMENTAL_DISTRIBUTED_TRACING_INSTANCE_ID=one";
             let server = Server::ours_in(&[HURRIED, instance], &[ON, &address, rate]);
             ready(&server).await;
-            put(&server, Some((1, false))).await.expect("put should succeed");
-            put(&server, Some((2, true))).await.expect("put should succeed");
+            put(&server, Some((1, false)))
+                .await
+                .expect("put should succeed");
+            put(&server, Some((2, true)))
+                .await
+                .expect("put should succeed");
             let (call, _) = collector.call(2).await;
             let sender = ["service.name", "service.instance.id"].map(|key| attribute(&call, key));
             assert_eq!(sender, [Some("etcd".into()), Some("one".into())]);
             let spans = collector.spans();
-            assert!(spans.iter().all(|span| span.trace_id != 1_u128.to_be_bytes()));
+            assert!(
+                spans
+                    .iter()
+                    .all(|span| span.trace_id != 1_u128.to_be_bytes())
+            );
             let has_roots = spans.iter().any(|span| span.parent_span_id.is_empty());
             assert_eq!(has_roots, traces_all);
         }
@@ -172,14 +186,18 @@ fn unreachable_collector_warns_once_and_fails_no_requests() {
         let mut server = Server::ours_in(&[HURRIED, one_by_one], &[ON, &address, ALL]);
         ready(&server).await;
         for _ in 0..20 {
-            put(&server, None).await.expect("put should succeed without a collector");
+            put(&server, None)
+                .await
+                .expect("put should succeed without a collector");
         }
-        until(|| server.said().contains("dropping traces")).await;
+        until(|| server.logged().contains("dropping traces")).await;
         let (collector, _) = Collector::start(port);
-        put(&server, Some((1, true))).await.expect("put should succeed");
+        put(&server, Some((1, true)))
+            .await
+            .expect("put should succeed");
         until(|| !collector.spans().is_empty()).await;
         server.stop();
-        assert_eq!(server.said().matches("dropping traces").count(), 1);
+        assert_eq!(server.logged().matches("dropping traces").count(), 1);
     });
 }
 
@@ -188,18 +206,22 @@ fn hanging_collector_delays_neither_requests_nor_shutdown() {
     block_on(async {
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await;
         let silent = silent.expect("a port should be free");
-        let address = silent.local_addr().expect("listener should have an address");
+        let address = silent
+            .local_addr()
+            .expect("listener should have an address");
         let address = format!("--distributed-tracing-address={address}");
         let small = "OTEL_BSP_MAX_QUEUE_SIZE=16";
         let mut server = Server::ours_in(&[HURRIED, small], &[ON, &address, ALL]);
         ready(&server).await;
         let _held = silent.accept().await.expect("exporter should connect");
         for _ in 0..20 {
-            put(&server, None).await.expect("put should succeed without a collector");
+            put(&server, None)
+                .await
+                .expect("put should succeed without a collector");
         }
         let begun = Instant::now();
         server.stop();
         assert!(begun.elapsed() < Duration::from_secs(5));
-        assert!(!server.said().contains("panicked"));
+        assert!(!server.logged().contains("panicked"));
     });
 }

@@ -12,7 +12,9 @@ impl Checks {
     pub(in crate::cluster) fn are_enough(&self, is_well: impl Fn(u64) -> bool) -> bool {
         let is_well = |id: ReplicaId| is_well(id.0) && self.replicas.contains_key(&id);
         let mut memberships = self.memberships().into_iter();
-        memberships.all(|membership| has_quorum(&membership, is_well) && self.has_successor(&membership, is_well))
+        memberships.all(|membership| {
+            has_quorum(&membership, is_well) && self.has_successor(&membership, is_well)
+        })
     }
 
     fn has_successor(&self, members: &Membership, is_well: impl Fn(ReplicaId) -> bool) -> bool {
@@ -20,7 +22,8 @@ impl Checks {
         let well = || self.replicas.iter().filter(|(id, _)| is_well(**id));
         let mut could_lead = well().filter(|(id, _)| members.may_lead(**id));
         could_lead.any(|(_, replica)| {
-            replica.durable.look().holds(last) || well().any(|(_, other)| other.supplies(replica, last))
+            replica.durable.look().holds(last)
+                || well().any(|(_, other)| other.supplies(replica, last))
         })
     }
 
@@ -54,7 +57,12 @@ fn promoted(membership: Membership) -> Vec<Membership> {
     for id in waiting {
         let promoted = |membership: &Membership| {
             let stable = membership.leave_joint();
-            Some(stable.changed(&membership.promotion(id)).ok()?.leave_joint())
+            Some(
+                stable
+                    .changed(&membership.promotion(id))
+                    .ok()?
+                    .leave_joint(),
+            )
         };
         let mut others = all.iter().filter_map(promoted).collect();
         all.append(&mut others);

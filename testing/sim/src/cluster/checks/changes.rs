@@ -105,9 +105,11 @@ impl Changes {
             ensure(committed.has(before), "one change at a time", || {
                 format!("{position} changes the membership at {before}, which is not committed")
             })?;
-            ensure(committed.has_earlier_in_term(position), "change after commit", || {
-                format!("{position} changes the membership before a commit in its term")
-            })?;
+            ensure(
+                committed.has_earlier_in_term(position),
+                "change after commit",
+                || format!("{position} changes the membership before a commit in its term"),
+            )?;
         }
         Ok(())
     }
@@ -118,7 +120,9 @@ impl Changes {
         let known = known.map(|(_, membership)| membership);
         ensure(known == Some(theirs), "snapshot membership", || {
             let id = step.id;
-            format!("the log of {id} starts after {index} with {theirs:?}, but {known:?} was in effect")
+            format!(
+                "the log of {id} starts after {index} with {theirs:?}, but {known:?} was in effect"
+            )
         })
     }
 }

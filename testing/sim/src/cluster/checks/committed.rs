@@ -69,13 +69,16 @@ impl Committed {
     pub(super) fn advanced(
         &mut self,
         step: &Step<'_>,
-        boot: u64,
+        incarnation: u64,
     ) -> Result<Vec<Position>, Violation> {
         let (id, raft) = (step.id, step.raft);
-        let seen = self.seen.entry((id, boot)).or_default();
+        let seen = self.seen.entry((id, incarnation)).or_default();
         let from = (*seen + 1).max(raft.base().index);
         ensure(raft.committed() >= *seen, "committed", || {
-            format!("commit index of {id} decreased from {seen} to {}", raft.committed())
+            format!(
+                "commit index of {id} decreased from {seen} to {}",
+                raft.committed()
+            )
         })?;
         *seen = raft.committed();
         let mut new = Vec::new();

@@ -22,7 +22,9 @@ pub(super) fn check(
     // A lost disk counts as having the entry, because no algorithm can prevent such a loss.
     let holds = |replica: &ReplicaModel| replica.is_lost || replica.durable.look().holds(committed);
     let holds = |id| replicas.get(&id).is_none_or(holds);
-    let is_held = members.iter().any(|membership| has_quorum(membership, holds));
+    let is_held = members
+        .iter()
+        .any(|membership| has_quorum(membership, holds));
     ensure(is_held, "durability", || {
         let holders: Vec<_> = replicas.keys().filter(|id| holds(**id)).collect();
         format!("{committed} is committed, but durable only on {holders:?}, in {members:?}")

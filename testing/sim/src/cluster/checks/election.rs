@@ -38,7 +38,7 @@ impl Election {
         if step.raft.state() != State::Leader {
             return self.check_followed(step).map(|()| false);
         }
-        let (term, us) = (step.raft.term(), (step.id, known.boot));
+        let (term, us) = (step.raft.term(), (step.id, known.incarnation));
         let before = self.leaders.insert(term, us);
         ensure(
             before.is_none_or(|before| before == us),

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use little_raft::cluster::Membership;
 use little_raft::error::StorageError;
 use little_raft::raw::Position;
-use little_raft::storage::{SnapshotMeta, LogReader, Opened, SnapshotFiles, Space, Storage, Write};
+use little_raft::storage::{LogReader, Opened, SnapshotFiles, SnapshotMeta, Space, Storage, Write};
 use little_raft_core::{HardState, Identity, Restored};
 
 use super::restart::ExpectedContent;
@@ -112,10 +112,10 @@ impl LogImage {
         let first = self.base.position.index.max(older.base.position.index);
         let last = older.last();
         if first <= last.index {
-(first..=last.index).all(|index| self.term_at(index) == older.term_at(index))
-} else {
-self.covers(last)
-}
+            (first..=last.index).all(|index| self.term_at(index) == older.term_at(index))
+        } else {
+            self.covers(last)
+        }
     }
 
     /// Returns whether the terms recorded in the snapshot metadata are consistent with this entry.

@@ -20,7 +20,7 @@ const PATIENCE: u64 = 800 * MILLI;
 #[derive(Clone, Copy, Debug)]
 struct Peer {
     id: ReplicaId,
-    boot: u64,
+    incarnation: u64,
     heard: u64,
     matched: u64,
 }
@@ -29,7 +29,7 @@ struct Peer {
 #[derive(Debug)]
 struct Leadership {
     term: u64,
-    boot: u64,
+    incarnation: u64,
     /// The members in the order of the leader's membership.
     peers: Vec<Peer>,
 }
@@ -52,8 +52,13 @@ impl Leading {
     /// the old ones.
     pub(super) fn renewed(&mut self, id: ReplicaId) {
         self.starts.retain(|(_, of), _| *of != id);
-        let peers = self.leaderships.values_mut().flat_map(|leadership| &mut leadership.peers);
-        peers.filter(|peer| peer.id == id).for_each(|peer| peer.matched = 0);
+        let peers = self
+            .leaderships
+            .values_mut()
+            .flat_map(|leadership| &mut leadership.peers);
+        peers
+            .filter(|peer| peer.id == id)
+            .for_each(|peer| peer.matched = 0);
     }
 
     /// Records a received message. A replica tracks incarnation numbers only for known members.
@@ -62,11 +67,11 @@ impl Leading {
         let latest = self.starts.get(&pair);
         // Incarnation numbers use wrapping comparison, because a forged one may have caused a
         // wraparound.
-        if latest.is_some_and(|latest| message.boot.wrapping_sub(*latest) >= 1 << 63) {
+        if latest.is_some_and(|latest| message.incarnation.wrapping_sub(*latest) >= 1 << 63) {
             return;
         }
         if is_known {
-            self.starts.insert(pair, message.boot);
+            self.starts.insert(pair, message.incarnation);
         }
         let Some(leadership) = self.leaderships.get_mut(&message.to) else {
             return;
@@ -75,9 +80,9 @@ impl Leading {
         let Some(peer) = peers.find(|peer| peer.id == message.from) else {
             return;
         };
-        if message.boot != peer.boot {
+        if message.incarnation != peer.incarnation {
             // A restarted follower may have lost entries that were not durable.
-            (peer.boot, peer.matched) = (message.boot, 0);
+            (peer.incarnation, peer.matched) = (message.incarnation, 0);
         }
         if let Body::AppendEntriesReply(reply) = &message.body
             && leadership.term == message.term
@@ -89,19 +94,23 @@ impl Leading {
         }
     }
 
-    pub(super) fn stepped(&mut self, step: &Step<'_>, known: &ReplicaModel) -> Result<(), Violation> {
+    pub(super) fn stepped(
+        &mut self,
+        step: &Step<'_>,
+        known: &ReplicaModel,
+    ) -> Result<(), Violation> {
         if step.raft.state() != State::Leader {
             self.leaderships.remove(&step.id);
             return Ok(());
         }
-        let (term, boot) = (step.raft.term(), known.boot);
+        let (term, incarnation) = (step.raft.term(), known.incarnation);
         let leadership = self.leaderships.entry(step.id).or_insert(Leadership {
             term,
-            boot,
+            incarnation,
             peers: Vec::new(),
         });
-        if (leadership.term, leadership.boot) != (term, boot) {
-            (leadership.term, leadership.boot) = (term, boot);
+        if (leadership.term, leadership.incarnation) != (term, incarnation) {
+            (leadership.term, leadership.incarnation) = (term, incarnation);
             leadership.peers.clear();
         }
         leadership.know(step.now, step.raft.membership());
@@ -119,7 +128,7 @@ impl Leadership {
         }
         let new = |id| Peer {
             id,
-            boot: 0,
+            incarnation: 0,
             heard: now,
             matched: 0,
         };
@@ -134,13 +143,14 @@ impl Leadership {
     fn commits_at_once(&self, step: &Step<'_>) -> Result<(), Violation> {
         let raft = step.raft;
         let last = raft.last().index;
-        let has = |id, index| if id == step.id {
-raft.durable() >= index
-} else {
-self
-                .peer(id)
-                .is_some_and(|peer| (index..=last).contains(&peer.matched))
-};
+        let has = |id, index| {
+            if id == step.id {
+                raft.durable() >= index
+            } else {
+                self.peer(id)
+                    .is_some_and(|peer| (index..=last).contains(&peer.matched))
+            }
+        };
         let is_open =
             |index: u64| index > raft.committed() && raft.term_at(index) == Some(raft.term());
         let known = self.peers.iter().map(|peer| peer.matched);

@@ -37,7 +37,9 @@ impl Matching {
         };
         let before = first.position.index - 1;
         let base = write.base.as_ref().map(|base| base.position);
-        let base = base.filter(|base| base.index == before).map(|base| base.term);
+        let base = base
+            .filter(|base| base.index == before)
+            .map(|base| base.term);
         let before = base.or(log.term_at(before));
         let gap = || format!("{} writes entries after a gap in its log", step.id);
         ensure(before.is_some(), "log matching", gap)?;

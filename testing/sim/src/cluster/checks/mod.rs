@@ -1,11 +1,11 @@
 //! Invariant checks that run after each step of a replica, one invariant per file. They are
 //! implemented independently of the code under test.
 
+mod availability;
 mod changes;
 mod committed;
 mod durability;
 mod election;
-mod availability;
 mod image;
 mod leading;
 mod matching;
@@ -35,7 +35,7 @@ use crate::report::Violation;
 #[derive(Debug, Default)]
 struct ReplicaModel {
     /// The incarnation number.
-    boot: u64,
+    incarnation: u64,
     /// The ID of the data directory that the cluster expects. A replica with a different one has
     /// lost its data.
     directory_id: u64,
@@ -100,7 +100,7 @@ impl Checks {
     pub(super) fn started(&mut self, id: u64) {
         self.leading.started(ReplicaId(id));
         if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
-            known.boot += 1;
+            known.incarnation += 1;
             let log = known.durable.look().clone();
             self.situations.started(ReplicaId(id), &known.logical, &log);
             known.logical = log;
@@ -171,7 +171,8 @@ impl Checks {
         if sender.is_some_and(|replica| replica.directory_id == message.from_directory_id) {
             let recipient = self.replicas.get(&message.to);
             let members = recipient.map(|replica| replica.logical.membership());
-            let is_known = members.is_some_and(|membership| membership.member(message.from).is_some());
+            let is_known =
+                members.is_some_and(|membership| membership.member(message.from).is_some());
             self.leading.heard(now, message, is_known);
             self.situations.arrives(message);
         }
@@ -183,7 +184,10 @@ impl Checks {
             return Ok(());
         }
         self.check_dropped(step)?;
-        let known = self.replicas.get_mut(&step.id).expect("replica should be known");
+        let known = self
+            .replicas
+            .get_mut(&step.id)
+            .expect("replica should be known");
         step.raft.check_invariants();
         // A single step can commit entries and then change the membership, so a commit may be based
         // on either the previous membership or a new one.
@@ -205,7 +209,7 @@ impl Checks {
         if self.election.is_new_leader(step, known)? {
             self.committed.leader_is_complete(step)?;
         }
-        for position in self.committed.advanced(step, known.boot)? {
+        for position in self.committed.advanced(step, known.incarnation)? {
             durability::check(&self.replicas, &members, position)?;
             if self.changes.committed(position) {
                 let what = "joint membership committed";
@@ -234,10 +238,10 @@ impl Checks {
         let disk = known.durable.look();
         // The leader of a later term may have overwritten the entries in the same sync.
         if sends.iter().all(|reply| reply.term < disk.hard.term) {
-Ok(())
-} else {
-persistence::check(sends, &disk)
-}
+            Ok(())
+        } else {
+            persistence::check(sends, &disk)
+        }
     }
 
     /// Returns the coverage points reached since the last call.

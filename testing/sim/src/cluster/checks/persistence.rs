@@ -26,7 +26,10 @@ pub(super) fn check_vote(
     let is_first = before.vote.is_none() || now.vote == before.vote;
     let holds = now.term > before.term || now.term == before.term && is_first;
     ensure(holds, "one vote per term", || {
-        format!("hard state of {} changed from {before:?} to {now:?}", step.id)
+        format!(
+            "hard state of {} changed from {before:?} to {now:?}",
+            step.id
+        )
     })
 }
 

@@ -77,8 +77,12 @@ impl ExpectedContent {
 
     fn changed_entry(&self, found: &[Entry]) -> Option<String> {
         let written = |entry: &Entry| self.entries.get(&entry.position);
-        let mut pairs = found.iter().filter_map(|entry| Some((entry, written(entry)?)));
+        let mut pairs = found
+            .iter()
+            .filter_map(|entry| Some((entry, written(entry)?)));
         let (found, written) = pairs.find(|(found, written)| found != written)?;
-        Some(format!("startup found {found:?}, which was written as {written:?}"))
+        Some(format!(
+            "startup found {found:?}, which was written as {written:?}"
+        ))
     }
 }

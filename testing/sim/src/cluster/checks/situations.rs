@@ -42,7 +42,7 @@ pub(super) struct Seen {
     state: Option<State>,
     is_joint: bool,
     /// The highest incarnation number that has sent a message.
-    boot: u64,
+    incarnation: u64,
 }
 
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ impl Situations {
         *seen = Seen {
             started_in: log.hard.term,
             term: log.hard.term,
-            boot: seen.boot,
+            incarnation: seen.incarnation,
             ..Seen::default()
         };
         self.add(was_leader, "leader lost during joint membership");
@@ -80,8 +80,8 @@ impl Situations {
         let term = self.seen.get(&message.to).map_or(0, |seen| seen.term);
         self.add(message.term < term, "message with a stale term received");
         let sender = self.seen.entry(message.from).or_default();
-        let is_former = message.boot < sender.boot;
-        sender.boot = sender.boot.max(message.boot);
+        let is_former = message.incarnation < sender.incarnation;
+        sender.incarnation = sender.incarnation.max(message.incarnation);
         self.add(is_former, "message from an earlier incarnation received");
     }
 
@@ -122,7 +122,7 @@ impl Situations {
         let before = self.seen.get(&id).copied().unwrap_or_default();
         for message in step.sends {
             match &message.body {
-                Body::LaterStart(_) => self.add(true, "later incarnation reported"),
+                Body::LaterIncarnation(_) => self.add(true, "later incarnation reported"),
                 Body::TimeoutNow => self.add(true, "TimeoutNow sent"),
                 Body::AppendEntriesReply(reply) => {
                     let is_rejected = matches!(reply.outcome, AppendOutcome::Rejected { .. });

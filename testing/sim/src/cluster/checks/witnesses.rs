@@ -20,15 +20,18 @@ impl Checks {
         };
         let position = base.position;
         let full = self.replicas.values().filter(|replica| !replica.is_witness);
-        let holds = |replica: &&ReplicaModel| replica.is_lost || replica.durable.look().holds(position);
+        let holds =
+            |replica: &&ReplicaModel| replica.is_lost || replica.durable.look().holds(position);
         let holders = full.filter(holds).count();
         let all = self.replicas.values();
         let needed = all.map(|replica| enough(replica.durable.look().membership()));
         let needed = needed.filter(|count| *count > 0).min().unwrap_or(0);
         ensure(holders >= needed, "witness retention", || {
             let id = step.id;
-            format!("{id} dropped entries up to {position}, which is durable on only {holders} \
-                 full replicas")
+            format!(
+                "{id} dropped entries up to {position}, which is durable on only {holders} \
+                 full replicas"
+            )
         })
     }
 }

@@ -53,12 +53,12 @@ pub enum Mode {
 struct AboutResponse {
     #[serde(flatten)]
     about: About,
-    recordings: Vec<Listed>,
+    recordings: Vec<RecordingEntry>,
 }
 
 /// A recording that is bundled with the dashboard.
 #[derive(Serialize)]
-struct Listed {
+struct RecordingEntry {
     file: String,
     title: Text,
 }
@@ -106,32 +106,40 @@ pub fn events<T: Serialize>(values: impl Stream<Item = T> + Send + 'static) -> R
 /// Restricts a router to requests whose `Host` and `Origin` headers match the local address `own`,
 /// which prevents DNS rebinding and cross-origin requests.
 pub fn same_origin_only(answers: Router, own: SocketAddr) -> Router {
-    answers.layer(from_fn_with_state(own, refuse_others))
+    answers.layer(from_fn_with_state(own, reject_cross_origin))
 }
 
-async fn refuse_others(State(own): State<SocketAddr>, request: Request, next: Next) -> Response {
-    if is_own(own, request.headers()) {
-next.run(request).await
-} else {
-(StatusCode::FORBIDDEN, "requests from other hosts or origins are not allowed\n").into_response()
-}
+async fn reject_cross_origin(
+    State(own): State<SocketAddr>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if is_same_origin(own, request.headers()) {
+        next.run(request).await
+    } else {
+        (
+            StatusCode::FORBIDDEN,
+            "requests from other hosts or origins are not allowed\n",
+        )
+            .into_response()
+    }
 }
 
-fn is_own(own: SocketAddr, headers: &HeaderMap) -> bool {
+fn is_same_origin(own: SocketAddr, headers: &HeaderMap) -> bool {
     let given = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let is_own =
+    let is_same_origin =
         |host: &str| host == own.to_string() || host == format!("localhost:{}", own.port());
     let origin = given(header::ORIGIN);
-    given(header::HOST).is_some_and(is_own)
-        && origin.is_none_or(|url| url.strip_prefix("http://").is_some_and(is_own))
+    given(header::HOST).is_some_and(is_same_origin)
+        && origin.is_none_or(|url| url.strip_prefix("http://").is_some_and(is_same_origin))
 }
 
-fn recordings() -> Vec<Listed> {
+fn recordings() -> Vec<RecordingEntry> {
     let files = Web::iter().filter_map(|path| {
         let file = path.strip_prefix("recordings/")?.to_owned();
         let recording = serde_json::from_slice::<Recording>(&Web::get(&path)?.data);
         let title = recording.expect("bundled recording should be valid").title;
-        Some(Listed { file, title })
+        Some(RecordingEntry { file, title })
     });
     files.collect()
 }
@@ -177,7 +185,7 @@ mod tests {
             let mut headers = HeaderMap::new();
             headers.insert(header::HOST, HeaderValue::from_static(host));
             headers.extend(origin.map(|url| (header::ORIGIN, HeaderValue::from_static(url))));
-            is_own(own, &headers)
+            is_same_origin(own, &headers)
         };
         assert!(asks("127.0.0.1:8080", None));
         assert!(asks("localhost:8080", Some("http://localhost:8080")));

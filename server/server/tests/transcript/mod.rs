@@ -24,7 +24,7 @@ pub struct Transcript {
 }
 
 impl Transcript {
-    pub fn tell<T: Debug>(&mut self, what: &str, answer: Result<Response<T>, Status>) {
+    pub fn record<T: Debug>(&mut self, what: &str, answer: Result<Response<T>, Status>) {
         let answer = match answer {
             Ok(answer) => format!("{:?}", answer.into_inner()),
             Err(status) if self.without_codes => format!("rejected: {}", status.message()),
@@ -47,7 +47,7 @@ fn blank(text: &str, name: &str) -> String {
 }
 
 /// Runs a scenario against both servers and compares the responses.
-pub fn compare<F: Future<Output = Vec<String>>>(story: impl Fn(Channel) -> F) {
+pub fn compare<F: Future<Output = Vec<String>>>(scenario: impl Fn(Channel) -> F) {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
@@ -56,8 +56,8 @@ pub fn compare<F: Future<Output = Vec<String>>>(story: impl Fn(Channel) -> F) {
         Server::ours_with(&CHEAP_PASSWORDS),
     );
     let (theirs, mine) = block_on(async {
-        let theirs = async { story(etcd.channel().await).await };
-        let mine = async { story(ours.channel().await).await };
+        let theirs = async { scenario(etcd.channel().await).await };
+        let mine = async { scenario(ours.channel().await).await };
         tokio::join!(theirs, mine)
     });
     let both = theirs.iter().zip(&mine);

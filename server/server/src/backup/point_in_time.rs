@@ -8,7 +8,7 @@ use clap::Args;
 use little_raft::raw::{RawStateMachine, Snapshot};
 use little_raft_archive::args::RecoveryTargetArgs;
 use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, ArchiveError, TimelineId, RecoveryTarget, PastState, WorkDir};
+use little_raft_archive::{Archive, ArchiveError, PastState, RecoveryTarget, TimelineId, WorkDir};
 use little_raft_cli::progress;
 
 use crate::data_dir::{self, store_file};
@@ -18,7 +18,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 
 /// The flags that select a point in time in the archive.
 #[derive(Args, Clone, Debug)]
-pub struct PastArgs {
+pub struct PointInTimeArgs {
     /// The flags that select it by timestamp.
     #[command(flatten)]
     pub moment: RecoveryTargetArgs,
@@ -30,7 +30,7 @@ pub struct PastArgs {
 /// An error from replaying an archive to a point in time.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum PastError {
+pub enum PointInTimeError {
     /// The archive cannot be replayed to the requested point in time.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
@@ -43,12 +43,12 @@ pub enum PastError {
 }
 
 /// A store at a point in time. Its file is removed on drop.
-pub(super) struct PastStore {
+pub(super) struct PointInTimeStore {
     pub past: PastState<Store>,
     _dir: WorkDir,
 }
 
-impl PastArgs {
+impl PointInTimeArgs {
     pub(super) fn is_given(&self) -> bool {
         self.moment.has_time() || self.moment.from_timeline.is_some() || self.revision.is_some()
     }
@@ -60,16 +60,16 @@ impl PastArgs {
         archive: &Archive,
         begin_of: Option<TimelineId>,
         parent: &Path,
-    ) -> Result<PastStore, PastError> {
+    ) -> Result<PointInTimeStore, PointInTimeError> {
         let moment = match (begin_of, self.revision) {
             (Some(timeline), _) => RecoveryTarget::BeginOf(timeline),
             (None, Some(revision)) => RecoveryTarget::Revision(revision, Store::revision),
             (None, None) => self.moment.moment(),
         };
-        let dir = WorkDir::temporary(parent).map_err(PastError::Directory)?;
+        let dir = WorkDir::temporary(parent).map_err(PointInTimeError::Directory)?;
         let _sign = progress::busy("replaying");
         let past = archive.replay(|| empty_store(&dir), moment)?;
-        Ok(PastStore { past, _dir: dir })
+        Ok(PointInTimeStore { past, _dir: dir })
     }
 }
 
@@ -83,7 +83,7 @@ pub(super) fn empty_store(dir: &WorkDir) -> io::Result<Store> {
     Store::open(&store_file(&attempt)).map_err(io::Error::other)
 }
 
-impl PastStore {
+impl PointInTimeStore {
     pub fn revision(&self) -> u64 {
         self.past.machine().revision()
     }

@@ -9,9 +9,9 @@ static PLACES: Semaphore = Semaphore::const_new(3);
 
 /// Waits for a permit and then runs a test's future. The timeout starts once the permit is
 /// acquired.
-pub fn block_on<T>(story: impl Future<Output = T>) -> T {
+pub fn block_on<T>(scenario: impl Future<Output = T>) -> T {
     let waiting = tokio::runtime::Builder::new_current_thread().build();
     let waiting = waiting.expect("runtime should start");
     let _place = waiting.block_on(PLACES.acquire());
-    bound::block_on(story)
+    bound::block_on(scenario)
 }

@@ -13,15 +13,15 @@ use crate::frame::Frame;
 const UNREAD_MAX: usize = 256;
 
 /// A broadcast channel for frames. Frames that contain events are retained for later subscribers.
-pub struct Moments {
+pub struct FrameFeed {
     past: Mutex<VecDeque<Arc<Frame>>>,
     past_max: usize,
     now: broadcast::Sender<Arc<Frame>>,
 }
 
-impl Moments {
+impl FrameFeed {
     /// Creates a channel that retains up to `past_max` frames.
-    pub fn keeping(past_max: usize) -> Self {
+    pub fn with_history(past_max: usize) -> Self {
         Self {
             past: Mutex::default(),
             past_max,
@@ -35,7 +35,7 @@ impl Moments {
     }
 
     /// Publishes a frame to all subscribers.
-    pub fn tell(&self, frame: Frame) {
+    pub fn publish(&self, frame: Frame) {
         let frame = Arc::new(frame);
         // Send while holding the lock, so that a new subscriber receives each frame exactly once.
         let mut past = self.past();

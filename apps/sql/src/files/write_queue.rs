@@ -14,7 +14,7 @@ use crate::failure::Failure;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The queue of waiting writers, and the current write transaction.
-pub struct Turns {
+pub struct WriteQueue {
     line: Arc<Semaphore>,
     writer: Mutex<Option<Writer>>,
 }
@@ -26,12 +26,12 @@ struct Writer {
 }
 
 /// The exclusive right to write, which is released on drop.
-pub struct Turn {
-    turns: Arc<Turns>,
+pub struct WritePermit {
+    turns: Arc<WriteQueue>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Default for Turns {
+impl Default for WriteQueue {
     fn default() -> Self {
         Self {
             line: Arc::new(Semaphore::new(1)),
@@ -40,15 +40,15 @@ impl Default for Turns {
     }
 }
 
-impl Turns {
+impl WriteQueue {
     /// Waits for a turn, in FIFO order.
     ///
     /// # Errors
     /// If the wait times out.
-    pub async fn wait(self: Arc<Self>) -> Result<Turn, Failure> {
+    pub async fn wait(self: Arc<Self>) -> Result<WritePermit, Failure> {
         let permit = timeout(TIMEOUT, Arc::clone(&self.line).acquire_owned()).await;
         let permit = permit.map_err(|_| Failure::busy("timed out waiting for other writers"))?;
-        Ok(Turn {
+        Ok(WritePermit {
             turns: self,
             _permit: permit.expect("semaphore should never be closed"),
         })
@@ -77,9 +77,9 @@ impl Turns {
     }
 }
 
-impl Turn {
+impl WritePermit {
     /// Registers the connection that is writing.
-    pub fn begins(&self, connection: &Arc<Mutex<Connection>>, interrupt: InterruptHandle) {
+    pub fn begin_writing(&self, connection: &Arc<Mutex<Connection>>, interrupt: InterruptHandle) {
         *lock(&self.turns.writer) = Some(Writer {
             connection: Arc::clone(connection),
             interrupt,
@@ -93,7 +93,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for WritePermit {
     fn drop(&mut self) {
         self.end_writing();
     }
