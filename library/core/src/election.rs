@@ -72,7 +72,7 @@ impl Raft {
         if let ServerState::Follower = mem::replace(&mut self.state, ServerState::Follower) {
             return;
         }
-        common.heartbeat_at = u64::MAX;
+        common.heartbeat_timer.stop();
         common.reset_election_timer();
     }
 
@@ -263,8 +263,8 @@ impl Raft {
         let common = &mut self.common;
         common.leader = Some(common.config.id);
         common.leaderless_terms = 0;
-        common.election_at = u64::MAX;
-        common.heartbeat_at = common.now.monotonic;
+        common.election_timer.stop();
+        common.heartbeat_timer.start(common.now.monotonic);
         common.last_contact = common.now.monotonic;
         common.reads.restart();
         common.forget_newer_bindings();

@@ -71,11 +71,11 @@ impl Raft {
         self.common.last_contact
     }
 
-    /// Returns when the election timer expires, on the monotonic clock. `u64::MAX` means never.
-    pub fn election_at(&self) -> u64 {
+    /// Returns when the election timer expires, on the monotonic clock, or `None` if it is stopped.
+    pub fn election_at(&self) -> Option<u64> {
         match self.state {
-            ServerState::Leader(_) => u64::MAX,
-            _ => self.common.election_at,
+            ServerState::Leader(_) => None,
+            _ => self.common.election_timer.0,
         }
     }
 
@@ -140,12 +140,9 @@ impl Raft {
     fn make_times_relative(&mut self) {
         let common = &mut self.common;
         let now = common.now.monotonic;
-        let mut times = vec![
-            &mut common.last_contact,
-            &mut common.promised_until,
-            &mut common.election_at,
-            &mut common.heartbeat_at,
-        ];
+        let mut times = vec![&mut common.last_contact, &mut common.promised_until];
+        times.extend(&mut common.election_timer.0);
+        times.extend(&mut common.heartbeat_timer.0);
         times.extend(&mut common.disk.busy_since);
         times.extend(&mut common.no_step_down_before);
         if let Standing::Bootstrapping { until, .. } = &mut common.standing {
@@ -154,8 +151,8 @@ impl Raft {
         if let ServerState::Leader(leader) = &mut self.state {
             times.push(&mut leader.committed_at);
             times.push(&mut leader.no_priority_transfer_before);
-            if let Some((_, since)) = &mut leader.disk_behind {
-                times.push(since);
+            if let Some(lag) = &mut leader.disk_lag {
+                times.push(&mut lag.since);
             }
             if let Some(transfer) = &mut leader.transfer {
                 times.push(&mut transfer.until);
@@ -169,9 +166,7 @@ impl Raft {
             }
         }
         for time in times {
-            if *time != u64::MAX {
-                *time = time.wrapping_sub(now);
-            }
+            *time = time.wrapping_sub(now);
         }
     }
 

@@ -27,9 +27,8 @@ pub(crate) struct Leader {
     pub(crate) transfer: Option<Transfer>,
     /// The last replica that was sent TimeoutNow in this term.
     pub(crate) last_transferee: Option<ReplicaId>,
-    /// A committed index that the leader's own disk has not synced yet, and when this was first
-    /// observed.
-    pub(crate) disk_behind: Option<(u64, u64)>,
+    /// Set while the leader's own disk lags behind the commit index.
+    pub(crate) disk_lag: Option<DiskLag>,
     /// When the commit index last advanced, or when the log was last fully committed.
     pub(crate) committed_at: u64,
     /// The last log index as of the previous heartbeat. A follower that has reached it counts as
@@ -39,9 +38,18 @@ pub(crate) struct Leader {
     pub(crate) no_priority_transfer_before: u64,
 }
 
+/// A committed index that the leader's own disk has not synced yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct DiskLag {
+    index: u64,
+    /// When the lag was first observed.
+    pub(crate) since: u64,
+}
+
 codec_struct! {
+    DiskLag { index, since }
     Leader {
-        progress, term_start, uncommitted_bytes, prefixes, transfer, last_transferee, disk_behind, committed_at, last_at_heartbeat,
+        progress, term_start, uncommitted_bytes, prefixes, transfer, last_transferee, disk_lag, committed_at, last_at_heartbeat,
         no_priority_transfer_before
      }
 }
@@ -139,7 +147,7 @@ impl Leader {
             self.committed_at = now;
         }
         let time_since = |time: u64| now.saturating_sub(time);
-        let disk_behind_since = self.disk_behind.map_or(now, |(_, since)| since);
+        let disk_lag_since = self.disk_lag.map_or(now, |lag| lag.since);
         let progress_at = self.committed_at.max(self.quorum_advanced_at(common));
         let progress_at = progress_at.min(self.successor_waits_since(common));
         if self.has_left(common) {
@@ -148,7 +156,7 @@ impl Leader {
             None
         } else if time_since(common.last_contact) >= election {
             Some(StepDown::NoContact)
-        } else if time_since(disk_behind_since) >= election {
+        } else if time_since(disk_lag_since) >= election {
             Some(StepDown::SlowDisk)
         } else if time_since(progress_at) >= 5 * election {
             Some(StepDown::NoProgress)
@@ -162,9 +170,12 @@ impl Leader {
     /// stalled one.
     fn track_disk_progress(&mut self, common: &Common) {
         let (committed, durable) = (common.committed, common.log.durable());
-        self.disk_behind.take_if(|(index, _)| *index <= durable);
-        if self.disk_behind.is_none() && committed > durable {
-            self.disk_behind = Some((committed, common.now.monotonic));
+        self.disk_lag.take_if(|lag| lag.index <= durable);
+        if self.disk_lag.is_none() && committed > durable {
+            self.disk_lag = Some(DiskLag {
+                index: committed,
+                since: common.now.monotonic,
+            });
         }
     }
 

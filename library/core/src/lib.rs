@@ -52,6 +52,7 @@ mod replication;
 mod snapshot;
 mod snapshot_meta;
 mod standing;
+mod timer;
 mod timers;
 mod transfer;
 mod types;

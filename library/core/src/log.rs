@@ -26,16 +26,23 @@ pub(crate) struct Log {
     pub(crate) time: u64,
     /// All entries up to this index are durable. Invariant: `base.index <= durable <= last`.
     durable: u64,
-    /// The writes that are not synced yet, each with its number and the last index that it makes
-    /// durable.
-    writing: VecDeque<(u64, u64)>,
+    /// The writes that are not synced yet, oldest first.
+    writing: VecDeque<PendingWrite>,
     /// The first index that is not yet part of a write.
     unwritten: u64,
     /// The state machine has applied all entries up to this index.
     pub(crate) applied: u64,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct PendingWrite {
+    number: u64,
+    /// The last index that the write makes durable.
+    last: u64,
+}
+
 codec_struct! {
+    PendingWrite { number, last }
     Log { terms, terms_before, memberships, cache, last, time, durable, writing, unwritten, applied }
 }
 
@@ -234,7 +241,7 @@ impl Log {
         self.last = last;
         self.durable = self.durable.min(last);
         self.unwritten = self.unwritten.min(last + 1);
-        for (_, durable) in &mut self.writing {
+        for PendingWrite { last: durable, .. } in &mut self.writing {
             *durable = last.min(*durable);
         }
     }
@@ -274,15 +281,18 @@ impl Log {
     pub(crate) fn take_unwritten(&mut self, number: u64) -> Arc<[Entry]> {
         let entries = self.cached(self.unwritten, usize::MAX);
         self.unwritten = self.last + 1;
-        self.writing.push_back((number, self.last));
+        self.writing.push_back(PendingWrite {
+            number,
+            last: self.last,
+        });
         entries.expect("entries that are not durable should be cached")
     }
 
     /// Records that all writes up to `number` are durable.
     pub(crate) fn flushed(&mut self, number: u64) {
-        let count = self.writing.partition_point(|(write, _)| *write <= number);
-        for (_, durable) in self.writing.drain(..count) {
-            self.durable = self.durable.max(durable);
+        let count = self.writing.partition_point(|write| write.number <= number);
+        for write in self.writing.drain(..count) {
+            self.durable = self.durable.max(write.last);
         }
     }
 

@@ -15,6 +15,7 @@ use crate::outbox::Outbox;
 use crate::random::Random;
 use crate::reads::Reads;
 use crate::standing::{Peer, Standing};
+use crate::timer::Timer;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
     Config, ConfigError, IgnoreReason, Input, Message, Now, Outputs, Position, RaftEvent,
@@ -41,7 +42,7 @@ const TERM_STEP_MAX: u64 = 1 << 20;
 /// let mut raft = Raft::new(Config::new(&identity), restored, Now::default()).unwrap();
 ///
 /// // The only member of a cluster elects itself as soon as its vote is durable.
-/// let now = Now { monotonic: raft.deadline(), wall: 0 };
+/// let now = Now { monotonic: raft.deadline().unwrap(), wall: 0 };
 /// raft.step(now, Input::Wake);
 /// let write = raft.outputs(now).write.expect("its vote");
 /// raft.step(now, Input::Flushed(write.number));
@@ -105,9 +106,9 @@ pub(crate) struct Common {
     /// leadership transfer.
     pub(crate) promised_until: u64,
     /// When the election timer expires. It never expires on the leader.
-    pub(crate) election_at: u64,
+    pub(crate) election_timer: Timer,
     /// When the next heartbeat is due.
-    pub(crate) heartbeat_at: u64,
+    pub(crate) heartbeat_timer: Timer,
     /// The locally configured timeouts, and the cluster-wide timeouts from the membership.
     pub(crate) own_timing: Timing,
     pub(crate) cluster_timing: Option<Timing>,
@@ -129,7 +130,7 @@ pub(crate) struct Common {
 codec_struct! {
     Common {
         config, process, now, random, peers, outbox, term, vote, committed, log, standing, replaced_in, lost_up_to, leader,
-        leaderless_terms, follower, reads, last_contact, promised_until, election_at, heartbeat_at, own_timing, cluster_timing,
+        leaderless_terms, follower, reads, last_contact, promised_until, election_timer, heartbeat_timer, own_timing, cluster_timing,
         no_step_down_before, disk, has_disk_space, is_apply_stalled, applying, out, reported
      }
 }
@@ -167,8 +168,8 @@ impl Raft {
             reads: Reads::default(),
             last_contact: now.monotonic,
             promised_until: now.monotonic + longest_promise,
-            election_at: u64::MAX,
-            heartbeat_at: u64::MAX,
+            election_timer: Timer::default(),
+            heartbeat_timer: Timer::default(),
             own_timing: config.timing,
             cluster_timing: None,
             no_step_down_before: None,
@@ -189,7 +190,7 @@ impl Raft {
         common.update_was_member();
         if common.log.membership().voters().eq([common.config.id]) {
             // A sole voter does not need to wait for a leader.
-            common.election_at = now.monotonic;
+            common.election_timer.start(now.monotonic);
         } else {
             common.reset_election_timer();
         }
@@ -257,22 +258,24 @@ impl Raft {
         mem::take(&mut common.out)
     }
 
-    /// Returns when [`Input::Wake`] is due, on the monotonic clock. `u64::MAX` means never.
-    pub fn deadline(&self) -> u64 {
-        self.common.election_at.min(self.common.heartbeat_at)
+    /// Returns when [`Input::Wake`] is due, on the monotonic clock, or `None` if no timer is running.
+    pub fn deadline(&self) -> Option<u64> {
+        let timers = [self.common.election_timer, self.common.heartbeat_timer];
+        timers.into_iter().filter_map(|timer| timer.0).min()
     }
 
     fn wake(&mut self) {
         if self.common.standing.diverged_at().is_some() {
-            (self.common.heartbeat_at, self.common.election_at) = (u64::MAX, u64::MAX);
+            self.common.heartbeat_timer.stop();
+            self.common.election_timer.stop();
             return;
         }
         let now = self.common.now.monotonic;
-        if now >= self.common.heartbeat_at {
-            self.common.heartbeat_at = u64::MAX;
+        if self.common.heartbeat_timer.is_due(now) {
+            self.common.heartbeat_timer.stop();
             self.heartbeat_timeout();
         }
-        if now >= self.common.election_at {
+        if self.common.election_timer.is_due(now) {
             self.election_timeout();
         }
     }

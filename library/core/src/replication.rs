@@ -36,7 +36,7 @@ impl Leader {
             let knows_committed = progress.sent_committed == common.committed;
             let needs_none = |sent: &u64| now < sent + interval / 2 && knows_committed;
             if let Some(sent) = progress.advanced_at.filter(needs_none) {
-                common.heartbeat_at = common.heartbeat_at.min(sent + interval);
+                common.heartbeat_timer.start_no_later_than(sent + interval);
                 continue;
             }
             progress.send_append_entries(common, peer, Arc::default());

@@ -26,14 +26,15 @@ impl Common {
         } else {
             2 * timeout
         };
-        self.election_at = self.now.monotonic + least + self.random.below(timeout);
+        let deadline = self.now.monotonic + least + self.random.below(timeout);
+        self.election_timer.start(deadline);
     }
 
     /// Ensures that the replica wakes within one heartbeat interval. Followers use this timer to
     /// retry requests.
     pub(crate) fn schedule_heartbeat(&mut self) {
         let next = self.now.monotonic + self.config.timing.heartbeat_nanos();
-        self.heartbeat_at = self.heartbeat_at.min(next);
+        self.heartbeat_timer.start_no_later_than(next);
     }
 
     /// Sets this replica's own timeouts, which apply until the membership specifies others.
@@ -61,7 +62,7 @@ impl Common {
         let by_new_timing = self.now.monotonic + timing.election_nanos();
         self.no_step_down_before = Some(by_old_timing.min(by_new_timing));
         self.config.timing = timing;
-        if self.election_at != u64::MAX {
+        if self.election_timer.0.is_some() {
             self.reset_election_timer();
         }
         self.schedule_heartbeat();

@@ -313,7 +313,7 @@ fn invalid_membership_is_not_appended() {
         replica.receive(2, 5, append(Position::new(3, 5), vec![entry]));
         assert_eq!(replica.raft.last(), Position::new(3, 5));
         assert_ne!(replica.raft.membership(), &impossible);
-        assert!(replica.raft.deadline() < 10 * SECOND);
+        assert!(replica.raft.deadline().unwrap() < 10 * SECOND);
     }
 }
 

@@ -137,7 +137,7 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
 /// round trips.
 fn rounds_to_converge(leader: &[u64], follower: &[u64]) -> usize {
     let mut first = replica(1, leader, at(0));
-    let now = at(first.deadline());
+    let now = at(first.deadline().unwrap());
     let second = replica(2, follower, now);
     let messages = elect(&mut first, now);
     converge(first, second, messages, now)
@@ -211,7 +211,7 @@ fn p16_stale_rejection_never_lowers_match_index() {
         ..config(1)
     };
     let mut first = replica_of(config, &leader, at(0));
-    let now = at(first.deadline());
+    let now = at(first.deadline().unwrap());
     let mut second = replica(2, &follower, now);
     let mut under_way = elect(&mut first, now);
     let (mut rejections, mut matched) = (Vec::new(), 0);
@@ -306,7 +306,7 @@ fn p03_positions_order_by_term_then_index() {
 fn busy_leader(shift: u64) -> Raft {
     let mut raft = replica(1, &[1, 1], at(shift));
     // The random election timeout does not depend on the current time.
-    let now = at(raft.deadline());
+    let now = at(raft.deadline().unwrap());
     elect(&mut raft, now);
     // The first heartbeat is due immediately.
     raft.step(now, Input::Wake);
@@ -377,8 +377,8 @@ fn fingerprints_differ_for_states_that_behave_differently() {
 #[test]
 fn early_wake_has_no_effect() {
     let mut raft = busy_leader(1000);
-    let (before, deadline) = (fingerprint(&raft), raft.deadline());
-    let now = busy_leader(1000).deadline() - 1;
+    let (before, deadline) = (fingerprint(&raft), raft.deadline().unwrap());
+    let now = busy_leader(1000).deadline().unwrap() - 1;
     for _ in 0..3 {
         raft.step(at(1000), Input::Wake);
         assert_eq!(raft.outputs(at(1000)), Outputs::default());
@@ -386,14 +386,14 @@ fn early_wake_has_no_effect() {
     assert_eq!(fingerprint(&raft), before);
     raft.step(at(now), Input::Wake);
     assert_eq!(raft.outputs(at(now)), Outputs::default());
-    assert_eq!(raft.deadline(), deadline);
+    assert_eq!(raft.deadline().unwrap(), deadline);
 }
 
 /// If the state machine is slow, the remaining entries stay in the log instead of being queued.
 #[test]
 fn pending_apply_batches_are_bounded() {
     let mut raft = replica(1, &[1], at(0));
-    let now = at(raft.deadline());
+    let now = at(raft.deadline().unwrap());
     let mut waiting = elect(&mut raft, now);
     let mut ends = Vec::new();
     for number in 1..=50 {
@@ -466,8 +466,8 @@ fn p11_election_timeouts_differ_by_replica_incarnation_and_round() {
         let mut raft = Raft::new(config, restored, at(0)).expect("timeouts should be valid");
         let mut now = 0;
         for _ in 0..4 {
-            waits.insert(raft.deadline() - now);
-            now = raft.deadline();
+            waits.insert(raft.deadline().unwrap() - now);
+            now = raft.deadline().unwrap();
             raft.step(at(now), Input::Wake);
             raft.outputs(at(now));
         }
@@ -492,7 +492,7 @@ fn election_timeout_doubles_without_a_leader() {
             now,
             Input::Message(message(2, term, Body::RequestVote(vote)).into()),
         );
-        let wait = raft.deadline() - now.monotonic;
+        let wait = raft.deadline().unwrap() - now.monotonic;
         let range = times * timeout..2 * times * timeout;
         assert!(range.contains(&wait), "{wait} in term {term}");
     }
@@ -510,7 +510,7 @@ fn election_timeout_doubles_without_a_leader() {
         Input::Message(message(2, 6, Body::AppendEntries(append)).into()),
     );
     assert!(
-        raft.deadline() - now.monotonic < 2 * timeout,
+        raft.deadline().unwrap() - now.monotonic < 2 * timeout,
         "the timeout should reset once there is a leader"
     );
 }
@@ -521,7 +521,7 @@ fn p57_wall_clock_jumps_affect_only_timestamps() {
     const HOUR: u64 = 3_600_000_000_000;
     let play = |walls: [u64; 3]| {
         let mut raft = replica(1, &[1], at(0));
-        let monotonic = raft.deadline();
+        let monotonic = raft.deadline().unwrap();
         elect(&mut raft, at(monotonic));
         let mut times = Vec::new();
         let mut decisions = Vec::new();
@@ -534,7 +534,7 @@ fn p57_wall_clock_jumps_affect_only_timestamps() {
             let write = out.write.expect("proposal should cause a write");
             times.extend(write.entries.iter().map(|entry| entry.time));
             decisions.push((out.messages.len(), out.events, out.rejected));
-            decisions.push((raft.deadline() as usize, Vec::new(), Vec::new()));
+            decisions.push((raft.deadline().unwrap() as usize, Vec::new(), Vec::new()));
         }
         (times, decisions)
     };

@@ -37,7 +37,7 @@ fn leader(base: u64) -> (Raft, Now) {
     let config = Config::new(&identity);
     let mut raft = Raft::new(config, restored, Now::default()).expect("timeouts should be valid");
     let now = Now {
-        monotonic: raft.deadline(),
+        monotonic: raft.deadline().unwrap(),
         wall: 0,
     };
     raft.step(now, Input::Wake);

@@ -49,12 +49,12 @@ impl AddressChanges {
         }
     }
 
-    /// Returns when [`changes`](Self::changes) should next be called, or `u64::MAX` for never.
-    pub fn deadline(&self, raft: &Raft) -> u64 {
+    /// Returns when [`changes`](Self::changes) should next be called, or `None` if no address has changed.
+    pub fn deadline(&self, raft: &Raft) -> Option<u64> {
         let members = raft.membership();
         let moved = self.moved(members);
         let proven = moved.map(|(_, found)| found.since.saturating_add(proof(raft)));
-        proven.min().map_or(u64::MAX, |at| at.max(self.next))
+        proven.min().map(|at| at.max(self.next))
     }
 
     /// Returns the changes to propose now.

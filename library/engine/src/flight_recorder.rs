@@ -31,8 +31,8 @@ pub struct RecordingChunk {
 pub struct RecordedRaft {
     raft: Raft,
     recorder: Option<Recorder>,
-    /// The time at which recording resumes if it is paused, or `u64::MAX` for never.
-    begins_at: u64,
+    /// The time at which recording resumes if it is paused.
+    begins_at: Option<u64>,
 }
 
 impl RecordedRaft {
@@ -41,7 +41,7 @@ impl RecordedRaft {
         Self {
             raft,
             recorder: None,
-            begins_at: u64::MAX,
+            begins_at: None,
         }
     }
 
@@ -53,7 +53,7 @@ impl RecordedRaft {
     /// Ends the recording because a chunk was lost. A new recording starts after a short delay.
     pub fn lose_record(&mut self, now: Now) {
         self.recorder = None;
-        self.begins_at = now.monotonic + GAP;
+        self.begins_at = Some(now.monotonic + GAP);
     }
 
     /// Records the input and calls [`Raft::step`].
@@ -76,7 +76,7 @@ impl RecordedRaft {
 
     /// Takes the next chunk if one is due. Call it after [`outputs`](Self::outputs).
     pub fn take_record(&mut self, now: Now) -> Option<RecordingChunk> {
-        if self.recorder.is_none() && now.monotonic >= self.begins_at {
+        if self.recorder.is_none() && crate::is_due(self.begins_at, now) {
             self.record(now);
         }
         let recorder = self.recorder.as_mut()?;

@@ -40,7 +40,9 @@ impl Lateness {
     /// Returns whether the timers that are due at `now` must be postponed.
     fn is_excused(&mut self, now: Now, raft: &Raft) -> bool {
         let heartbeat = raft.config().timing.heartbeat.as_nanos() as u64;
-        let is_late = raft.deadline() < now.monotonic.saturating_sub(heartbeat);
+        let is_late = raft
+            .deadline()
+            .is_some_and(|deadline| deadline < now.monotonic.saturating_sub(heartbeat));
         if !is_late || raft.state() == State::Leader {
             self.excused_until = 0;
         } else if self.excused_until == 0 {
@@ -71,7 +73,7 @@ mod tests {
     fn queued_inputs_are_processed_before_timers() {
         let (mut engine, mut lateness) = (engine(ELECTION), Lateness::default());
         let due = Now {
-            monotonic: engine.deadline(),
+            monotonic: engine.deadline().unwrap(),
             ..START
         };
         let inputs = [EngineInput::message(heartbeat().into())];
@@ -87,7 +89,7 @@ mod tests {
         let (mut engine, mut lateness) = (engine(ELECTION), Lateness::default());
         let heartbeat = engine.raft().config().timing.heartbeat;
         let deadline = Now {
-            monotonic: engine.deadline(),
+            monotonic: engine.deadline().unwrap(),
             ..START
         };
         let late = after(deadline, heartbeat + Duration::from_nanos(1));

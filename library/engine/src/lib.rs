@@ -99,3 +99,8 @@ fn after(now: Now, duration: Duration) -> u64 {
     let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
     now.monotonic.saturating_add(nanos)
 }
+
+/// Returns whether there is a deadline and it has passed.
+pub(crate) fn is_due(deadline: Option<u64>, now: little_raft_core::Now) -> bool {
+    deadline.is_some_and(|deadline| deadline <= now.monotonic)
+}

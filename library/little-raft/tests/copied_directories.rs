@@ -22,9 +22,9 @@ fn copy(from: &Path, to: &Path) {
         let entry = entry.expect("directory should be readable");
         let (from, to) = (entry.path(), to.join(entry.file_name()));
         if from.is_dir() {
-            copy(&from, &to)
+            copy(&from, &to);
         } else {
-            drop(fs::copy(&from, &to).expect("temp dir should be writable"))
+            fs::copy(&from, &to).expect("temp dir should be writable");
         }
     }
 }

@@ -45,8 +45,10 @@ pub(crate) struct Shared {
 pub(crate) struct Index {
     pub(crate) log: LogState,
     pub(crate) segments: BTreeMap<u64, Arc<Segment>>,
-    /// The number and size of the active segment.
-    pub(crate) active: (u64, u64),
+    /// The number of the active segment.
+    pub(crate) active_number: u64,
+    /// The size of the active segment.
+    pub(crate) active_bytes: u64,
     /// The end of the newest synced batch.
     pub(crate) synced: LogOffset,
 }
@@ -168,7 +170,7 @@ impl Shared {
         let first = {
             let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
             let needed = index.log.oldest_segment();
-            needed.unwrap_or(u64::MAX).min(index.active.0)
+            needed.unwrap_or(u64::MAX).min(index.active_number)
         };
         if first <= listed.first {
             return Ok(());
@@ -307,7 +309,7 @@ impl Shared {
         let usual = self.options.segment_bytes();
         let doublings = (index.segments.len() / SEGMENTS_BEFORE_DOUBLING).min(DOUBLINGS_MAX);
         let most = (usual << doublings).min(DOUBLED_BYTES_MAX).max(usual);
-        (index.active.1 * 2).min(most)
+        (index.active_bytes * 2).min(most)
     }
 
     fn take_recycled(

@@ -206,7 +206,8 @@ impl Wal {
         let index = Index {
             log: found.log,
             segments: found.segments,
-            active: (found.active.number, found.active.bytes),
+            active_number: found.active.number,
+            active_bytes: found.active.bytes,
             synced: LogOffset {
                 segment: found.active.number,
                 offset: found.end,
@@ -492,7 +493,8 @@ impl Wal {
         self.shared.upkeep().spare = None;
         let index = self.shared.index.write();
         let mut index = index.unwrap_or_else(PoisonError::into_inner);
-        index.active = (next.number, next.bytes);
+        index.active_number = next.number;
+        index.active_bytes = next.bytes;
         index.segments.insert(next.number, next.clone());
         self.active = next;
         self.must_roll = false;

@@ -118,7 +118,7 @@ impl Cluster {
         };
         // The three replicas are symmetric before the first election, so only replica 1 may time out first.
         let is_first = state.now == 0 && self.setting == Setting::Elections;
-        left > 0 && raft.deadline() < u64::MAX && !(is_first && id != IDS[0])
+        left > 0 && raft.deadline().is_some() && !(is_first && id != IDS[0])
     }
 
     fn happens(&self, state: &State, action: &Action) -> Option<State> {

@@ -166,7 +166,8 @@ impl Replica {
 
     /// Returns the time until the replica's deadline, in nanoseconds.
     pub(crate) fn wait(&self) -> u64 {
-        self.raft.deadline().saturating_sub(self.clock)
+        let deadline = self.raft.deadline();
+deadline.map_or(u64::MAX, |at| at.saturating_sub(self.clock))
     }
 
     /// Advances the clock and returns the new fingerprint.

@@ -34,15 +34,15 @@ impl Clock {
         self.offset + now.saturating_add_signed(gained)
     }
 
-    /// Returns the simulated time at which the clock reaches `deadline`, or `u64::MAX` if it never
+    /// Returns the simulated time at which the clock reaches `deadline`, or `None` if it never
     /// does.
-    pub(crate) fn reaches(&self, deadline: u64) -> u64 {
+    pub(crate) fn reaches(&self, deadline: u64) -> Option<u64> {
         let shown = deadline.saturating_sub(self.offset);
         if shown > 1 << 60 {
-            return u64::MAX;
+            return None;
         }
         let rate = 1_000_000 + self.drift;
-        (u128::from(shown) * 1_000_000 / rate as u128) as u64 + 1
+        Some((u128::from(shown) * 1_000_000 / rate as u128) as u64 + 1)
     }
 }
 

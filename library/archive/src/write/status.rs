@@ -44,8 +44,10 @@ struct ProgressState {
     fresh_at: Option<Instant>,
     /// The cluster time up to which the archive is complete.
     complete_until: u64,
-    /// The newest restorable time and its index. The time lags in an idle cluster.
-    restorable: (u64, u64),
+    /// The newest restorable time. It lags in an idle cluster.
+    restorable_time: u64,
+    /// The newest restorable index.
+    restorable_index: u64,
     /// The time that a flush is waiting for.
     wanted: u64,
     /// Whether a flush has requested another step of the writer.
@@ -100,7 +102,8 @@ impl Progress {
     /// Records the end of the chain, and the time of the newest snapshot.
     pub fn archived(&self, end: &ChainEnd, snapshot: u64) {
         let mut known = self.known();
-        known.restorable = (end.until, end.last.0.index);
+        known.restorable_time = end.until;
+        known.restorable_index = end.last.0.index;
         known.complete_until = end.until;
         known.last_snapshot = Some(snapshot);
     }
@@ -137,8 +140,8 @@ impl Progress {
     /// Returns whether the archive covers both `time` and `index`. The time alone is not enough,
     /// because cluster time may be behind the archive after a restart.
     pub fn has(&self, time: u64, index: u64) -> bool {
-        let (until, last) = self.known().restorable;
-        until >= time && last >= index
+        let known = self.known();
+        known.restorable_time >= time && known.restorable_index >= index
     }
 
     /// Logs warnings while the archive lags. The writer cannot do this itself, because a slow store

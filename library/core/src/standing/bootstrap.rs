@@ -33,7 +33,7 @@ impl Common {
                 silent: others,
                 until: self.now.monotonic + wait,
             };
-            self.heartbeat_at = self.now.monotonic;
+            self.heartbeat_timer.start(self.now.monotonic);
         }
     }
 

@@ -93,7 +93,7 @@ impl World {
                 world.elect(leader, &ids);
                 world.settle();
                 let machine = world.machine(leader);
-                machine.clock = machine.raft().deadline();
+                machine.clock = machine.raft().deadline().unwrap();
                 world.step(leader, Input::Wake);
                 world.settle();
             });

@@ -174,7 +174,7 @@ impl World {
             "advance" => self.advance(&words),
             "due" => {
                 let machine = self.machine(id(1));
-                machine.clock = machine.clock.max(machine.raft().deadline());
+                machine.clock = machine.clock.max(machine.raft().deadline().unwrap());
                 self.step(id(1), Input::Wake);
             }
             "pause" => self.machine(id(1)).clock += time(words.word(2)).as_nanos() as u64,
@@ -342,8 +342,8 @@ impl World {
         loop {
             let until = |id: &u64| {
                 let machine = &self.machines[id];
-                let deadline = machine.raft.as_ref().map_or(u64::MAX, |r| r.deadline());
-                deadline.saturating_sub(machine.clock)
+                let deadline = machine.raft.as_ref().and_then(|raft| raft.deadline());
+                deadline.map_or(left + 1, |deadline| deadline.saturating_sub(machine.clock))
             };
             let next = ids.iter().map(|id| (until(id), *id)).min();
             let (wait, first) = next.expect("cluster should not be empty");

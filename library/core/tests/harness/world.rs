@@ -349,7 +349,7 @@ impl World {
         // The candidate may first have to discover the current term from a rejection.
         for _ in 0..3 {
             let machine = self.machine(id);
-            machine.clock = machine.clock.max(machine.raft().deadline());
+            machine.clock = machine.clock.max(machine.raft().deadline().unwrap());
             self.step(id, Input::Wake);
             while self.machines[&id].raft().state() != State::Leader
                 && (self.deliver_all(is_ballot) || self.flush_some(|m| m == id || is_asked(m)))

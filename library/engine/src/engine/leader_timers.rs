@@ -7,9 +7,9 @@ use bytes::Bytes;
 use little_raft_core::{Codec, EntryKind, Input, Now, Proposal};
 
 use super::Engine;
-use crate::after;
 use crate::machine::digests::DigestCommand;
 use crate::raw::RawStateMachine;
+use crate::{after, is_due};
 
 /// The delay between a member's return and the digest comparison, so that one comparison can cover
 /// several members.
@@ -20,25 +20,31 @@ const WAKE_AGAIN: Duration = Duration::from_millis(500);
 
 /// The timers of a leader. They are discarded when its term ends.
 pub(super) struct LeaderTimers {
-    /// The time of the next digest comparison, or `u64::MAX` if the state machine has no digest.
-    digest_at: u64,
+    /// The time of the next digest comparison, or `None` if the state machine has no digest.
+    digest_at: Option<u64>,
     /// Whether a member has returned since the last comparison, which forces one even if nothing
     /// was applied.
     has_member_back: bool,
-    /// The cluster time of the last proposed wake-up, and the monotonic time at which to propose it
-    /// again.
-    woken: Option<(u64, u64)>,
+    /// The last wake-up that was proposed.
+    woken: Option<ProposedWake>,
+}
+
+#[derive(Clone, Copy)]
+struct ProposedWake {
+    cluster_time: u64,
+    /// The monotonic time at which it may be proposed again.
+    retry_at: u64,
 }
 
 impl LeaderTimers {
     /// Returns the monotonic time at which a wake-up for cluster time `at` is due. `ahead` is the
     /// offset of cluster time from the monotonic clock.
-    fn wake_due(&self, at: Option<u64>, ahead: u64) -> u64 {
-        let Some(at) = at else { return u64::MAX };
-        let again = self.woken.filter(|(proposed, _)| *proposed == at);
+    fn wake_due(&self, at: Option<u64>, ahead: u64) -> Option<u64> {
+        let at = at?;
+        let again = self.woken.filter(|wake| wake.cluster_time == at);
         // The offset may be negative, in which case it has wrapped around.
         let due = (at as i128 - i128::from(ahead as i64)).clamp(0, i128::from(u64::MAX)) as u64;
-        due.max(again.map_or(0, |(_, again)| again))
+        Some(due.max(again.map_or(0, |wake| wake.retry_at)))
     }
 }
 
@@ -46,39 +52,35 @@ impl<M: RawStateMachine> Engine<M> {
     pub(super) fn start_leader_timers(&self, now: Now) -> LeaderTimers {
         let digest_at = after(now, self.config.digest_interval);
         LeaderTimers {
-            digest_at: if self.has_digests {
-                digest_at
-            } else {
-                u64::MAX
-            },
+            digest_at: self.has_digests.then_some(digest_at),
             has_member_back: false,
             woken: None,
         }
     }
 
     /// Returns when [`fire_leader_timers`](Self::fire_leader_timers) should next be called.
-    pub(super) fn leader_timers_due(&self) -> u64 {
-        let due = |timers: &LeaderTimers| {
-            timers
-                .digest_at
-                .min(timers.wake_due(self.applied.wake_at, self.clock.ahead()))
-        };
-        self.leader_timers.as_ref().map_or(u64::MAX, due)
+    pub(super) fn leader_timers_due(&self) -> Option<u64> {
+        let timers = self.leader_timers.as_ref()?;
+        let wake_at = timers.wake_due(self.applied.wake_at, self.clock.ahead());
+        timers.digest_at.into_iter().chain(wake_at).min()
     }
 
     pub(super) fn fire_leader_timers(&mut self, now: Now) {
         let Some(mut timers) = self.leader_timers.take() else {
             return;
         };
-        if timers.digest_at <= now.monotonic {
-            timers.digest_at = after(now, self.config.digest_interval);
+        if is_due(timers.digest_at, now) {
+            timers.digest_at = Some(after(now, self.config.digest_interval));
             if mem::take(&mut timers.has_member_back) || self.applied.is_comparison_due {
                 self.propose_internal(now, EntryKind::Digest, DigestCommand::Take.to_bytes());
             }
         }
         let wake_at = self.applied.wake_at;
-        if timers.wake_due(wake_at, self.clock.ahead()) <= now.monotonic {
-            timers.woken = wake_at.map(|at| (at, after(now, WAKE_AGAIN)));
+        if is_due(timers.wake_due(wake_at, self.clock.ahead()), now) {
+            timers.woken = wake_at.map(|cluster_time| ProposedWake {
+                cluster_time,
+                retry_at: after(now, WAKE_AGAIN),
+            });
             // The entry carries the current time to all replicas.
             self.propose_internal(now, EntryKind::Wake, Bytes::new());
         }
@@ -90,7 +92,7 @@ impl<M: RawStateMachine> Engine<M> {
     pub(super) fn schedule_digest_comparison(&mut self, now: Now) {
         if let Some(timers) = self.leader_timers.as_mut().filter(|_| self.has_digests) {
             timers.has_member_back = true;
-            timers.digest_at = timers.digest_at.min(after(now, COMPARE_AFTER));
+            timers.digest_at = timers.digest_at.map(|at| at.min(after(now, COMPARE_AFTER)));
         }
     }
 

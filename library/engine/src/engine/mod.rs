@@ -26,6 +26,7 @@ use crate::error::Rejected;
 use crate::event::explain;
 use crate::flight_recorder::RecordedRaft;
 use crate::inputs::{EngineInput, TransferRequest};
+use crate::is_due;
 use crate::log_writer::LogWork;
 use crate::machine::applier::{Applied, ApplyWork, Batch, entries_in_range};
 use crate::machine::cluster_clock::ClusterClock;
@@ -120,25 +121,25 @@ impl<M: RawStateMachine> Engine<M> {
     /// Fires the timers that are due at `now`, if any. Call it after passing all inputs that
     /// arrived before that time.
     pub fn wake(&mut self, now: Now) {
-        if now.monotonic < self.deadline() {
+        if !is_due(self.deadline(), now) {
             return;
         }
         let now = self.clock.tick(now);
         self.raft.step(now, Input::Wake);
-        if self.queries.repeat_at() <= now.monotonic {
+        if is_due(self.queries.repeat_at(), now) {
             self.queries.repeat(now, &mut self.raft);
         }
         self.fire_leader_timers(now);
         self.report_version_if_due(now);
-        if self.address_changes.deadline(&self.raft) <= now.monotonic {
+        if is_due(self.address_changes.deadline(&self.raft), now) {
             self.record_address_changes(now);
         }
         self.compact(now);
     }
 
     /// Returns the monotonic time at which [`wake`](Self::wake) should next be called, or
-    /// `u64::MAX` for never.
-    pub fn deadline(&self) -> u64 {
+    /// `None` if no timer is running.
+    pub fn deadline(&self) -> Option<u64> {
         let deadlines = [
             self.raft.deadline(),
             self.deadlines.earliest(),
@@ -146,11 +147,11 @@ impl<M: RawStateMachine> Engine<M> {
             self.changes.send_at(&self.raft),
             self.queries.repeat_at(),
             self.leader_timers_due(),
-            self.next_version_report().map_or(u64::MAX, |(_, at)| at),
+            self.next_version_report().map(|(_, at)| at),
             self.address_changes.deadline(&self.raft),
             self.snapshot_sender.deadline(),
         ];
-        deadlines.into_iter().min().unwrap_or(u64::MAX)
+        deadlines.into_iter().flatten().min()
     }
 
     /// Returns the work that results from the inputs so far.

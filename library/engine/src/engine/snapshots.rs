@@ -11,7 +11,7 @@ use crate::machine::applier::ApplyWork;
 use crate::raw::RawStateMachine;
 use crate::snapshots::compaction::ActiveFollower;
 use crate::snapshots::files::StoredChunk;
-use crate::snapshots::snapshot_sender::{SnapshotRead, SenderAction};
+use crate::snapshots::snapshot_sender::{SenderAction, SnapshotRead};
 
 /// The time without progress after which the log is no longer retained for a follower, in
 /// nanoseconds.
@@ -30,8 +30,8 @@ impl<M: RawStateMachine> Engine<M> {
     /// Compacts the log as far as the state machine and the followers allow.
     pub(super) fn compact(&mut self, now: Now) {
         let followers = self.raft.followers().filter_map(|follower| {
-            let (snapshot_bytes, stored_at) = self.snapshot_sender.stored(follower.id);
-            let moved_at = follower.progress_at.max(stored_at);
+            let stored = self.snapshot_sender.stored(follower.id);
+            let moved_at = follower.progress_at.max(stored.since);
             let moves = now.monotonic.saturating_sub(moved_at) < PROGRESS_TIMEOUT;
             moves.then_some(ActiveFollower {
                 match_index: follower.match_index,

@@ -29,10 +29,10 @@ impl Deadlines {
         self.waits.insert((deadline, self.count), wait);
     }
 
-    /// Returns the earliest deadline, or `u64::MAX` if there is none.
-    pub(crate) fn earliest(&self) -> u64 {
+    /// Returns the earliest deadline.
+    pub(crate) fn earliest(&self) -> Option<u64> {
         let first = self.waits.first_key_value();
-        first.map_or(u64::MAX, |((deadline, _), _)| *deadline)
+        first.map(|((deadline, _), _)| *deadline)
     }
 
     /// Times out the requests that are due, and returns whether there were any.
@@ -67,7 +67,7 @@ mod tests {
             assert_eq!(pending.wait(), Ok(1));
             assert!(deadlines.waits.len() <= 2 * PRUNE_COUNT_MIN);
         }
-        assert_eq!(deadlines.earliest(), 7);
+        assert_eq!(deadlines.earliest(), Some(7));
         let mut ended = Completions::default();
         deadlines.expire(7, &mut ended);
         ended.wake_all();

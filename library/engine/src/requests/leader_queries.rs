@@ -62,13 +62,9 @@ impl LeaderQueries {
         }
     }
 
-    /// Returns when to resend the queries, or `u64::MAX` if there are none.
-    pub fn repeat_at(&self) -> u64 {
-        if self.asked.is_empty() {
-            u64::MAX
-        } else {
-            self.repeat_at
-        }
+    /// Returns when to resend the queries, or `None` if there are none.
+    pub fn repeat_at(&self) -> Option<u64> {
+        (!self.asked.is_empty()).then_some(self.repeat_at)
     }
 
     /// Delivers the leader's response, if the caller is still waiting.

@@ -27,6 +27,7 @@ use little_raft_core::{
 
 use crate::error::{ProposeError, UnknownCause};
 use crate::flight_recorder::RecordedRaft;
+use crate::is_due;
 use crate::machine::applier::Waiters;
 use crate::requests::completions::Completions;
 use crate::requests::numbers::NumberGenerator;
@@ -96,7 +97,7 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// Sends the commands that are due to the leader.
     pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, ended: &mut Completions) {
-        while self.send_at(raft) <= now.monotonic {
+        while is_due(self.send_at(raft), now) {
             self.term = raft.term();
             let next = self.has_sendable().then(|| self.unsent.pop_front());
             let Some(submission) = next.flatten() else {
@@ -135,8 +136,8 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// Returns when [`send`](Self::send) should next be called, or `u64::MAX` for never.
-    pub fn send_at(&self, raft: &Raft) -> u64 {
+    /// Returns when [`send`](Self::send) should next be called, if at all.
+    pub fn send_at(&self, raft: &Raft) -> Option<u64> {
         let last = self.sent.back();
         // Wait for the outcome of attempts with a different term or prefix, so that later commands
         // cannot overtake them.
@@ -144,13 +145,13 @@ impl<R: Send + 'static> Proposals<R> {
             self.term == raft.term() && self.numbers.has_same_prefix(last.number)
         };
         if raft.leader().is_none() || !last.is_none_or(may_follow) {
-            u64::MAX
+            None
         } else if self.has_sendable() {
-            self.retry_at
+            Some(self.retry_at)
         } else if last.is_some_and(|last| last.index.is_none()) {
-            self.noop_at
+            Some(self.noop_at)
         } else {
-            u64::MAX
+            None
         }
     }
 

@@ -32,7 +32,7 @@ pub(crate) struct Compaction {
     /// The total size of all applied entries.
     bytes: u64,
     /// Periodic samples of the applied index and `bytes`, both in increasing order.
-    samples: VecDeque<(u64, u64)>,
+    samples: VecDeque<Sample>,
     next_sample: u64,
     /// The free space on the log's disk, if known.
     pub free_bytes: Option<u64>,
@@ -40,6 +40,13 @@ pub(crate) struct Compaction {
     pub skipped: u64,
     /// The durable index of a durable state machine.
     stored: u64,
+}
+
+/// The total size of the applied entries up to an index.
+#[derive(Debug)]
+struct Sample {
+    index: u64,
+    bytes: u64,
 }
 
 impl Compaction {
@@ -76,7 +83,10 @@ impl Compaction {
     pub fn applied(&mut self, index: u64, bytes: usize) {
         self.bytes += bytes as u64;
         if self.bytes >= self.next_sample {
-            self.samples.push_back((index, self.bytes));
+            self.samples.push_back(Sample {
+                index,
+                bytes: self.bytes,
+            });
             self.next_sample = self.bytes + self.step_bytes();
         }
     }
@@ -153,13 +163,20 @@ impl Compaction {
 
     fn is_worth_compacting(&self, index: u64) -> bool {
         let step = STEP_ENTRIES.min(self.config.tail_entries);
-        let passes_sample = self.samples.front().is_some_and(|(at, _)| *at <= index);
+        let passes_sample = self
+            .samples
+            .front()
+            .is_some_and(|sample| sample.index <= index);
         self.saved.contains(&index) || index >= self.cut + step || passes_sample
     }
 
     fn cut_at(&mut self, index: u64) -> u64 {
         self.cut = index;
-        while self.samples.front().is_some_and(|(at, _)| *at <= index) {
+        while self
+            .samples
+            .front()
+            .is_some_and(|sample| sample.index <= index)
+        {
             self.samples.pop_front();
         }
         index
@@ -167,9 +184,9 @@ impl Compaction {
 
     /// Returns the last sampled index after which at least `bytes` were applied, or zero.
     fn sample_before(&self, bytes: u64) -> u64 {
-        let has_enough = |(_, at): &(u64, u64)| self.bytes - at >= bytes;
+        let has_enough = |sample: &Sample| self.bytes - sample.bytes >= bytes;
         let count = self.samples.partition_point(has_enough);
-        let last = count.checked_sub(1).map(|last| self.samples[last].0);
+        let last = count.checked_sub(1).map(|last| self.samples[last].index);
         last.unwrap_or_default()
     }
 

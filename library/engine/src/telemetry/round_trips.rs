@@ -9,9 +9,15 @@ use little_raft_core::ReplicaId;
 /// waited for the follower's disk.
 const PERIOD: u64 = 1_000_000_000;
 
-/// For each follower, the start of the current period and the minimum round-trip time so far.
+/// The current sampling period of each follower.
 #[derive(Default)]
-pub(crate) struct RoundTrips(BTreeMap<ReplicaId, (u64, u64)>);
+pub(crate) struct RoundTrips(BTreeMap<ReplicaId, Period>);
+
+struct Period {
+    start: u64,
+    /// The minimum round-trip time so far.
+    shortest: u64,
+}
 
 impl RoundTrips {
     /// Records a reply to a message that was sent at `sent`. Returns the minimum at the end of each
@@ -19,13 +25,16 @@ impl RoundTrips {
     pub(crate) fn add(&mut self, now: u64, from: ReplicaId, sent: u64) -> Option<Duration> {
         // A send time of zero or in the future can only be forged.
         let time = now.checked_sub(sent).filter(|_| sent > 0)?;
-        let (begun, shortest) = self.0.entry(from).or_insert((now, time));
-        *shortest = time.min(*shortest);
-        if now - *begun < PERIOD {
+        let period = self.0.entry(from).or_insert(Period {
+            start: now,
+            shortest: time,
+        });
+        period.shortest = time.min(period.shortest);
+        if now - period.start < PERIOD {
             return None;
         }
-        let (_, shortest) = self.0.remove(&from)?;
-        Some(Duration::from_nanos(shortest))
+        let period = self.0.remove(&from)?;
+        Some(Duration::from_nanos(period.shortest))
     }
 }
 

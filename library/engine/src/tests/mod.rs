@@ -137,7 +137,7 @@ fn applier(membership: Membership, storage: &MemoryStorage) -> Applier<Nothing> 
 fn uncommitted_proposal_times_out_as_unknown() {
     let mut engine = engine(Duration::from_secs(60));
     let now = Now {
-        monotonic: engine.deadline(),
+        monotonic: engine.deadline().unwrap(),
         wall: 0,
     };
     lead(&mut engine, now);
@@ -158,7 +158,7 @@ fn uncommitted_proposal_times_out_as_unknown() {
         wall: 0,
     };
     assert!(
-        engine.deadline() <= late.monotonic,
+        engine.deadline().unwrap() <= late.monotonic,
         "the engine should wake at the timeout"
     );
     engine.wake(late);
@@ -189,7 +189,7 @@ fn new_leader_continues_the_cluster_time() {
     }
     engine.step(at(START.monotonic), EngineInput::message(heard.into()));
 
-    let now = at(engine.deadline());
+    let now = at(engine.deadline().unwrap());
     lead(&mut engine, now);
     let (answer, _pending) = Answer::new();
     let proposal = Submission::command(bytes::Bytes::new(), answer);
@@ -315,7 +315,7 @@ fn returning_member_triggers_a_digest_comparison() {
     let mut engine = engine(Duration::from_secs(60));
     engine.compare_digests();
     let now = Now {
-        monotonic: engine.deadline(),
+        monotonic: engine.deadline().unwrap(),
         wall: 0,
     };
     lead(&mut engine, now);
@@ -342,7 +342,7 @@ fn returning_member_triggers_a_digest_comparison() {
 fn log_is_retained_for_a_catching_up_follower() {
     let mut engine = engine_of(Duration::from_secs(60), 20);
     let now = Now {
-        monotonic: engine.deadline(),
+        monotonic: engine.deadline().unwrap(),
         wall: 0,
     };
     lead(&mut engine, now);
@@ -367,7 +367,7 @@ fn log_is_retained_for_a_catching_up_follower() {
 fn log_is_retained_until_a_snapshot_stalls_for_a_minute() {
     let mut engine = engine_of(Duration::from_secs(60), 30);
     let now = Now {
-        monotonic: engine.deadline(),
+        monotonic: engine.deadline().unwrap(),
         wall: 0,
     };
     lead(&mut engine, now);

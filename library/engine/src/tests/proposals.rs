@@ -148,7 +148,7 @@ impl Follower {
     /// Passes an input to the engine, and runs all resulting work.
     fn step(&mut self, input: EngineInput<Nothing>) {
         let mut inputs = vec![input];
-        while !inputs.is_empty() || self.engine.deadline() <= self.now.monotonic {
+        while !inputs.is_empty() || crate::is_due(self.engine.deadline(), self.now) {
             inputs
                 .drain(..)
                 .for_each(|input| self.engine.step(self.now, input));

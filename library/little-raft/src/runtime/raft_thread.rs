@@ -62,9 +62,14 @@ impl<M: RawStateMachine> RaftThread<M> {
     }
 
     fn time_left(&self) -> Duration {
-        let deadline = self.engine.deadline().max(self.lateness.excused_until);
-        let deadline = deadline.min(self.runtime.stop_by());
-        Duration::from_nanos(deadline.saturating_sub(clock::monotonic()))
+        let wake_at = self
+            .engine
+            .deadline()
+            .map(|at| at.max(self.lateness.excused_until));
+        let deadline = wake_at.into_iter().chain(self.runtime.stop_by()).min();
+        deadline.map_or(Duration::MAX, |at| {
+            Duration::from_nanos(at.saturating_sub(clock::monotonic()))
+        })
     }
 
     /// Dispatches each output to the responsible thread, without blocking.

@@ -8,7 +8,7 @@
 use std::any::Any;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::OnceLock;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -33,16 +33,16 @@ const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(super) struct Shutdown {
     /// The callers that are waiting for the shutdown, or `None` once all threads have exited.
     waiting: Mutex<Option<Vec<Answer<(), StopReason>>>>,
-    /// The deadline at which the replica stops even if it is still the leader, or `u64::MAX` if no
+    /// The deadline at which the replica stops even if it is still the leader, or `None` if no
     /// stop has been requested.
-    stop_by: AtomicU64,
+    stop_by: OnceLock<u64>,
 }
 
 impl Default for Shutdown {
     fn default() -> Self {
         Self {
             waiting: Mutex::new(Some(Vec::new())),
-            stop_by: u64::MAX.into(),
+            stop_by: OnceLock::new(),
         }
     }
 }
@@ -66,8 +66,7 @@ impl<M: RawStateMachine> Runtime<M> {
     pub(crate) fn stop(&self) {
         let election = self.status.get().timing.election;
         let stop_by = clock::monotonic() + election.min(TRANSFER_MAX).as_nanos() as u64;
-        let before = self.end.stop_by.fetch_min(stop_by, Ordering::AcqRel);
-        if before == u64::MAX {
+        if self.end.stop_by.set(stop_by).is_ok() {
             // Transfer leadership first, so that the followers do not have to wait for an election
             // timeout.
             let input = Input::TransferLeadership(None);
@@ -89,16 +88,16 @@ impl<M: RawStateMachine> Runtime<M> {
         }
     }
 
-    /// Returns the shutdown deadline, or `u64::MAX` if no stop has been requested.
-    pub(super) fn stop_by(&self) -> u64 {
-        self.end.stop_by.load(Ordering::Acquire)
+    /// Returns the shutdown deadline, or `None` if no stop has been requested.
+    pub(super) fn stop_by(&self) -> Option<u64> {
+        self.end.stop_by.get().copied()
     }
 
     /// Returns whether a stop was requested and the wait for a successor is over.
     pub(super) fn is_stop_due(&self) -> bool {
-        let stop_by = self.stop_by();
-        let is_asked = stop_by < u64::MAX;
-        is_asked && (clock::monotonic() >= stop_by || !self.status.get().has_successor())
+        self.stop_by().is_some_and(|stop_by| {
+            clock::monotonic() >= stop_by || !self.status.get().has_successor()
+        })
     }
 
     /// Notifies the waiters that all threads have exited, and that the storage and the transport

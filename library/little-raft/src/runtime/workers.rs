@@ -19,7 +19,7 @@ use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::{self, SnapshotFiles};
 use little_raft_engine::{
     APPLY_SLICE, Applier, ApplyOutcome, ApplyWork, EngineInput, FileWork, FileWorker, FullSnapshot,
-    Job, LogWriter, SnapshotRead, RecordingChunk,
+    Job, LogWriter, RecordingChunk, SnapshotRead,
 };
 
 /// The delay before a write to a full disk is retried.

@@ -70,8 +70,8 @@ fn log(raft: &Raft) -> Log {
 }
 
 fn timer(raft: &Raft, now: Now) -> Option<Timer> {
-    let (heard, due) = (raft.last_contact(), raft.election_at());
-    (due != u64::MAX).then(|| Timer {
+    let (heard, due) = (raft.last_contact(), raft.election_at()?);
+    Some(Timer {
         elapsed: millis(now.monotonic.saturating_sub(heard)),
         timeout: millis(due.saturating_sub(heard)),
     })

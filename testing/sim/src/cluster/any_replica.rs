@@ -94,7 +94,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         each!(self, replica => replica.installs)
     }
 
-    pub(super) fn deadline(&self) -> u64 {
+    pub(super) fn deadline(&self) -> Option<u64> {
         each!(self, replica => replica.engine.deadline())
     }
 

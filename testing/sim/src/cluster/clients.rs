@@ -48,7 +48,11 @@ pub(super) enum Operation<M: RawStateMachine> {
     },
     Register(Pending<Session, ProposeError>),
     /// A linearizable read, with its start time and the highest commit index at that time.
-    Newest(u64, u64, Pending<u64, ReadError>),
+    Newest {
+        called: u64,
+        committed: u64,
+        pending: Pending<u64, ReadError>,
+    },
     /// A leader query, with the highest commit index at the time it was sent.
     Query(u64, Pending<Bytes, ReadError>),
     Read(Read),
@@ -153,7 +157,11 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
     pub(super) fn read_newest(&mut self) -> EngineInput<Probe<M>> {
         let (pending, task) = look();
         let called = self.history.now;
-        let read = Operation::Newest(called, self.committed, pending);
+        let read = Operation::Newest {
+            called,
+            committed: self.committed,
+            pending,
+        };
         self.open.push(read);
         EngineInput::Read(task)
     }
@@ -298,7 +306,11 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             Operation::Register(pending) => {
                 self.session = pending.wait().ok().or(self.session.take())
             }
-            Operation::Newest(called, committed, pending) => {
+            Operation::Newest {
+                called,
+                committed,
+                pending,
+            } => {
                 if let Ok(applied) = pending.wait() {
                     if applied < committed {
                         let text = format!(
@@ -428,7 +440,7 @@ impl<M: RawStateMachine> Operation<M> {
         match self {
             Self::Command { pending, .. } | Self::Once { pending, .. } => pending.is_ready(),
             Self::Register(pending) => pending.is_ready(),
-            Self::Newest(_, _, pending) => pending.is_ready(),
+            Self::Newest { pending, .. } => pending.is_ready(),
             Self::Query(_, pending) => pending.is_ready(),
             Self::Read(read) => read.is_ready(),
         }

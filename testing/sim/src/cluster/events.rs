@@ -13,10 +13,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn note(&mut self, due: &SimEvent) {
         let (now, journal) = (self.now, &mut self.journal);
         match due {
-            SimEvent::Run(id, _, part) => {
+            SimEvent::Run { id, part, .. } => {
                 journal.count(now, [*id, *part as u64, 0], format_args!("{id} {part:?}"));
             }
-            SimEvent::Wake(id, _) => journal.count(now, [*id, 0, 1], format_args!("{id} wakes up")),
+            SimEvent::Wake { id, .. } => {
+                journal.count(now, [*id, 0, 1], format_args!("{id} wakes up"))
+            }
             SimEvent::Repair(id) => journal.note(now, format_args!("{id} is repaired")),
             _ => {}
         }

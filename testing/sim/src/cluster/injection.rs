@@ -286,7 +286,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let is_off = |due: &SimEvent| {
             let breaks = matches!(
                 due,
-                SimEvent::Strand(_) | SimEvent::CutOff(_) | SimEvent::Stop(..)
+                SimEvent::Strand(_) | SimEvent::CutOff(_) | SimEvent::Stop { .. }
             );
             breaks || matches!(due, SimEvent::Repair(_) | SimEvent::Rush(_))
         };

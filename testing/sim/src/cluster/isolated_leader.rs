@@ -34,7 +34,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(after, SimEvent::CutOff(id));
         // Enough time for another leader to be elected and for this one to step down.
         let until = self.now + after + 2 * self.election_nanos();
-        self.at(after, SimEvent::ReadOn(id, until));
+        self.at(after, SimEvent::ReadOn { id, until });
     }
 
     /// Sends the next request to this replica, as long as it considers itself the leader.
@@ -49,6 +49,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.ask_for_command(id)
         }
         let after = self.random.between(100 * MICRO, 5 * MILLI);
-        self.at(after, SimEvent::ReadOn(id, until));
+        self.at(after, SimEvent::ReadOn { id, until });
     }
 }

@@ -31,7 +31,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let timeout = self.election_nanos();
         let end = self.random.between(3, 6) * timeout;
         self.at(end, SimEvent::Repair(id));
-        self.at(end - timeout, SimEvent::ReadOn(id, self.now + end));
+        self.at(
+            end - timeout,
+            SimEvent::ReadOn {
+                id,
+                until: self.now + end,
+            },
+        );
         self.at(end - 1, SimEvent::EndOfPause(id));
     }
 

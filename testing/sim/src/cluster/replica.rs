@@ -20,8 +20,8 @@ use little_raft_core::{Config, Entry, Input, Now};
 use little_raft_engine::storage::save;
 use little_raft_engine::{
     Applier, ApplierConfig, ApplyWork, ChunkReader, Engine, EngineConfig, EngineInput, FileWork,
-    FileWorker, FullSnapshot, Job, LogWork, LogWriter, ReadTask, SnapshotRead, RecordingChunk,
-    ReplicaParts, SnapshotLabel, Source, SourceRequest, StartingReplica, StoredChunk,
+    FileWorker, FullSnapshot, Job, LogWork, LogWriter, ReadTask, RecordingChunk, ReplicaParts,
+    SnapshotLabel, SnapshotRead, Source, SourceRequest, StartingReplica, StoredChunk,
 };
 use little_raft_tools::record::player::Player;
 use little_raft_wal::Options;
@@ -382,7 +382,8 @@ impl<M: RawStateMachine> Replica<M> {
             let (data, done) = (reader.stream.slice(begin..end), end == reader.stream.len());
             let chunk = reader.label.chunk(offset, data, done);
             let reading = SnapshotRead::Chunk(chunk.into());
-            self.inbox.push_back(EngineInput::SnapshotRead(*to, reading));
+            self.inbox
+                .push_back(EngineInput::SnapshotRead(*to, reading));
         }
     }
 

@@ -20,8 +20,8 @@ pub(super) struct Stall {
 impl Stall {
     fn holds_up(&self, due: &SimEvent) -> bool {
         let needs_disk = match due {
-            SimEvent::Run(_, _, part) => !matches!(part, Part::Core | Part::Sender),
-            SimEvent::Stop(..) => true,
+            SimEvent::Run { part, .. } => !matches!(part, Part::Core | Part::Sender),
+            SimEvent::Stop { .. } => true,
             _ => false,
         };
         self.is_paused || self.disk_hangs && needs_disk
@@ -40,8 +40,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns the event if it can run now, and defers it otherwise.
     pub(super) fn unless_held_up(&mut self, due: SimEvent) -> Option<SimEvent> {
         let id = match &due {
-            SimEvent::Run(id, ..) | SimEvent::Wake(id, _) | SimEvent::Stop(id, _) => *id,
-            SimEvent::Unreachable(id, _) => *id,
+            SimEvent::Run { id, .. } | SimEvent::Wake { id, .. } | SimEvent::Stop { id, .. } => *id,
+            SimEvent::Unreachable { id, .. } => *id,
             SimEvent::Arrive(message) => message.to.0,
             _ => return Some(due),
         };

@@ -28,7 +28,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         seat.start += 1;
         seat.busy.clear();
-        seat.wake_at = u64::MAX;
+        seat.wake_at = None;
         seat.standstill = Stall::default();
         seat.clock.offset = self.random.below(1 << 40);
         self.note_failed_reads(id, "read error while running");

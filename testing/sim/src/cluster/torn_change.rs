@@ -49,7 +49,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         ));
         let after = self.random.between(50 * MILLI, 3 * SECOND);
         self.part(&ours, after);
-        self.at(after - 1, SimEvent::EndOfTear(leader, committed));
+        self.at(after - 1, SimEvent::EndOfTear { leader, committed });
     }
 
     /// Records a coverage point if the other side committed entries during the partition.

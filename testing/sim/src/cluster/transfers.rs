@@ -56,7 +56,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             after = self.random.below(500 * MILLI);
         }
         let start = self.hosts[&id].start;
-        self.at(after, SimEvent::Stop(id, start));
+        self.at(after, SimEvent::Stop { id, start });
     }
 
     pub(super) fn stop(&mut self, id: u64, start: u64) {

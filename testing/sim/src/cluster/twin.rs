@@ -91,17 +91,20 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         twin.running.wake();
         let output = twin.running.run(Part::Core, now, &mut self.random);
-        let wake = twin.clock.reaches(twin.running.deadline());
-        let is_over = wake > twin.until;
+        let wake = twin
+            .running
+            .deadline()
+            .and_then(|deadline| twin.clock.reaches(deadline));
+        let wake = wake.filter(|wake| *wake <= twin.until);
         let messages = output.map(|output| output.messages).unwrap_or_default();
         if !messages.is_empty() {
             self.reach("clone requested votes");
         }
         messages.into_iter().for_each(|message| self.send(message));
-        if is_over {
-            self.twin = None
-        } else {
+        if let Some(wake) = wake {
             self.at(wake.saturating_sub(self.now).max(MILLI), SimEvent::Twin)
+        } else {
+            self.twin = None
         }
     }
 }

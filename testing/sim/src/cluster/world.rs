@@ -53,11 +53,21 @@ const ENVIRONMENT_SEED: u64 = 0x7765_6174_6865_7221;
 
 /// A scheduled event.
 pub(super) enum SimEvent {
-    Run(u64, u64, Part),
-    Wake(u64, u64),
+    Run {
+        id: u64,
+        start: u64,
+        part: Part,
+    },
+    Wake {
+        id: u64,
+        start: u64,
+    },
     Arrive(Box<Message>),
     /// A replica is notified that its messages to a peer may have been lost.
-    Unreachable(u64, u64),
+    Unreachable {
+        id: u64,
+        peer: u64,
+    },
     Query,
     Fault,
     /// A fault is injected into a replica that is receiving a snapshot.
@@ -66,12 +76,18 @@ pub(super) enum SimEvent {
     Strand(u64),
     CutOff(u64),
     /// Clients keep sending requests to this replica until the given time.
-    ReadOn(u64, u64),
+    ReadOn {
+        id: u64,
+        until: u64,
+    },
     /// A client that was waiting for a leader sends a request.
     Rush(u64),
     Repair(u64),
     /// A replica shuts down gracefully, unless this incarnation has already stopped.
-    Stop(u64, u64),
+    Stop {
+        id: u64,
+        start: u64,
+    },
     Operate,
     /// A leader that was paused during a read confirmation round resumes.
     EndOfPause(u64),
@@ -84,7 +100,10 @@ pub(super) enum SimEvent {
     /// The cluster is partitioned during this leader's membership change.
     TearChange(u64),
     /// The partition ends. Contains the leader and its commit index at the start of the partition.
-    EndOfTear(u64, u64),
+    EndOfTear {
+        leader: u64,
+        committed: u64,
+    },
 }
 
 /// The host of a replica. Its disk outlives the replica's process.
@@ -98,7 +117,7 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     /// The incarnation number. Events for earlier incarnations are ignored.
     pub(super) start: u64,
     pub(super) busy: BTreeSet<Part>,
-    pub(super) wake_at: u64,
+    pub(super) wake_at: Option<u64>,
     pub(super) clock: Clock,
     /// The offset of its wall clock from the simulated time.
     pub(super) wall_offset: u64,
@@ -350,10 +369,10 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         };
         self.note(&due);
         match due {
-            SimEvent::Run(id, start, part) => self.run_part(id, start, part),
-            SimEvent::Wake(id, start) => {
+            SimEvent::Run { id, start, part } => self.run_part(id, start, part),
+            SimEvent::Wake { id, start } => {
                 if let Some(seat) = self.host_of(id, start) {
-                    seat.wake_at = u64::MAX;
+                    seat.wake_at = None;
                     self.wake(id);
                 }
             }
@@ -367,7 +386,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 }
                 self.give(to, EngineInput::message(message.into()));
             }
-            SimEvent::Unreachable(id, peer) => {
+            SimEvent::Unreachable { id, peer } => {
                 let input = Input::Unreachable(ReplicaId(peer));
                 self.give(id, EngineInput::Raft(input));
             }
@@ -377,17 +396,17 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             SimEvent::Start(id) => self.start(id),
             SimEvent::Strand(id) => self.strand(id),
             SimEvent::CutOff(id) => self.cut_off(id),
-            SimEvent::ReadOn(id, until) => self.read_on(id, until),
+            SimEvent::ReadOn { id, until } => self.read_on(id, until),
             SimEvent::Rush(id) => self.ask_of(id),
             SimEvent::Repair(id) => self.repair(id),
-            SimEvent::Stop(id, start) => self.stop(id, start),
+            SimEvent::Stop { id, start } => self.stop(id, start),
             SimEvent::Operate => self.operate(),
             SimEvent::EndOfPause(id) => self.end_of_pause(id),
             SimEvent::RunLeaderTasks => self.run_leader_tasks(),
             SimEvent::Upgrade => self.continue_upgrade(),
             SimEvent::Twin => self.run_twin(),
             SimEvent::TearChange(leader) => self.tear_change(leader),
-            SimEvent::EndOfTear(leader, committed) => self.end_of_tear(leader, committed),
+            SimEvent::EndOfTear { leader, committed } => self.end_of_tear(leader, committed),
         }
         self.clients.look();
         let reached = std::mem::take(&mut self.clients.reached);
@@ -479,7 +498,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             running: None,
             start: 0,
             busy: BTreeSet::new(),
-            wake_at: u64::MAX,
+            wake_at: None,
             clock: Clock::draw(self.drift, random),
             wall_offset: 0,
             read_round: 0,
@@ -569,18 +588,27 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             if running.has_work(part) && seat.busy.insert(part) {
                 todo.push((
                     environment.some(&mut self.random, MICRO, most),
-                    SimEvent::Run(id, seat.start, part),
+                    SimEvent::Run {
+                        id,
+                        start: seat.start,
+                        part,
+                    },
                 ));
             }
         }
-        let deadline = running.deadline();
-        let wake = seat.clock.reaches(deadline);
+        let wake = running
+            .deadline()
+            .and_then(|deadline| seat.clock.reaches(deadline));
+        let earlier = wake.filter(|wake| seat.wake_at.is_none_or(|scheduled| *wake < scheduled));
         // A busy engine checks its deadline without being woken.
-        if deadline != u64::MAX && wake < seat.wake_at && !seat.busy.contains(&Part::Core) {
-            seat.wake_at = wake;
+        if let Some(wake) = earlier.filter(|_| !seat.busy.contains(&Part::Core)) {
+            seat.wake_at = Some(wake);
             todo.push((
                 wake.saturating_sub(self.now),
-                SimEvent::Wake(id, seat.start),
+                SimEvent::Wake {
+                    id,
+                    start: seat.start,
+                },
             ));
         }
         todo.into_iter()
@@ -731,7 +759,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let is_doubted = is_cut || self.cut.contains(&(to, from));
         if is_doubted && self.random.chance(300) {
             let after = self.random.below(50 * MILLI);
-            self.at(after, SimEvent::Unreachable(from, to));
+            self.at(after, SimEvent::Unreachable { id: from, peer: to });
         }
         if is_cut || self.random.chance(environment.loss) {
             return;

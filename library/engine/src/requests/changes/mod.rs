@@ -10,6 +10,7 @@ use little_raft_core::{
 use self::open::PendingChange;
 use crate::error::MembersError;
 use crate::flight_recorder::RecordedRaft;
+use crate::is_due;
 use crate::pending::Answer;
 use crate::requests::completions::Completions;
 use crate::requests::numbers::NumberGenerator;
@@ -48,18 +49,16 @@ impl Changes {
         self.open.len()
     }
 
-    /// Returns when [`send`](Self::send) should next be called, or `u64::MAX` for never.
-    pub fn send_at(&self, raft: &Raft) -> u64 {
-        let earliest = self.open.iter().map(PendingChange::send_at).min();
-        earliest
-            .filter(|_| raft.leader().is_some())
-            .unwrap_or(u64::MAX)
+    /// Returns when [`send`](Self::send) should next be called, if at all.
+    pub fn send_at(&self, raft: &Raft) -> Option<u64> {
+        let earliest = self.open.iter().filter_map(PendingChange::send_at).min();
+        earliest.filter(|_| raft.leader().is_some())
     }
 
     /// Proposes the changes that are due, if a leader is known.
     pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, numbers: &mut NumberGenerator) {
         for open in &mut self.open {
-            if open.send_at() <= now.monotonic && raft.leader().is_some() {
+            if is_due(open.send_at(), now) && raft.leader().is_some() {
                 let number = numbers.take();
                 let proposal = open.attempt(number, raft);
                 raft.step(now, Input::Propose { number, proposal });

@@ -40,7 +40,7 @@ enum Step {
 
 enum StepState {
     /// To be proposed at or after this time.
-    Waiting(u64),
+    Waiting(Option<u64>),
     /// Sent with this number to the leader of `term`, when the local commit index was `committed`.
     Sent {
         number: u64,
@@ -59,16 +59,16 @@ impl PendingChange {
             last_attempt: after(now, request.within - ANSWER.min(request.within / 8)),
             request,
             step: Step::Change,
-            stage: StepState::Waiting(0),
+            stage: StepState::Waiting(Some(0)),
             reason: MembersError::NoLeader,
         }
     }
 
-    /// Returns when the step should be proposed, or `u64::MAX` for never.
-    pub fn send_at(&self) -> u64 {
+    /// Returns when the step should be proposed, if at all.
+    pub fn send_at(&self) -> Option<u64> {
         match self.stage {
             StepState::Waiting(at) => at,
-            _ => u64::MAX,
+            _ => None,
         }
     }
 
@@ -187,7 +187,7 @@ impl PendingChange {
             return Some(Err(MembersError::Undone { members: laggards }));
         }
         if !self.awaits_only_promotion() {
-            (self.step, self.stage) = (Step::Votes, StepState::Waiting(self.last_attempt));
+            (self.step, self.stage) = (Step::Votes, StepState::Waiting(Some(self.last_attempt)));
             self.reason = MembersError::NoLeader;
         }
         None
@@ -196,7 +196,7 @@ impl PendingChange {
     fn try_again(&mut self, now: Now) {
         let at = after(now, RETRY);
         let is_in_time = at <= self.last_attempt;
-        self.stage = StepState::Waiting(if is_in_time { at } else { u64::MAX });
+        self.stage = StepState::Waiting(is_in_time.then_some(at));
     }
 
     /// Returns the error for a rejection, and whether a retry may succeed.

@@ -125,11 +125,11 @@ fn no_retry_is_scheduled_without_a_leader() {
     let mut alone = SingleReplica::new();
     let _waits = alone.change(Change::SetPriority(ReplicaId(1), 7));
     alone.work();
-    assert!(alone.changes.send_at(&alone.raft) < SECOND);
+    assert!(alone.changes.send_at(&alone.raft).unwrap() < SECOND);
     let config = alone.raft.config().clone();
     let leaderless =
         Raft::new(config, Restored::default(), alone.now).expect("config should be valid");
-    assert_eq!(alone.changes.send_at(&leaderless), u64::MAX);
+    assert_eq!(alone.changes.send_at(&leaderless), None);
 }
 
 #[test]

@@ -47,13 +47,19 @@ struct Recipient {
     snapshot: Option<Snapshot>,
     /// The position of the previous snapshot, if that was unreadable or rejected.
     except: Option<Position>,
-    /// The time of the next step, or `u64::MAX` while a read is in progress.
-    due: u64,
+    /// The time of the next step, or `None` while a read is in progress.
+    due: Option<u64>,
     /// The message number of the latest chunk.
     number: u64,
-    /// The number of bytes that it has stored of the latest snapshot, and the time at which that
-    /// last changed.
-    stored: (u64, u64),
+    stored: StoredBytes,
+}
+
+/// How much of the latest snapshot a follower has stored.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct StoredBytes {
+    pub bytes: u64,
+    /// When `bytes` last changed.
+    pub since: u64,
 }
 
 /// The snapshot that is being sent.
@@ -107,14 +113,20 @@ impl SnapshotSender {
             .values_mut()
             .for_each(|recipient| recipient.needs = None);
         for follower in followers.filter(|follower| follower.needs_snapshot.is_some()) {
-            let recipient = self.recipients.entry(follower.id).or_default();
+            let recipient = self
+                .recipients
+                .entry(follower.id)
+                .or_insert_with(|| Recipient {
+                    due: Some(now),
+                    ..Recipient::default()
+                });
             (recipient.needs, recipient.needed_at) = (follower.needs_snapshot, now);
         }
         let mut all = Vec::new();
         for (&to, recipient) in &mut self.recipients {
             match recipient.needs {
                 None if now >= recipient.needed_at + KEPT => recipient.end(false, 0),
-                Some(index) if now >= recipient.due => {
+                Some(index) if recipient.due.is_some_and(|due| due <= now) => {
                     let step = recipient.step(to, index, now + election, &mut self.last_number);
                     all.extend(step);
                 }
@@ -126,16 +138,16 @@ impl SnapshotSender {
         all
     }
 
-    /// Returns when [`run`](Self::run) should next be called, or `u64::MAX` for never.
-    pub fn deadline(&self) -> u64 {
-        let deadlines = self.recipients.values().map(|recipient| {
+    /// Returns when [`run`](Self::run) should next be called, if at all.
+    pub fn deadline(&self) -> Option<u64> {
+        let deadlines = self.recipients.values().filter_map(|recipient| {
             match (recipient.needs, &recipient.snapshot) {
                 (Some(_), _) => recipient.due,
-                (None, Some(_)) => recipient.needed_at + KEPT,
-                (None, None) => u64::MAX,
+                (None, Some(_)) => Some(recipient.needed_at + KEPT),
+                (None, None) => None,
             }
         });
-        deadlines.min().unwrap_or(u64::MAX)
+        deadlines.min()
     }
 
     /// Handles the result of a read for this follower.
@@ -156,7 +168,7 @@ impl SnapshotSender {
                     chunk: None,
                     next: None,
                 });
-                recipient.due = now;
+                recipient.due = Some(now);
             }
             SnapshotRead::Chunk(chunk) => {
                 let snapshot = recipient.snapshot.as_mut();
@@ -164,7 +176,7 @@ impl SnapshotSender {
                     snapshot.filter(|snapshot| snapshot.reader.label.is_of(&chunk))
                 {
                     snapshot.chunk = Some(chunk);
-                    recipient.due = now;
+                    recipient.due = Some(now);
                 }
             }
             // Back off, because an immediate retry would probably fail too.
@@ -192,9 +204,12 @@ impl SnapshotSender {
         match reply.outcome {
             SnapshotOutcome::Stored(offset) => {
                 snapshot.next = Some(offset);
-                recipient.due = now.max(self.free_at);
-                if recipient.stored.0 != offset {
-                    recipient.stored = (offset, now);
+                recipient.due = Some(now.max(self.free_at));
+                if recipient.stored.bytes != offset {
+                    recipient.stored = StoredBytes {
+                        bytes: offset,
+                        since: now,
+                    };
                 }
             }
             // Give the follower time to report its new log position before starting another
@@ -207,7 +222,7 @@ impl SnapshotSender {
 
     /// Returns how many bytes of its latest snapshot this follower has stored, and when that last
     /// changed.
-    pub fn stored(&self, by: ReplicaId) -> (u64, u64) {
+    pub fn stored(&self, by: ReplicaId) -> StoredBytes {
         let recipient = self.recipients.get(&by);
         recipient
             .map(|recipient| recipient.stored)
@@ -247,7 +262,7 @@ impl Recipient {
         // An older snapshot no longer connects to the log.
         let is_old = |snapshot: &mut Snapshot| snapshot.position().index < index_min;
         self.snapshot.take_if(is_old);
-        self.due = u64::MAX;
+        self.due = None;
         let Some(snapshot) = &mut self.snapshot else {
             *last_number += 1;
             self.number = *last_number;
@@ -267,7 +282,7 @@ impl Recipient {
             }
         };
         snapshot.next = None;
-        self.due = timeout;
+        self.due = Some(timeout);
         chunk.number = self.number;
         Some(SenderAction::Send(to, chunk))
     }
@@ -276,7 +291,7 @@ impl Recipient {
     fn end(&mut self, is_useless: bool, due: u64) {
         let position = self.snapshot.take().map(|snapshot| snapshot.position());
         self.except = position.filter(|_| is_useless);
-        self.due = due;
+        self.due = Some(due);
     }
 }
 

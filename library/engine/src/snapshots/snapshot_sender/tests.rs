@@ -232,7 +232,7 @@ fn p45_snapshot_without_replies_is_given_up() {
         wanted.try_recv() == Err(TryRecvError::Disconnected)
     };
     assert!(!is_over(&leader));
-    assert_eq!(leader.sender.deadline(), leader.now + 1);
+    assert_eq!(leader.sender.deadline(), Some(leader.now + 1));
     assert_eq!(leader.run_after(1), "");
     assert!(is_over(&leader));
     leader.needs = Some(9);
@@ -285,6 +285,6 @@ fn chunks_respect_the_rate_limit() {
     leader.run();
     assert_eq!(leader.reply(Stored(0)), "chunk at 0");
     assert_eq!(leader.reply(Stored(4)), "", "four bytes take two seconds");
-    assert_eq!(leader.sender.deadline(), 2 * SECOND);
+    assert_eq!(leader.sender.deadline(), Some(2 * SECOND));
     assert_eq!(leader.run_after(2 * SECOND), "chunk at 4");
 }
