@@ -182,7 +182,8 @@ fn end(background: &AtomicBool) -> Value {
     json!({})
 }
 
-/// Proposes commands at fixed intervals until one is acknowledged, without waiting for the earlier ones.
+/// Proposes commands at fixed intervals until one is acknowledged, without waiting for the earlier
+/// ones.
 fn probe(replica: &Replica<Counter>) -> Value {
     let begun = Instant::now();
     let mut under_way = Vec::new();

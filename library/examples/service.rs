@@ -141,9 +141,13 @@ async fn check_health(
 /// Prints the size of the registry, and then every command that is committed after that.
 async fn audit(replica: &Replica<Registry>) -> Result<(), ReadError> {
     loop {
-        let size = replica
-            .read_stale(|registry| registry.services.len())
-            .await?;
+        let size = match replica.read_stale(|registry| registry.services.len()).await {
+            Err(ReadError::Repairing) => {
+                sleep(Duration::from_secs(1)).await;
+                continue;
+            }
+            size => size?,
+        };
         println!("audit: {} services at index {}", size.value, size.applied);
         let mut subscription = replica.subscribe(size.applied + 1);
         loop {

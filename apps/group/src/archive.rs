@@ -80,7 +80,8 @@ pub(crate) fn raise_log_retention<M: RawStateMachine>(replica: Builder<M>) -> Bu
     replica.options(|options| options.retained_bytes = Some(LOG_BYTES))
 }
 
-/// Logs the archiver's messages and the library's errors, such as a failed repair, to standard error.
+/// Logs the archiver's messages and the library's errors, such as a failed repair, to standard
+/// error.
 pub fn init_logging() {
     let lines = tracing_subscriber::fmt::layer().with_writer(stderr);
     let lines = lines.without_time().with_target(false);

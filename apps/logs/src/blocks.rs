@@ -33,8 +33,8 @@ pub fn corruption_error(path: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// Whether the [`ChunkStore`](crate::files::ChunkStore) that a chunk belongs to have been closed. After that,
-/// the chunk's path may refer to a file of a repaired state.
+/// Whether the [`ChunkStore`](crate::files::ChunkStore) that a chunk belongs to have been closed.
+/// After that, the chunk's path may refer to a file of a repaired state.
 pub type IsClosed = Arc<RwLock<bool>>;
 
 /// The file of a chunk. Once the chunk is obsolete, the file is removed when its last reader drops

@@ -192,8 +192,8 @@ impl Service {
         self.replica.read(|machine| machine.logs.clone()).await
     }
 
-    /// Runs `inspect` on the lines of `tenants`, on a blocking thread because it may read millions of
-    /// lines from files. `inspect` should return early if the client disconnects.
+    /// Runs `inspect` on the lines of `tenants`, on a blocking thread because it may read millions
+    /// of lines from files. `inspect` should return early if the client disconnects.
     ///
     /// # Errors
     /// If the cluster is unavailable, or `inspect` fails.

@@ -62,8 +62,8 @@ pub async fn tail(
                     _ => return,
                 },
             };
-            // Lines that arrive in a snapshot, as after a repair, are not published. The client gets
-            // them when it reconnects.
+            // Lines that arrive in a snapshot, as after a repair, are not published. The client
+            // gets them when it reconnects.
             if added.first().is_some_and(|line| line.number > seen + 1) {
                 return;
             }

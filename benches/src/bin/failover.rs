@@ -1,6 +1,6 @@
-//! Measures how long writes are unavailable after the leader is killed or paused. With `--no-faults`,
-//! checks that the cluster keeps its leader under load. With `--paused-follower`, measures how much a paused
-//! follower reduces throughput.
+//! Measures how long writes are unavailable after the leader is killed or paused. With
+//! `--no-faults`, checks that the cluster keeps its leader under load. With `--paused-follower`,
+//! measures how much a paused follower reduces throughput.
 //!
 //! - `failover [--witness] [--rounds 7] [--dir path] [--json]`
 //! - `failover --no-faults [--minutes 5] [--clients 64] [--dir path] [--json]`

@@ -1,8 +1,8 @@
 //! Translates between cluster time and wall-clock time.
 //!
 //! Entries and object names use cluster time, which follows a jump of the leader's wall clock at
-//! only 0.1 s per second. Users specify wall-clock times, so the writer archives [`ClockSample`]s of
-//! both clocks, and readers interpolate between them.
+//! only 0.1 s per second. Users specify wall-clock times, so the writer archives [`ClockSample`]s
+//! of both clocks, and readers interpolate between them.
 
 use std::time::SystemTime;
 

@@ -5,8 +5,8 @@
 //! for any state machine.
 //!
 //! - [`Archive::write`] archives a running cluster.
-//! - [`Archive::replay`] replays a new state machine up to a [`RecoveryTarget`], and [`PastState::restore`]
-//!   creates a new cluster from the result.
+//! - [`Archive::replay`] replays a new state machine up to a [`RecoveryTarget`], and
+//!   [`PastState::restore`] creates a new cluster from the result.
 //! - [`Archive::contents`] lists the time ranges that can be restored.
 //!
 //! Each cluster writes its own *timeline*, and a restored cluster starts a new one. See
@@ -135,9 +135,9 @@ impl Archive {
         self
     }
 
-    /// Starts a replay to the [newest](RecoveryTarget::Newest) state from a snapshot before `time`, or from
-    /// the first snapshot after the last gap if that is later. The state machine then observes all
-    /// commands since that snapshot.
+    /// Starts a replay to the [newest](RecoveryTarget::Newest) state from a snapshot before `time`,
+    /// or from the first snapshot after the last gap if that is later. The state machine then
+    /// observes all commands since that snapshot.
     pub fn since(mut self, time: SystemTime) -> Self {
         self.since = Some(time);
         self

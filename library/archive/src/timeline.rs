@@ -176,8 +176,8 @@ impl Bucket {
 
 impl Archive {
     /// Creates a timeline for a cluster that is about to be
-    /// [recovered](little_raft_tools::recover::recover_cluster). Its revisions start `headroom` above
-    /// both `revision` and the revisions of all other timelines.
+    /// [recovered](little_raft_tools::recover::recover_cluster). Its revisions start `headroom`
+    /// above both `revision` and the revisions of all other timelines.
     ///
     /// A cluster without revisions does not need to call this, because its
     /// [`Archiver`](crate::Archiver) creates a timeline automatically.

@@ -127,7 +127,8 @@ pub enum VoteKind {
     PreVote,
     /// A vote in the candidate's term.
     Vote,
-    /// A vote in the candidate's term, after a leadership transfer. It may be granted while the old leader is alive.
+    /// A vote in the candidate's term, after a leadership transfer. It may be granted while the old
+    /// leader is alive.
     Transfer,
 }
 

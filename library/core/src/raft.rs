@@ -258,7 +258,8 @@ impl Raft {
         mem::take(&mut common.out)
     }
 
-    /// Returns when [`Input::Wake`] is due, on the monotonic clock, or `None` if no timer is running.
+    /// Returns when [`Input::Wake`] is due, on the monotonic clock, or `None` if no timer is
+    /// running.
     pub fn deadline(&self) -> Option<u64> {
         let timers = [self.common.election_timer, self.common.heartbeat_timer];
         timers.into_iter().filter_map(|timer| timer.0).min()

@@ -49,7 +49,8 @@ impl AddressChanges {
         }
     }
 
-    /// Returns when [`changes`](Self::changes) should next be called, or `None` if no address has changed.
+    /// Returns when [`changes`](Self::changes) should next be called, or `None` if no address has
+    /// changed.
     pub fn deadline(&self, raft: &Raft) -> Option<u64> {
         let members = raft.membership();
         let moved = self.moved(members);

@@ -6,8 +6,8 @@
 //!
 //! An [`Engine`] connects the Raft algorithm to the callers that wait for it: it consumes
 //! [`EngineInput`]s and produces [`EngineOutputs`]. The driver passes the outputs to a
-//! [`LogWriter`], an [`Applier`] and [`FileWorker`], returns their results as further inputs, and calls
-//! [`Engine::wake`] at [`Engine::deadline`].
+//! [`LogWriter`], an [`Applier`] and [`FileWorker`], returns their results as further inputs, and
+//! calls [`Engine::wake`] at [`Engine::deadline`].
 //!
 //! To read the source, start with `engine.rs`. `requests` tracks pending requests, `machine`
 //! applies entries, `snapshots` transfers snapshots, `startup` restores the stored state, and

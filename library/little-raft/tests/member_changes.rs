@@ -166,7 +166,8 @@ fn add_reports_member_that_never_starts() {
     }
 }
 
-/// The leader supplies the ids, as the core's scenario `p35_change_without_quorum_is_rejected` shows.
+/// The leader supplies the ids, as the core's scenario `p35_change_without_quorum_is_rejected`
+/// shows.
 #[test]
 fn no_quorum_error_names_unreachable_members() {
     let error = ChangeError::NoQuorum(vec![ReplicaId(3), ReplicaId(5)]);

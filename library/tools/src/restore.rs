@@ -93,7 +93,8 @@ impl Restoration {
     /// Sets the cluster version at which the backup was taken. Use the same value on all members.
     ///
     /// Without it, the cluster starts at the version of its first leader, or at 0 if there is a
-    /// [first command](Self::first_command). [`Replay::restore_cluster`] keeps the replay's version.
+    /// [first command](Self::first_command). [`Replay::restore_cluster`] keeps the replay's
+    /// version.
     pub fn cluster_version(mut self, version: u32) -> Self {
         self.versions = Versions::starting_at(version);
         self

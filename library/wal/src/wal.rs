@@ -89,9 +89,9 @@ pub struct Appended {
 
 /// The write-ahead log in a data directory.
 ///
-/// One thread appends. [`Wal::reader`] and [`Wal::maintainer`] return handles for other threads. Any
-/// error except [`AppendError::NoSpace`], [`AppendError::TooLarge`] and [`AppendError::BadEntry`]
-/// closes the log permanently.
+/// One thread appends. [`Wal::reader`] and [`Wal::maintainer`] return handles for other threads.
+/// Any error except [`AppendError::NoSpace`], [`AppendError::TooLarge`] and
+/// [`AppendError::BadEntry`] closes the log permanently.
 pub struct Wal {
     shared: Arc<Shared>,
     active: Arc<Segment>,
@@ -363,7 +363,8 @@ impl Wal {
         &self.shared.dir
     }
 
-    /// Returns the directory for the snapshots, to be opened as a [`SnapshotStore`](crate::SnapshotStore).
+    /// Returns the directory for the snapshots, to be opened as a
+    /// [`SnapshotStore`](crate::SnapshotStore).
     pub fn snapshots_dir(&self) -> PathBuf {
         self.shared.dir.join("snapshots")
     }

@@ -60,7 +60,8 @@ fn overwrite(room: &mut [u8], with: &[u8]) {
     room[..count].copy_from_slice(&with[..count]);
 }
 
-/// Writes the checksum of the range `covered` at offset `at`. Does nothing if the bytes are too short.
+/// Writes the checksum of the range `covered` at offset `at`. Does nothing if the bytes are too
+/// short.
 pub fn put_checksum(bytes: &mut [u8], at: usize, covered: std::ops::Range<usize>) {
     if let Some(covered) = bytes.get(covered) {
         let checksum = crc32c::crc32c(covered);

@@ -203,8 +203,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Returns the configurations in which this operation has taken effect. Other pending operations are applied only
-    /// before it, because they can still take effect later.
+    /// Returns the configurations in which this operation has taken effect. Other pending
+    /// operations are applied only before it, because they can still take effect later.
     fn configurations_with(&self, which: usize) -> BTreeSet<Configuration> {
         let mut with = BTreeSet::new();
         let configurations = self.configurations.iter().cloned();

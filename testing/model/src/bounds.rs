@@ -225,7 +225,8 @@ impl Setting {
         Membership::initial(members)
     }
 
-    /// Returns the membership changes that may be proposed. The steps of each inner list are proposed together.
+    /// Returns the membership changes that may be proposed. The steps of each inner list are
+    /// proposed together.
     pub(crate) fn changes(self) -> Vec<Vec<Change>> {
         let [one, two, three] = [1, 2, 3].map(ReplicaId);
         match self {

@@ -93,7 +93,8 @@ impl History {
         newest.is_some_and(|newest| !newest.is_joint())
     }
 
-    /// Resets the progress of a replica that crashed. It restarts from its snapshot at index `saved`.
+    /// Resets the progress of a replica that crashed. It restarts from its snapshot at index
+    /// `saved`.
     pub(crate) fn crashed(&mut self, id: ReplicaId, saved: u64) {
         self.progress.insert(id, (saved, 0));
         self.reads.crashed(id);

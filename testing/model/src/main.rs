@@ -17,8 +17,8 @@ fn main() -> ExitCode {
     ExitCode::from(u8::from(!explore(&arguments)))
 }
 
-/// Explores all settings until an invariant is violated. Returns whether all invariants hold and, with `--coverage`,
-/// all expected situations were reached.
+/// Explores all settings until an invariant is violated. Returns whether all invariants hold and,
+/// with `--coverage`, all expected situations were reached.
 fn explore(arguments: &Arguments) -> bool {
     print::head();
     let (mut is_well, mut missed) = (true, must_be_reached());

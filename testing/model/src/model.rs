@@ -116,7 +116,8 @@ impl Cluster {
             Part::Leader => state.left.heartbeats,
             _ => state.left.timeouts,
         };
-        // The three replicas are symmetric before the first election, so only replica 1 may time out first.
+        // The three replicas are symmetric before the first election, so only replica 1 may time
+        // out first.
         let is_first = state.now == 0 && self.setting == Setting::Elections;
         left > 0 && raft.deadline().is_some() && !(is_first && id != IDS[0])
     }
@@ -196,7 +197,8 @@ impl Cluster {
 }
 
 impl State {
-    /// Runs `act` on a replica and checks the invariants. Returns whether the replica sent a message.
+    /// Runs `act` on a replica and checks the invariants. Returns whether the replica sent a
+    /// message.
     fn step(&mut self, id: ReplicaId, act: impl FnOnce(&mut Replica) -> Effects) -> bool {
         let (replica, fingerprint) = &mut self.replicas[Self::place(id)];
         let replica = Arc::make_mut(replica);

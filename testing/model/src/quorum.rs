@@ -2,7 +2,8 @@
 
 use little_raft_core::{Member, Membership, ReplicaId, Role};
 
-/// Returns whether `holds` is true for a majority of the voters. In a joint configuration, both majorities are needed.
+/// Returns whether `holds` is true for a majority of the voters. In a joint configuration, both
+/// majorities are needed.
 pub(crate) fn has_quorum(membership: &Membership, holds: impl Fn(ReplicaId) -> bool) -> bool {
     let has_majority = |role: fn(&Member) -> Option<Role>| {
         let voters = membership.members.iter();

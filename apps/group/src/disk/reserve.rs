@@ -1,6 +1,7 @@
 //! A file that reserves disk space, and releases it when the disk is full.
 //!
-//! Deletions, elections and restarts need space too, so they must not depend on the last free bytes.
+//! Deletions, elections and restarts need space too, so they must not depend on the last free
+//! bytes.
 
 use std::fs::{self, File};
 use std::io;

@@ -68,8 +68,8 @@ pub struct StoredFile {
 }
 
 impl StoredFile {
-    /// Creates the handle without accessing the file. `on_corruption` is notified when corruption is
-    /// found.
+    /// Creates the handle without accessing the file. `on_corruption` is notified when corruption
+    /// is found.
     pub fn new(
         directory: &Path,
         name: FileName,

@@ -162,8 +162,8 @@ fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &
     }
 }
 
-/// Returns `false` if there is no space for the catalog. That is safe to retry, because each attempt
-/// writes a new file, and the log keeps the entries in the meantime.
+/// Returns `false` if there is no space for the catalog. That is safe to retry, because each
+/// attempt writes a new file, and the log keeps the entries in the meantime.
 fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::Result<bool> {
     use ErrorKind::{QuotaExceeded, StorageFull};
     flush_file_system(folder)?;

@@ -407,7 +407,8 @@ fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
     let mut commands = Vec::new();
     let mut wrong = vec![page(1, 10), page(2, 0), page(2, PAGE_BYTES + 1)];
     wrong.extend([0, 1, 99, u32::MAX].map(|number| page(number, PAGE_BYTES)));
-    // The magic, page size, versions, fractions, count, schema format, auto_vacuum, encoding and stamp.
+    // The magic, page size, versions, fractions, count, schema format, auto_vacuum, encoding and
+    // stamp.
     wrong.extend([0, 16, 18, 19, 21, 28, 31, 47, 55, 59, 72].map(|offset| first(offset, 255)));
     wrong.extend([first(31, 0), first(31, 1)]);
     for page in wrong {

@@ -9,7 +9,8 @@ use rusqlite::{Connection, ffi};
 /// Returns whether a `COMMIT` would fail now because of a deferred foreign key violation.
 pub fn has_broken_foreign_keys(connection: &Connection) -> bool {
     let (mut broken, mut highest) = (0, 0);
-    // SAFETY: the handle is open while the connection is borrowed, and no other thread has it. Both pointers are to live integers.
+    // SAFETY: the handle is open while the connection is borrowed, and no other thread has it. Both
+    // pointers are to live integers.
     let code = unsafe {
         let what = ffi::SQLITE_DBSTATUS_DEFERRED_FKS;
         ffi::sqlite3_db_status(connection.handle(), what, &mut broken, &mut highest, 0)

@@ -23,7 +23,8 @@ fn main() -> ExitCode {
     floor::run_probe_if_child();
     let options = Options::from_command_line();
     let rounds: usize = options.or("--rounds", 35);
-    // The rounds are short, so that the write and the lower bound are measured under the same conditions.
+    // The rounds are short, so that the write and the lower bound are measured under the same
+    // conditions.
     let time = Duration::from_secs_f64(options.or("--seconds", 0.4));
     let dir = options.find("--dir");
     let mut floor = Floor::prepare(dir.clone());

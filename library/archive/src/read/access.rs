@@ -13,8 +13,8 @@ use crate::timeline::{Branch, Origin};
 impl Archive {
     /// Allows restores without write access, by not recording the new cluster's timeline.
     ///
-    /// Restore every member to the same [`RecoveryTarget`](crate::RecoveryTarget). The cluster id is derived from
-    /// the restored state, so members with different states reject each other.
+    /// Restore every member to the same [`RecoveryTarget`](crate::RecoveryTarget). The cluster id
+    /// is derived from the restored state, so members with different states reject each other.
     pub fn read_only(mut self) -> Self {
         self.bucket.is_read_only = true;
         self

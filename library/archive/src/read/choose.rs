@@ -18,7 +18,8 @@ use crate::timeline::Timeline;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Archive {
-    /// Returns the wall clock of the timeline that contains the [newest](RecoveryTarget::Newest) state.
+    /// Returns the wall clock of the timeline that contains the [newest](RecoveryTarget::Newest)
+    /// state.
     ///
     /// # Errors
     /// Returns an error if a request to the store fails, or unless exactly one timeline matches.

@@ -45,8 +45,8 @@ impl<M: RawStateMachine> PastState<M> {
     /// Afterward, start the replica as you would in any new cluster.
     ///
     /// Restoring the first member creates a timeline, whose id is returned. For each other member,
-    /// replay [`RecoveryTarget::BeginOf`](crate::RecoveryTarget::BeginOf) with that id. `new` is the empty state
-    /// machine with which the replica will be started.
+    /// replay [`RecoveryTarget::BeginOf`](crate::RecoveryTarget::BeginOf) with that id. `new` is
+    /// the empty state machine with which the replica will be started.
     ///
     /// # Errors
     /// Returns an error if the directory already exists or cannot be created, and in the same cases

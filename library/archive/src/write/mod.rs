@@ -111,8 +111,8 @@ impl Archive {
     /// counter.
     ///
     /// `revision` returns the counter, which must never decrease. This makes it possible to restore
-    /// a specific [revision](crate::RecoveryTarget::Revision), and lets a restored cluster continue above
-    /// all revisions in the archive.
+    /// a specific [revision](crate::RecoveryTarget::Revision), and lets a restored cluster continue
+    /// above all revisions in the archive.
     ///
     /// # Errors
     /// Returns an error if a thread cannot be spawned.

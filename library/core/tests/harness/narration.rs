@@ -22,10 +22,12 @@ pub fn part(member: Option<&Member>) -> MemberRole {
     let Some(member) = member else {
         return MemberRole::None;
     };
-    match [member.role, member.next_role].contains(&Some(Role::Voter)) {
-        true if member.witness => MemberRole::Witness,
-        true => MemberRole::Voter,
-        false => MemberRole::Learner,
+    if ![member.role, member.next_role].contains(&Some(Role::Voter)) {
+        MemberRole::Learner
+    } else if member.witness {
+        MemberRole::Witness
+    } else {
+        MemberRole::Voter
     }
 }
 

@@ -1,4 +1,5 @@
-//! Proposes the entries that determine the cluster version. `machine/versions/mod.rs` has the rules.
+//! Proposes the entries that determine the cluster version. `machine/versions/mod.rs` has the
+//! rules.
 
 use little_raft_core::{Codec, EntryKind, Now, State};
 

@@ -32,7 +32,8 @@ pub enum ProposeError {
     /// The leader's disk is full, and no other replica can take over. Nothing was proposed.
     #[error("the leader's disk is full; nothing was proposed, free up disk space on the leader")]
     DiskFull,
-    /// The command cannot be encoded, or its encoding cannot be decoded again. Nothing was proposed.
+    /// The command cannot be encoded, or its encoding cannot be decoded again. Nothing was
+    /// proposed.
     #[error("the command does not survive encoding and decoding: {0}; nothing was proposed")]
     InvalidCommand(std::sync::Arc<str>),
     /// The command's [`min_version`](crate::StateMachine::min_version) is not in effect yet.

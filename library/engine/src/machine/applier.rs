@@ -237,8 +237,8 @@ impl<M: RawStateMachine> Applier<M> {
     }
 
     /// Like [`run`](Self::run), but interrupts a batch after any entry for which `should_yield`
-    /// returns `true`. The applied part is committed and answered, and the [rest](ApplyOutcome::rest) is
-    /// returned.
+    /// returns `true`. The applied part is committed and answered, and the
+    /// [rest](ApplyOutcome::rest) is returned.
     ///
     /// # Errors
     ///

@@ -107,8 +107,8 @@ fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
     sessions.map_err(|_| invalid("the snapshot is corrupt: cannot decode its sessions"))
 }
 
-/// Turns a panic into an error. Taking a snapshot does not change the state, so the replica can keep
-/// its log and continue.
+/// Turns a panic into an error. Taking a snapshot does not change the state, so the replica can
+/// keep its log and continue.
 pub(crate) fn unless_panicking<T>(snapshot: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(snapshot));
     outcome.unwrap_or_else(|_| Err(io::Error::other("the state machine panicked")))

@@ -1,4 +1,5 @@
-//! Tests of failing disk operations. Each error must be clear, and no acknowledged write may be lost.
+//! Tests of failing disk operations. Each error must be clear, and no acknowledged write may be
+//! lost.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -92,8 +93,8 @@ fn p46_startup_syncs_data_left_by_any_failed_operation() {
             index += 1;
         }
         drop(wal);
-        // Some failures are harmless and do not close the log. The loop ends when operation `failing` was never
-        // reached.
+        // Some failures are harmless and do not close the log. The loop ends when operation
+        // `failing` was never reached.
         if disk.take_ops().len() <= failing {
             break;
         }

@@ -176,8 +176,8 @@ impl Kv for Api {
 }
 
 impl Api {
-    /// Reserves the number of bytes that `estimate_size` estimates, waiting if necessary, and then runs
-    /// `read`.
+    /// Reserves the number of bytes that `estimate_size` estimates, waiting if necessary, and then
+    /// runs `read`.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         connection: &Connection,

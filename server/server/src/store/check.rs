@@ -157,7 +157,8 @@ impl<'a> Writes<'a> {
         Ok(writes)
     }
 
-    /// Adds the writes of a nested transaction. Only one of its branches runs, so they may share keys.
+    /// Adds the writes of a nested transaction. Only one of its branches runs, so they may share
+    /// keys.
     fn add_either(&mut self, success: Self, failure: Self) -> Result<(), Rejection> {
         for key in &success.puts {
             self.add_put(key)?;

@@ -36,8 +36,8 @@ impl Horizon {
         }
     }
 
-    /// Returns the revision to read for the requested revision `requested`. A value below 1 means the
-    /// latest revision.
+    /// Returns the revision to read for the requested revision `requested`. A value below 1 means
+    /// the latest revision.
     pub fn resolve(self, requested: i64) -> Result<i64, Rejection> {
         if requested > self.nameable {
             return Err(Rejection::FutureRevision);

@@ -231,7 +231,8 @@ fn fill(cluster: &mut Cluster) -> String {
         if let Some(disk) = &member.disk {
             disk.fill();
             full.push(member.address.name.clone());
-            // The store checks the free space before it writes, but the disk may fill up in between.
+            // The store checks the free space before it writes, but the disk may fill up in
+            // between.
             member.expect_exit();
         }
     }

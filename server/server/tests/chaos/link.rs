@@ -17,7 +17,8 @@ const RETRANSMISSION_MS: (u64, u64) = (200, 800);
 pub enum LinkState {
     #[default]
     Open,
-    /// Data is held back until the link opens again. It then arrives late but in order, as with TCP.
+    /// Data is held back until the link opens again. It then arrives late but in order, as with
+    /// TCP.
     Held,
     /// Existing and new connections are closed.
     Refused,

@@ -111,7 +111,8 @@ impl Member {
             self.address.name
         );
         let log = File::options().create(true).append(true).open(self.log());
-        // The shell ignores SIGXFSZ, so a write beyond the file size limit is an error and does not kill the server.
+        // The shell ignores SIGXFSZ, so a write beyond the file size limit is an error and does not
+        // kill the server.
         let mut command = Command::new("sh");
         command
             .args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""])

@@ -109,7 +109,8 @@ impl Nemesis {
         self.cluster.mend()
     }
 
-    /// Tries to transfer leadership. The result is ignored, since a lossy network may prevent the transfer.
+    /// Tries to transfer leadership. The result is ignored, since a lossy network may prevent the
+    /// transfer.
     async fn move_leader(&mut self) {
         for _ in 0..self.random.between(1, 4) {
             let to = self.random.below(COUNT as u64) as usize;

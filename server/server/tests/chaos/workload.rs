@@ -13,8 +13,8 @@ use crate::random::Random;
 use crate::store::{Answer, Store, Value};
 
 const CLIENTS: u64 = 8;
-/// The number of registers in use at a time. They are replaced regularly, so that each history stays short enough to
-/// read.
+/// The number of registers in use at a time. They are replaced regularly, so that each history
+/// stays short enough to read.
 const REGISTERS: u64 = 4;
 const REGISTERS_TIME: Duration = Duration::from_secs(10);
 /// The range of request timeouts.

@@ -1,5 +1,5 @@
-//! A full disk: leadership moves to a replica with free space, reads continue, and no acknowledged write is lost. The
-//! replica recovers by itself when there is space again.
+//! A full disk: leadership moves to a replica with free space, reads continue, and no acknowledged
+//! write is lost. The replica recovers by itself when there is space again.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Replicas are killed and paused under load: no acknowledged write is lost, and no attempt is applied twice.
+//! Replicas are killed and paused under load: no acknowledged write is lost, and no attempt is
+//! applied twice.
 
 use std::time::{Duration, Instant};
 
@@ -69,7 +70,8 @@ fn p57_paused_leader_is_replaced_and_becomes_follower() {
         let pause = three.acknowledged_since(&writer, at).await;
         println!("failover time after the pause: {pause:?}");
         let key = write_elsewhere(&mut three, paused).await;
-        // The pause itself is the fault. It lasts three seconds, even if the other replicas recover sooner.
+        // The pause itself is the fault. It lasts three seconds, even if the other replicas recover
+        // sooner.
         tokio::time::sleep_until((at + Duration::from_secs(3)).into()).await;
         three.replicas.resume(paused);
         // The resumed replica still considers itself the leader, but must not serve stale data.

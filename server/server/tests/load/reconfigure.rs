@@ -11,7 +11,8 @@ use crate::three::{OFTEN_KILLED, TestCluster};
 
 const LANES: usize = 8;
 const KILLS: usize = 20;
-/// The approximate duration of an undisturbed membership change. A new replica takes `JOINING` times as long to join.
+/// The approximate duration of an undisturbed membership change. A new replica takes `JOINING`
+/// times as long to join.
 const CHANGE: Duration = Duration::from_millis(8);
 const JOINING: u32 = 50;
 
@@ -60,8 +61,8 @@ fn rolling_replacement_of_five_members_under_load() {
     });
 }
 
-/// The cycle is: a replica joins, leadership moves, the replica leaves, leadership moves. A replica is killed during
-/// each step.
+/// The cycle is: a replica joins, leadership moves, the replica leaves, leadership moves. A replica
+/// is killed during each step.
 #[test]
 fn twenty_kills_during_reconfiguration_lose_no_writes() {
     block_on(async {

@@ -45,7 +45,8 @@ fn puts_survive_leader_failover_and_apply_exactly_once() {
     });
 }
 
-/// Kills the leader while clients write through the others. Returns each key with its acknowledged puts, sorted.
+/// Kills the leader while clients write through the others. Returns each key with its acknowledged
+/// puts, sorted.
 async fn write_while_killed(
     three: &mut TestCluster,
     leader: usize,

@@ -22,7 +22,8 @@ use crate::three::TestCluster;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Returns malformed input for the ports: handshakes of other versions, truncated ones, and other data.
+/// Returns malformed input for the ports: handshakes of other versions, truncated ones, and other
+/// data.
 fn garbage() -> Vec<Vec<u8>> {
     let noise = (0..100_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8);
     vec![

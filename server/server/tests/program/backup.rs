@@ -1,5 +1,5 @@
-//! Backup and restore with real processes: a snapshot is saved while three servers run, and a new cluster starts from
-//! it.
+//! Backup and restore with real processes: a snapshot is saved while three servers run, and a new
+//! cluster starts from it.
 
 use std::fs;
 use std::io::Read;
@@ -154,8 +154,8 @@ fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
         let (key, value) = (format!("key{n}"), format!("value{n}"));
         assert_eq!(soon(&all, &["get", &key]), format!("{key}\n{value}\n"));
     }
-    // The new cluster never reuses a revision of the old one, so a client that remembers one can't get different data
-    // for it.
+    // The new cluster never reuses a revision of the old one, so a client that remembers one can't
+    // get different data for it.
     assert_eq!(revision(&urls[1]), saved_at + BUMP);
     assert!(revision(&urls[1]) > seen);
     for old in [2, saved_at, seen, seen + 1] {
@@ -223,7 +223,8 @@ fn saved() -> (Server, TestDir, String) {
     (one, folder, file)
 }
 
-/// The remains of an interrupted restore are not a valid data directory, and the next attempt succeeds.
+/// The remains of an interrupted restore are not a valid data directory, and the next attempt
+/// succeeds.
 #[test]
 fn p59_interrupted_restore_can_be_retried() {
     let (mut one, _folder, file) = saved();

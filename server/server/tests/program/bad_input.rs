@@ -197,7 +197,8 @@ fn torn_tail_is_truncated() {
     assert!(logged.contains(&cut), "no {cut:?} in: {logged}");
 }
 
-/// Returns the end of the last batch. Each batch header contains its length (see the log's FORMAT.md).
+/// Returns the end of the last batch. Each batch header contains its length (see the log's
+/// FORMAT.md).
 fn end_of_log(segment: &[u8]) -> usize {
     let mut end = 64;
     while segment[end..].starts_with(b"RLTB") {
@@ -250,7 +251,8 @@ fn large(bytes: usize) -> PutRequest {
     }
 }
 
-/// The largest limit that the server accepts is also the largest request that fits in a message between replicas.
+/// The largest limit that the server accepts is also the largest request that fits in a message
+/// between replicas.
 #[test]
 fn maximum_request_size_can_be_replicated() {
     let three = Server::three_with(&["--max-request-bytes=16777216"]);

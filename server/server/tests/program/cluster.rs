@@ -121,7 +121,8 @@ fn status_reports_commit_index_as_raft_index() {
     });
 }
 
-/// The writes are large enough that the store flushes its file and the log is compacted in the meantime.
+/// The writes are large enough that the store flushes its file and the log is compacted in the
+/// meantime.
 #[test]
 fn lagging_replica_catches_up_after_compaction() {
     block_on(async {

@@ -218,7 +218,8 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Returns whether the process runs. A zombie counts as dead, since its new parent may not have waited for it yet.
+/// Returns whether the process runs. A zombie counts as dead, since its new parent may not have
+/// waited for it yet.
 fn lives(pid: Pid) -> bool {
     state(pid).is_some_and(|state| state != "Z")
 }

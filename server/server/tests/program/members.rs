@@ -117,7 +117,8 @@ fn member_is_added_catches_up_and_is_removed() {
     );
     let unstarted = row(&all, &peer).expect("member should be listed");
     assert_eq!(unstarted[1..3], ["unstarted", ""]);
-    // The list shows the name only once the member has started. The member starts with the printed flags.
+    // The list shows the name only once the member has started. The member starts with the printed
+    // flags.
     let mut four = Server::joining("four", &peer, &cluster, &[]);
     until("the new member to become a voter", || is_voter(&all, &peer));
     assert_eq!(done(&four.client_url, &["get", "key7"]), "key7\nx\n");

@@ -147,7 +147,8 @@ fn p59_cluster_recovers_from_its_last_member() {
         "{logged}"
     );
 
-    // The two lost servers return and are a majority of the old cluster. Each side continues by itself.
+    // The two lost servers return and are a majority of the old cluster. Each side continues by
+    // itself.
     three[1].restart();
     three[2].restart();
     let others = urls[1..].join(",");

@@ -331,8 +331,8 @@ fn quota_rejects_puts_but_allows_other_requests() {
     });
 }
 
-/// Decoders limit the nesting depth, and the log's commands are one level deeper than requests. A request that can be
-/// decoded but whose command can't would crash every replica at every start.
+/// Decoders limit the nesting depth, and the log's commands are one level deeper than requests. A
+/// request that can be decoded but whose command can't would crash every replica at every start.
 #[test]
 fn too_deeply_nested_transaction_is_rejected() {
     let server = Server::ours();
@@ -441,7 +441,8 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
     let mut answer = String::new();
     drop(stream.read_to_string(&mut answer));
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer:?}");
-    // Unfinished requests stay open, and one of them continues byte by byte between the writes of a good client.
+    // Unfinished requests stay open, and one of them continues byte by byte between the writes of a
+    // good client.
     let half_sent = [
         &b"GET /hea"[..],
         &PREFACE[..20],

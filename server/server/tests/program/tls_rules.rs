@@ -56,7 +56,8 @@ impl Site {
         flags
     }
 
-    /// Runs `check` with the client URL and the peer URL of our server, and then with those of etcd.
+    /// Runs `check` with the client URL and the peer URL of our server, and then with those of
+    /// etcd.
     fn on_both(&self, more: &[&str], check: impl Fn(&str, &str)) {
         let flags = self.flags(more);
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();

@@ -1,4 +1,5 @@
-//! Two full replicas and a witness as real processes: either full replica may fail, and no acknowledged write is lost.
+//! Two full replicas and a witness as real processes: either full replica may fail, and no
+//! acknowledged write is lost.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -286,7 +287,8 @@ fn data_directory_cannot_switch_between_witness_and_full() {
     }
 }
 
-/// A member that was added as a witness but started as a full replica, or the reverse, stops and reports the mismatch.
+/// A member that was added as a witness but started as a full replica, or the reverse, stops and
+/// reports the mismatch.
 #[test]
 fn member_started_as_wrong_kind_reports_mismatch() {
     let first = Server::ours();

@@ -86,7 +86,8 @@ impl Generator {
 
     fn range(&mut self) -> RangeRequest {
         let (sort_order, sort_target) = (self.random.below(3) as i32, self.random.below(5) as i32);
-        // Here etcd applies the limit before it sorts, although its documentation promises the opposite.
+        // Here etcd applies the limit before it sorts, although its documentation promises the
+        // opposite.
         let has_limit = sort_order != 0 || sort_target == 0;
         RangeRequest {
             key: self.key(),

@@ -139,7 +139,8 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         each!(self, replica => replica.end_in_the_middle(disk, random));
     }
 
-    /// Returns the applied index. For a witness, this is the last index that is committed and durable.
+    /// Returns the applied index. For a witness, this is the last index that is committed and
+    /// durable.
     pub(super) fn applied(&self) -> u64 {
         match self {
             Self::Full(replica) => replica.applied(),

@@ -44,7 +44,8 @@ impl Committed {
         later > 0 && entries[later - 1].0 == position.term
     }
 
-    /// Checks leader completeness: a new leader has all entries that were committed in earlier terms.
+    /// Checks leader completeness: a new leader has all entries that were committed in earlier
+    /// terms.
     pub(super) fn leader_is_complete(&self, step: &Step<'_>) -> Result<(), Violation> {
         let raft = step.raft;
         let base = raft.base().index;

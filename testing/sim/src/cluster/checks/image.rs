@@ -1,5 +1,5 @@
-//! A model of the log that must be on a replica's disk. [`RecordingStorage`] builds it by intercepting all
-//! writes, so the checks never read the disk.
+//! A model of the log that must be on a replica's disk. [`RecordingStorage`] builds it by
+//! intercepting all writes, so the checks never read the disk.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

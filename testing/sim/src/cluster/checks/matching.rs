@@ -16,7 +16,8 @@ use crate::report::{Violation, ensure};
 
 #[derive(Debug, Default)]
 pub(super) struct Matching {
-    /// For each position that was ever written, a hash of the entry, and the term of the entry before it.
+    /// For each position that was ever written, a hash of the entry, and the term of the entry
+    /// before it.
     entries: BTreeMap<Position, (u64, u64)>,
     /// The timestamp of each entry.
     times: BTreeMap<Position, u64>,
