@@ -115,7 +115,7 @@ impl Calls {
         self.longest = self.longest.max(begun.elapsed());
         match outcome {
             Outcome::Acknowledged { .. } => self.acknowledged += 1,
-            Outcome::Refused | Outcome::Unsent => self.refused += 1,
+            Outcome::Rejected | Outcome::Unsent => self.refused += 1,
             Outcome::Unknown { .. } => self.unknown += 1,
         }
         matches!(outcome, Outcome::Acknowledged { .. })

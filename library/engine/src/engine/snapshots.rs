@@ -35,7 +35,7 @@ impl<M: RawStateMachine> Engine<M> {
             let moves = now.monotonic.saturating_sub(moved_at) < PROGRESS_TIMEOUT;
             moves.then_some(ActiveFollower {
                 match_index: follower.match_index,
-                snapshot_bytes,
+                snapshot_bytes: stored.bytes,
             })
         });
         if let Some(index) = self.compaction.due(followers) {

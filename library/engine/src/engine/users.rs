@@ -168,7 +168,7 @@ impl<M: RawStateMachine> Engine<M> {
 
     /// Fails each expired request with its timeout error.
     pub(super) fn expire(&mut self, now: Now) {
-        if now.monotonic < self.deadlines.earliest() {
+        if !crate::is_due(self.deadlines.earliest(), now) {
             return;
         }
         let rejected = self.rejected.as_ref();

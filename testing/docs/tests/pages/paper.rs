@@ -14,7 +14,7 @@ fn exists(reference: &str) -> bool {
     let Some((file, item)) = reference.split_once("::") else {
         return false;
     };
-    let code = read(&format!("library/core/src/{file}"));
+    let code = read(format!("library/core/src/{file}"));
     match item.split_once('.') {
         Some((name, field)) => has_field(&code, name, field),
         None if item.starts_with(char::is_uppercase) => code.contains(&format!("struct {item} {{")),
