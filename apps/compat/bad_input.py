@@ -140,15 +140,16 @@ def sql(three):
         (["INSERT INTO t VALUES (1, 'two')"], "SQLITE_CONSTRAINT"),
         (["INSERT INTO t VALUES (?, 'two')"], "ARGS_INVALID"),
         (["BEGIN", "DELETE FROM t"], None),
-        # An infinite query hits the response size limit in the first case and the timeout in the
-        # second.
+        # A query that never terminates hits the response size limit in the first case, and the
+        # timeout in the second.
         ([f"{endless} SELECT i, hex(zeroblob(1000)) FROM n"], "RESPONSE_TOO_LARGE"),
         ([f"{endless} SELECT count(*) FROM n"], "SQLITE_INTERRUPT"),
     ]:
         answer = run(*statements)
         assert answer == code, (statements, answer)
 
-    # A client disappears in the middle of a transaction. The next writer is not blocked for long.
+    # A client stops sending requests in the middle of a transaction. This must not block the next
+    # writer for long.
     lost = libsql.connect(url, auth_token="")
     lost.execute("DELETE FROM t")
     begun = time.time()

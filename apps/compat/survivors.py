@@ -181,7 +181,8 @@ def run_round(group, fault, name):
         writing = [threads.submit(write, client, started, elected) for client in clients]
         try:
             started.wait()
-            # Let the clients drift apart, so that the fault hits requests at every stage.
+            # Let the clients run for a while, so that their requests are at different stages when
+            # the fault is injected.
             time.sleep(0.2)
             group.begin_fault(fault, leader)
             group.leader(survivors)

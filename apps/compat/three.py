@@ -85,8 +85,8 @@ class Three:
     def __exit__(self, *_):
         self.program.send_signal(signal.SIGKILL)
         self.program.wait()
-        # The replicas exit when their stdin closes. Their shared stdout closes when the last one
-        # exits.
+        # The replicas exit when their stdin closes. Their shared stdout closes when the last
+        # replica exits.
         self.reader.join()
         self.errors.close()
         self.dir.cleanup()

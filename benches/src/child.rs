@@ -1,5 +1,5 @@
-//! A replica in a child process. It reads one command per line from its parent and replies with one
-//! line each.
+//! A replica in a child process. It reads one command per line from its parent, and replies to each
+//! command with one line.
 
 use std::io::{self, BufRead, Read, Write};
 use std::path::Path;
@@ -182,8 +182,8 @@ fn end(background: &AtomicBool) -> Value {
     json!({})
 }
 
-/// Proposes commands at fixed intervals until one is acknowledged, without waiting for the earlier
-/// ones.
+/// Proposes a command at fixed intervals, without waiting for earlier commands to complete, until
+/// one of them is acknowledged.
 fn probe(replica: &Replica<Counter>) -> Value {
     let begun = Instant::now();
     let mut under_way = Vec::new();

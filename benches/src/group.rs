@@ -223,8 +223,8 @@ impl Member {
         self.ask("end");
     }
 
-    /// Starts proposing writes until one succeeds. Use [`probed`](Self::probed) to wait for the
-    /// result.
+    /// Starts proposing writes repeatedly until a write succeeds. Use [`probed`](Self::probed) to
+    /// wait for the result.
     pub fn probe(&mut self) {
         self.tell("probe");
     }

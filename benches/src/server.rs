@@ -157,8 +157,8 @@ fn spawn(command: &mut Command) -> Child {
 }
 
 /// Returns an unused address. The port is below the ephemeral range, because an outgoing connection
-/// could otherwise take it while its server is down. Each process starts its search at a different
-/// port.
+/// could otherwise take the port while its server is down. Each process starts searching at a
+/// different port.
 fn free_address() -> SocketAddr {
     const FIRST: u32 = 30_000;
     const COUNT: u32 = 2_700;

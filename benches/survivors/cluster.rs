@@ -45,8 +45,8 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// Starts the cluster. Relays are used only if the fault needs them, because they would hide
-    /// that a killed member's port is closed.
+    /// Starts the cluster. Relays are used only if the fault requires them, because a relay keeps
+    /// accepting connections after its member has been killed.
     pub async fn start(product: &Product, fault: Fault, parent: &Path) -> Self {
         let has_relays = fault == Fault::CutOff;
         let group = [(); 3].map(|()| {

@@ -16,7 +16,7 @@ use cluster::{Fault, TestCluster};
 use little_raft_benches::{Options, Product, Spread};
 use round::{Load, Round};
 
-/// The maximum time by which a request may outlast the election.
+/// The maximum time by which a request's latency may exceed the duration of the election.
 const BEYOND_ELECTION: Duration = Duration::from_secs(1);
 
 #[tokio::main(flavor = "current_thread")]

@@ -39,14 +39,14 @@ impl Relays {
                     .accept()
                     .await
                     .expect("failed to accept a connection");
-                // Both ends notice a failed connection, so the result is ignored.
+                // The result is ignored, because both peers detect a failed connection themselves.
                 tokio::spawn(relay.clone().serve(stream));
             }
         });
     }
 
-    /// Holds back all traffic to and from `process`, or ends the partition if it is `None`. Held
-    /// data is delivered later and in order, as with TCP.
+    /// Holds back all traffic to and from `process`, or ends the partition if `process` is `None`.
+    /// When the partition ends, the held data is delivered in order, as it would be with TCP.
     pub fn cut_off(&self, process: Option<u32>) {
         self.cut_off.send_replace(process);
     }

@@ -10,7 +10,8 @@ use tokio::task::JoinSet;
 
 use crate::cluster::{TIMEOUT, TestCluster};
 
-/// The time for which the clients write before the fault, so that they are no longer synchronized.
+/// The time for which the clients write before the fault, so that their requests are no longer in
+/// lockstep.
 const WARM_UP: Duration = Duration::from_millis(200);
 
 /// The clients of a round.
@@ -31,8 +32,8 @@ pub struct Round {
     /// The maximum request latency, including failed requests.
     pub longest: Duration,
     pub failed_but_applied: u64,
-    /// The number of keys whose version is lower than their acknowledged puts, or higher than all
-    /// puts that may have been applied.
+    /// The number of keys whose version is lower than the number of acknowledged puts, or higher
+    /// than the number of puts that may have been applied.
     pub wrong_keys: u64,
 }
 
@@ -52,7 +53,8 @@ struct Progress {
     is_elected: AtomicBool,
 }
 
-/// Runs a round on keys that start with `prefix`. The cluster is healthy before and after it.
+/// Runs a round on keys that start with `prefix`. The cluster is healthy before and after the
+/// round.
 pub async fn run(three: &mut TestCluster, load: Load, prefix: &str) -> Round {
     let leader = three.whole().await;
     let survivors = three.clients_without(leader);
@@ -107,8 +109,8 @@ async fn write(client: Client, key: String, pause: Duration, progress: Arc<Progr
 }
 
 impl Calls {
-    /// Returns whether the put was acknowledged. The client's timeout is longer than the servers'
-    /// own.
+    /// Sends one put, and returns whether it was acknowledged. The client's timeout is longer than
+    /// the servers' request timeout.
     async fn put(&mut self, client: &Client) -> bool {
         let begun = Instant::now();
         let outcome = client.put(&self.key, "value", TIMEOUT).await;

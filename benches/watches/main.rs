@@ -97,7 +97,8 @@ fn sides(options: &Options) -> [Side; 2] {
     ]
 }
 
-/// Measures watch latency. Each write is sent after all watchers have received the previous one.
+/// Measures watch latency. Each write is sent only after all watchers have received the previous
+/// write.
 async fn delay(side: &Side, watchers: usize, writes: usize) -> Delays {
     let begun = Instant::now();
     let heard = Arc::new(Semaphore::new(0));

@@ -1,5 +1,5 @@
 # Starts a three-member cluster for tests that kill members. Sourced by scripts in .ci. $kind is
-# ours, etcd, or witness (our cluster with one witness).
+# "ours" (Little Raft), "etcd", or "witness" (Little Raft with one witness).
 
 ours=${LITTLE_RAFT:-target/release/little-raft}
 [ -n "${LITTLE_RAFT:-}" ] || cargo build -q --release

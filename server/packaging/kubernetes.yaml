@@ -51,7 +51,8 @@ spec:
       labels: {app: little-raft}
     spec:
       automountServiceAccountToken: false
-      # The injected service variables would be mistaken for misspelled settings.
+      # The server would mistake the environment variables that Kubernetes injects for services for
+      # misspelled settings.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -89,7 +90,8 @@ spec:
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
-          # /livez responds during startup, however long the member takes to load its data.
+          # /livez also responds during startup, so the probe passes even if the member takes a long
+          # time to load its data.
           livenessProbe:
             httpGet: {path: /livez, port: client}
             timeoutSeconds: 5

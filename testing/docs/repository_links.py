@@ -33,7 +33,8 @@ def chapters(items):
             yield from chapters(item["Chapter"]["sub_items"])
 
 
-# mdBook first runs `supports RENDERER`, and treats a successful exit as yes.
+# mdBook first runs the preprocessor with `supports RENDERER`. Exit status 0 means that the renderer
+# is supported.
 if sys.argv[1:2] != ["supports"]:
     context, book = json.load(sys.stdin)
     html = context["config"].get("output", {}).get("html", {})

@@ -19,8 +19,8 @@ const LOG_BYTES: u64 = 128 << 20;
 /// The maximum time that a reader of the archive waits for the latest writes to be archived.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A handle to the archive that a replica writes while it is the leader. The default value has no
-/// archive. Cloning is cheap.
+/// A handle to the archive that a replica writes to while it is the leader. The default handle has
+/// archiving disabled. Cloning is cheap.
 pub struct ArchiveHandle<M: RawStateMachine>(Option<(Archive, Arc<Archiver<M>>)>);
 
 impl<M: RawStateMachine> ArchiveHandle<M> {
@@ -46,8 +46,8 @@ impl<M: RawStateMachine> ArchiveHandle<M> {
         self.status().iter().flat_map(metric_values).collect()
     }
 
-    /// Returns this cluster's archive, if any. On the leader, it first waits several seconds at
-    /// most for the latest writes to be archived.
+    /// Returns this cluster's archive, if any. On the leader, this method first waits up to several
+    /// seconds for the latest writes to be archived.
     pub fn flushed(&self) -> Option<Archive> {
         let (archive, archiver) = self.0.as_ref()?;
         // If the flush fails, earlier points in time can still be restored.

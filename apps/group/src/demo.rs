@@ -14,10 +14,10 @@ const RESTART_DELAY: Duration = Duration::from_secs(3);
 /// The options of the `demo` subcommand.
 #[derive(clap::Args, Clone, Debug)]
 pub struct DemoOptions {
-    /// Parent of the three data directories. By default, it is in the system's temp directory
+    /// Parent of the three data directories. Defaults to a directory in the system's temp directory
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
-    /// Client port of the first replica. The other two use the next two ports
+    /// Client port of the first replica. The other two replicas use the next two ports
     #[arg(long)]
     pub port: Option<u16>,
     /// Archive options for all three replicas
@@ -26,8 +26,8 @@ pub struct DemoOptions {
 }
 
 impl DemoOptions {
-    /// Runs three replicas of this binary with `serve`, and restarts any that is killed. By
-    /// default, they serve clients on `port` and the next two ports.
+    /// Runs three replicas as `serve` processes of this binary, and restarts any replica that is
+    /// killed. By default, the replicas serve clients on `port` and the next two ports.
     ///
     /// # Errors
     /// If a process cannot be spawned.
@@ -84,7 +84,7 @@ fn keep_running(id: u16, listen: &str, mut replica: Command) -> io::Result<()> {
             "replica {id} is listening on {listen} (pid {})",
             running.id()
         );
-        // `wait` would close the child's stdin, which makes it exit.
+        // `wait` would close the child's stdin, which would make the child exit.
         let input = running.stdin.take();
         let status = running.wait()?;
         drop(input);

@@ -1,5 +1,5 @@
-//! Detects client disconnects. `hyper` detects them only if the client has sent nothing after its
-//! request.
+//! Detects client disconnects. `hyper` detects a disconnect only if the client has sent no further
+//! data after its request.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::Shutdown;

@@ -1,7 +1,7 @@
 //! The process's log on standard error.
 
-/// Writes a line to standard error. Unlike `eprintln!`, it does not panic if the write fails, as it
-/// does when the log is a file on a full disk.
+/// Writes a line to standard error. Unlike `eprintln!`, this macro does not panic if the write
+/// fails, which happens when standard error is redirected to a file on a full disk.
 #[macro_export]
 macro_rules! log {
     ($($argument:tt)*) => {{

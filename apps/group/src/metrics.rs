@@ -9,7 +9,7 @@ pub const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 /// `_total`, and a gauge otherwise.
 pub type Metric = (&'static str, &'static str, u64);
 
-/// Renders the app's own metrics and those common to all replicas, using only local state.
+/// Renders the app-specific metrics and the metrics common to all apps, using only local state.
 pub fn metrics(app: &str, status: &Status, own: &[Metric]) -> String {
     let all = [
         (

@@ -32,7 +32,7 @@ pub struct ReplicaOptions {
     #[arg(long, value_delimiter = ',', value_parser = member, default_value = DEFAULT_MEMBERS)]
     #[arg(help_heading = "Cluster")]
     pub members: Vec<(u64, String)>,
-    /// Join an existing cluster. Run `replace` afterwards to add this replica to it
+    /// Join an existing cluster. Run `replace` afterwards to make this replica a member
     #[arg(long, help_heading = "Cluster")]
     pub join: bool,
     /// Data directory of this replica
@@ -71,8 +71,9 @@ impl ReplicaOptions {
         listener.map_err(|error| format!("cannot listen on {}: {error}", self.listen))
     }
 
-    /// Starts a replica of the cluster `name`, and its archiver. `start` receives the configured
-    /// builder. A binary then calls [`exit_with_replica`](crate::exit_with_replica).
+    /// Starts a replica of the cluster `name`, and its archiver. The `start` callback receives the
+    /// configured builder. Binaries should call [`exit_with_replica`](crate::exit_with_replica)
+    /// afterwards.
     ///
     /// # Errors
     /// If the replica cannot start.

@@ -13,10 +13,10 @@ use tokio::time::sleep;
 
 use crate::throttle::LogThrottle;
 
-/// The number of file descriptors reserved for the log, snapshots and peer connections. At most
-/// half of the limit is reserved.
+/// The number of file descriptors reserved for the log, snapshots and peer connections. No more
+/// than half of the open file limit is reserved.
 const RESERVE: u64 = 100;
-/// The maximum number of open files on macOS when it reports no limit.
+/// The open file limit to request on macOS, where the hard limit may be reported as unlimited.
 const FILES_MAX: u64 = 10_240;
 /// The listen backlog, which the OS may cap. It is large because all clients reconnect at once
 /// after a restart.
@@ -53,10 +53,10 @@ impl Port {
         })
     }
 
-    /// Accepts the next client, waiting for a free file descriptor if necessary.
+    /// Accepts the next client connection, waiting for a free file descriptor if necessary.
     ///
-    /// If the client's host fails, TCP keepalive closes the connection after a minute. With
-    /// unacknowledged data, the retransmission timeout of the OS applies instead.
+    /// If the client's host fails, TCP keepalive closes the connection after a minute. If the
+    /// connection has unacknowledged data, the retransmission timeout of the OS applies instead.
     pub async fn accept(&mut self) -> (TcpStream, SocketAddr) {
         loop {
             let accepted = match check_fd_limit(&self.listener) {
@@ -80,8 +80,8 @@ impl Port {
     }
 }
 
-/// Fails if only reserved file descriptors are left. The OS assigns the lowest free descriptor, so
-/// a number near the limit means that nearly all are in use.
+/// Returns an error if only the reserved file descriptors are left. The OS assigns the lowest free
+/// descriptor, so a descriptor number near the limit means that nearly all descriptors are in use.
 fn check_fd_limit(listener: &TcpListener) -> io::Result<()> {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let reserve = RESERVE.min(files / 2);
@@ -100,6 +100,7 @@ fn keep_alive(stream: &TcpStream) {
     let (time, interval, count) = KEEPALIVE;
     let keepalive = TcpKeepalive::new().with_time(time);
     let keepalive = keepalive.with_interval(interval).with_retries(count);
-    // This fails only if the client has already disconnected, which the next read reports.
+    // This fails only if the client has already disconnected, in which case the next read fails
+    // too.
     let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
 }

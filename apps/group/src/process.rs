@@ -1,5 +1,5 @@
-//! Process shutdown. Only binaries may call these functions: in a test, exiting would make the
-//! whole test binary pass.
+//! Process shutdown. Only binaries may call these functions, because exiting during a test would
+//! cause the whole test binary to be reported as passing.
 #![allow(clippy::exit)]
 
 use std::io::{Read, stdin};
@@ -17,15 +17,15 @@ use crate::{ArchiveHandle, ReplicaOptions, StatusChanges, skip};
 
 static IS_STOPPING: AtomicBool = AtomicBool::new(false);
 
-/// Returns whether the process is shutting down. It must not send responses any more, because the
-/// archive could miss a write that is acknowledged now.
+/// Returns whether the process is shutting down. During shutdown, the process must not send
+/// responses, because a write that is acknowledged at this point might not be archived.
 pub fn is_stopping() -> bool {
     IS_STOPPING.load(Ordering::SeqCst)
 }
 
-/// Logs when this replica becomes the leader or is repaired, and exits the process when the replica
-/// stops. On SIGTERM, a leader first archives its last writes and transfers leadership. Tests must
-/// not call this.
+/// Logs leadership and repair events, and exits the process when the replica stops. On SIGTERM, a
+/// leader first archives its last writes and transfers leadership. Tests must not call this
+/// function.
 ///
 /// # Errors
 /// If the signal handler cannot be installed.

@@ -6,7 +6,8 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// Long enough for a leader failover, which requests survive and a probe should survive too.
+/// The probe timeout. It is long enough to cover a leader failover, because client requests also
+/// survive a failover.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const BACKOFF: Duration = Duration::from_millis(50);
 

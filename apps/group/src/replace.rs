@@ -9,7 +9,8 @@ use little_raft::cluster::{MemberChange, Witness};
 use crate::REQUEST_TIMEOUT;
 use crate::options::member;
 
-/// How long to wait for the new replica to catch up. The transfer continues after this timeout.
+/// How long to wait for the new replica to catch up. The data transfer continues even if this wait
+/// times out.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The options of the `replace` subcommand.
@@ -17,7 +18,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 pub struct ReplaceOptions {
     /// ID of the lost replica
     pub old: u64,
-    /// ID and peer address of the new replica, such as 4=10.0.0.4:7000. Start it with --join first
+    /// ID and peer address of the new replica, such as 4=10.0.0.4:7000. Start that replica with
+    /// --join first
     #[arg(value_parser = member)]
     pub new: (u64, String),
     /// Peer address of any running replica, such as 10.0.0.1:7000

@@ -29,12 +29,12 @@ pub trait Restorable: RawStateMachine + Sized {
     /// If a file operation fails.
     fn create(dir: &Path) -> io::Result<Self>;
 
-    /// Checks a replayed state for corruption. Only a state machine that keeps running with corrupt
-    /// parts needs to implement this.
+    /// Checks a replayed state for corruption. A state machine needs to implement this method only
+    /// if it can keep running while parts of its state are corrupt.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] names the corrupt parts. Other errors do not indicate
-    /// corruption.
+    /// An error of kind [`io::ErrorKind::InvalidData`] lists the corrupt parts. Other errors do not
+    /// indicate corruption.
     fn check(&self) -> io::Result<()> {
         Ok(())
     }
@@ -49,18 +49,18 @@ pub enum ReplayError {
     /// The temporary directory could not be created.
     #[error("cannot create a temporary directory for the replay: {0}")]
     Directory(#[from] io::Error),
-    /// An I/O error prevented the check of the state.
+    /// The replayed state could not be checked because of an I/O error.
     #[error("cannot check the replayed state: {0}")]
     Check(io::Error),
-    /// The state was corrupt with every snapshot that was tried.
+    /// The replayed state was corrupt regardless of the snapshot from which the replay started.
     #[error(
-        "the archive is corrupt at this point in time, also with earlier snapshots: {0}; choose a \
-         time after the next snapshot"
+        "the archive is corrupt at this point in time, even when replayed from earlier snapshots: \
+         {0}; choose a time after the next snapshot"
     )]
     Corrupt(String),
 }
 
-/// The state at a point in time. Dropping it removes its files. `Display` prints the time and the
+/// The state at a point in time. Its files are removed on drop. `Display` prints the time and the
 /// timeline.
 pub struct ReplayedState<M> {
     /// The state and its point in time.
@@ -70,7 +70,7 @@ pub struct ReplayedState<M> {
 
 impl<M: Restorable> ReplayedState<M> {
     /// Replays the archive up to `moment` in a temporary directory under `parent`. If `check` finds
-    /// corruption, retries from the previous snapshot.
+    /// corruption, the replay is retried from the previous snapshot.
     ///
     /// # Errors
     /// If the archive has no intact state for `moment`, or an object store or file operation fails.

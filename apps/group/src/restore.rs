@@ -21,12 +21,12 @@ pub struct RestoreOptions {
     /// Point in time to restore
     #[command(flatten, next_help_heading = "Recovery target")]
     pub moment: RecoveryTargetArgs,
-    /// Timeline ID printed by the restore of the first replica. Pass it to the other replicas
-    /// instead of a point in time
+    /// Timeline ID that was printed when the first replica was restored. Use it instead of a point
+    /// in time to restore the other replicas
     #[arg(long, value_name = "ID", help_heading = "Recovery target")]
     #[arg(conflicts_with_all = ["at", "at_cluster_time", "from_timeline"])]
     pub timeline: Option<TimelineId>,
-    /// Whether to write the data directory and the archive
+    /// Whether to write to the data directory and the archive
     #[command(flatten, next_help_heading = "Restore mode")]
     pub access: AccessArgs,
     /// Continue if part of the archived state is corrupt. That part remains corrupt

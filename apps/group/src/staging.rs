@@ -1,8 +1,9 @@
 //! The staging directory of a restore.
 //!
 //! The data directory may be a mount point, which cannot be renamed. A restore therefore writes to
-//! a subdirectory, moves the files up, and removes the subdirectory last. A replica refuses to
-//! start while the subdirectory exists, so a crash cannot leave it running on partial data.
+//! a subdirectory, moves the files into the data directory, and finally removes the subdirectory. A
+//! replica refuses to start while the subdirectory exists, so it never runs on partial data after a
+//! restore has crashed.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -15,8 +16,8 @@ use crate::options::STATE_DIR;
 
 const DIR_NAME: &str = "restoring";
 
-/// The staging directory of a restore in progress. Unless the restore finishes, the directory is
-/// removed on drop or interrupt.
+/// The staging directory of a restore in progress. If the restore does not finish, the directory is
+/// removed on drop or when the process is interrupted.
 pub struct StagingDir {
     data_dir: PathBuf,
     folder: WorkDir,
@@ -69,8 +70,8 @@ impl StagingDir {
         self.folder.path()
     }
 
-    /// Returns the path for the log. The library must create this directory itself, so the state
-    /// machine uses a separate one.
+    /// Returns the path of the log directory. The library must create this directory itself, so the
+    /// state machine's files are kept in a separate directory.
     pub fn log_dir(&self) -> PathBuf {
         self.path().join("log")
     }
@@ -119,7 +120,7 @@ fn private() -> DirBuilder {
     builder
 }
 
-/// Ignores `lost+found`, which exists on a new volume.
+/// Returns whether a directory is empty, ignoring the `lost+found` directory of a new volume.
 fn is_empty(dir: &Path) -> io::Result<bool> {
     let mut files = fs::read_dir(dir)?;
     Ok(files.all(|file| file.is_ok_and(|file| file.file_name() == "lost+found")))

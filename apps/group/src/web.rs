@@ -1,9 +1,9 @@
 //! Rejects cross-origin requests. Any website can make a browser send requests to an app, even if
 //! the app listens only on loopback.
 //!
-//! Browsers identify the site in the `Origin` header, including for WebSockets. A site can avoid
-//! that header on reads by resolving its own name to the app's address (DNS rebinding), but then
-//! the name appears in the `Host` header.
+//! Browsers identify the website in the `Origin` header, including for WebSockets. A website can
+//! make the browser omit that header from read requests by resolving its own domain name to the
+//! app's address (DNS rebinding), but the domain name then appears in the `Host` header.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use tower_http::cors::CorsLayer;
 /// The options of an app that serves HTTP.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct WebOptions {
-    /// Origins that may send cross-origin requests, such as https://app.example.com, or * for any.
-    /// All others are rejected
+    /// Origins that may send cross-origin requests, such as https://app.example.com, or * for any
+    /// origin. Requests from other origins are rejected
     #[arg(
         long,
         value_delimiter = ',',
@@ -47,12 +47,13 @@ impl WebOptions {
     pub fn guard(&self, mut router: Router, address: SocketAddr, has_auth: bool) -> Router {
         let mut allowed = self.clone();
         if allowed.allow_host.is_empty() && has_auth && !address.ip().to_canonical().is_loopback() {
-            // Remote clients use host names that the app cannot know. This is safe because a site
-            // that uses DNS rebinding has no credentials.
+            // The host names that remote clients use cannot be determined here. Accepting any name
+            // is safe, because a website that uses DNS rebinding has no credentials.
             allowed.allow_host.push("*".to_owned());
         }
         if !allowed.allow_origin.is_empty() {
-            // Only allowed origins reach this layer. The CORS headers let them read the response.
+            // Only requests from allowed origins reach this layer. The CORS headers let those
+            // origins read the response.
             router = router.layer(CorsLayer::very_permissive().allow_credentials(false));
         }
         router.layer(from_fn_with_state(Arc::new(allowed), reject_foreign))

@@ -1,5 +1,5 @@
-//! Checks that a stopped replica does not exit the test process, which would make all running tests
-//! pass.
+//! Checks that a stopped replica does not exit the test process. Exiting would cause all running
+//! tests to be reported as passing.
 
 #[path = "common/address.rs"]
 mod address;
@@ -13,7 +13,7 @@ use clap::Parser;
 use little_raft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 
-/// Set in the child process. Its value is the data directory.
+/// The environment variable that passes the data directory to the child process.
 const INNER: &str = "APPS_GROUP_INNER_TEST";
 
 #[derive(Parser)]
@@ -40,7 +40,7 @@ fn stop_a_replica_and_fail(directory: &str) {
         .start("test", |builder| builder.start(|| Nothing));
     let (replica, _) = started.expect("replica should start");
     let _ = replica.stop().wait();
-    // Give any thread that would exit the process time to do so.
+    // Wait briefly, so that the test detects a background thread that wrongly exits the process.
     thread::sleep(Duration::from_millis(300));
     panic!("the failure after the stop");
 }

@@ -22,12 +22,13 @@ from three import Three
 
 PARTS = 32
 WORKERS = 4
-# The time to run of a task, in seconds. Workers hold each task for a second, so that kills
-# interrupt tasks.
+# The time to run (TTR) of a task, in seconds. Workers hold each task for one second, so that tasks
+# are in progress when a process is killed.
 TIME_TO_RUN = 4
 HOLD = 1
 
-# Only sums and counts, so that partial results can be added. The first column is the grouping key.
+# The queries use only sums and counts, so that partial results can be added up. The first column is
+# the grouping key.
 QUERIES = {
     1: """SELECT l_returnflag || l_linestatus, sum(l_quantity), sum(l_extendedprice),
             sum(l_extendedprice * (1 - l_discount)), sum(l_extendedprice * (1 - l_discount) * (1 + l_tax)), count(*)

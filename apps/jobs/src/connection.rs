@@ -20,8 +20,8 @@ use crate::request::{self, Request};
 use crate::service::{Failure, Service};
 use crate::stats;
 
-/// The size of the read and write buffers. They are small because most clients are idle, and large
-/// jobs bypass them.
+/// The size of the read and write buffers. The buffers are small because most clients are idle and
+/// large jobs bypass the buffers.
 const BUFFER_BYTES: usize = 1 << 10;
 
 /// How long a response may remain unacknowledged before the connection is closed and the client's
@@ -29,7 +29,8 @@ const BUFFER_BYTES: usize = 1 << 10;
 #[cfg(target_os = "linux")]
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Throttled because every request may fail, for example while a disk is full.
+/// Throttles the logging of failed requests, because every request may fail, for example while a
+/// disk is full.
 static FAILED: LogThrottle = LogThrottle::every(Duration::from_secs(60));
 
 /// An encoded response.
@@ -63,7 +64,7 @@ pub async fn serve(service: Arc<Service>, stream: TcpStream) -> io::Result<()> {
         .await;
     connection.service.clients.all().remove(&client);
     if connection.has_reserved {
-        // If this fails, the jobs are released when their time to run expires.
+        // If this proposal fails, the jobs are released when their time to run (TTR) expires.
         let _ = connection.service.propose(Command::Leave { client }).await;
     }
     ended
@@ -261,14 +262,14 @@ impl Connection {
                 .service
                 .replica
                 .read_stale(move |machine| show(&machine.jobs, "RESERVED", id));
-            // The job may already be gone if its time to run has expired.
+            // The job may no longer exist if its time to run (TTR) has expired.
             if let Some(answer) = job.await?.value {
                 return Ok(answer);
             }
         }
     }
 
-    /// Reserves a job, or returns the protocol's response for why none was reserved.
+    /// Reserves a job. If no job was reserved, returns the protocol response that gives the reason.
     async fn next_job(
         &mut self,
         tubes: &Arc<[String]>,
@@ -276,7 +277,8 @@ impl Connection {
     ) -> Result<Result<u64, &'static str>, Failure> {
         let (client, service) = (self.client, Arc::clone(&self.service));
         let watched = [Arc::clone(tubes)];
-        // This read is linearizable, so it sees every job that any replica has acknowledged.
+        // This read is linearizable, so it sees every job whose `put` was acknowledged by any
+        // replica.
         let inspect = move |jobs: &Jobs| {
             (
                 !jobs.matches(&watched).is_empty(),

@@ -1,7 +1,8 @@
 //! Reclaims disk space after a backlog has drained.
 //!
-//! The library keeps two snapshots, and takes a new one only after the log has grown by a certain
-//! size. In an idle queue, snapshots that contain the backlog would therefore remain for days.
+//! The library keeps two snapshots, and takes a new snapshot only after the log has grown by a
+//! certain amount. If the queue is idle, snapshots that contain the backlog would therefore stay on
+//! disk for days.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -20,9 +21,10 @@ use crate::service::{Failure, Service};
 
 /// The size of a WAL segment. Some segments are always preallocated.
 const SEGMENT_BYTES: u64 = 8 << 20;
-/// The log growth that triggers a snapshot is the size of the last snapshot, clamped to this range.
+/// The range for the snapshot threshold. A snapshot is taken when the log has grown by the size of
+/// the last snapshot, clamped to this range.
 const GROWTH_BYTES: RangeInclusive<usize> = 4 << 20..=64 << 20;
-/// Snapshots up to this size are never replaced early.
+/// Snapshots up to this size are not replaced just to reclaim disk space.
 const KEPT_BYTES: usize = 16 << 20;
 /// The interval between checks of the backlog size.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -51,14 +53,16 @@ pub async fn reclaim_space(service: Arc<Service>, peak_bytes: Arc<AtomicUsize>) 
             continue;
         };
         let (peak, bytes) = (peak_bytes.load(Relaxed), found.value);
-        // After a failure the peak is unchanged, so the next round tries again.
+        // If replacing the snapshots fails, the peak size is not reset, so the next iteration tries
+        // again.
         if peak > KEPT_BYTES && bytes < peak / 4 && replace_snapshots(&service).await.is_ok() {
             peak_bytes.store(bytes, Relaxed);
         }
     }
 }
 
-/// Replaces both snapshots that the library keeps. Each new snapshot needs a new entry.
+/// Replaces both snapshots that the library keeps. A no-op entry is proposed before each snapshot,
+/// because a new snapshot requires a new log entry.
 async fn replace_snapshots(service: &Service) -> Result<(), Failure> {
     for _ in 0..2 {
         service.propose(Command::Nothing).await?;

@@ -60,7 +60,7 @@ impl JobState {
 pub struct JobCounters {
     /// The number of times the job was reserved.
     pub reserves: u32,
-    /// The number of times its time to run expired.
+    /// The number of times that the job's time to run (TTR) expired.
     pub timeouts: u32,
     /// The number of times it was released.
     pub releases: u32,
@@ -100,7 +100,8 @@ impl Job {
     }
 }
 
-/// Snapshots contain the name of every field, so omitting default values makes them much smaller.
+/// Used to omit fields that have their default value. This makes snapshots much smaller, because
+/// they contain the name of every serialized field.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::job::{Client, Job, JobCounters, JobState, SECOND, Schedule, Time};
 use crate::tube::Tube;
 
-/// Idle tubes and their statistics are dropped every time this many jobs have been added.
+/// The number of added jobs after which idle tubes and their statistics are dropped.
 const FORGET_EVERY: u64 = 10_000;
 
 /// The size of a job in a snapshot, excluding its tube name and body.
@@ -150,7 +150,7 @@ impl Jobs {
         Some(id)
     }
 
-    /// Restarts the time to run of a reserved job.
+    /// Restarts the time-to-run (TTR) timer of a reserved job.
     pub fn touch(&mut self, now: Time, client: Client, id: u64) -> Option<u64> {
         let job = self.take_reserved(client, id)?;
         let until = job.reservation_deadline(now);
@@ -158,8 +158,8 @@ impl Jobs {
         Some(id)
     }
 
-    /// Makes up to `bound` buried jobs ready, or delayed jobs if none are buried. Returns their
-    /// number.
+    /// Makes up to `bound` buried jobs ready, or up to `bound` delayed jobs if no job is buried.
+    /// Returns the number of jobs that became ready.
     pub fn kick(&mut self, tube: &str, bound: u32) -> u64 {
         let Some(tube) = self.tubes.get(tube) else {
             return 0;
@@ -186,7 +186,7 @@ impl Jobs {
         Some(id)
     }
 
-    /// Pauses reservations from a tube. Zero seconds ends a current pause.
+    /// Pauses reservations from a tube. A duration of zero seconds ends the current pause.
     pub fn pause(&mut self, now: Time, name: String, seconds: u32) {
         let tube = self.tubes.entry(name.clone()).or_default();
         tube.pauses += 1;

@@ -45,9 +45,9 @@ pub enum Command {
         id: u64,
         priority: u32,
     },
-    /// Restarts the time to run of a reserved job.
+    /// Restarts the time-to-run (TTR) timer of a reserved job.
     Touch { client: Client, id: u64 },
-    /// Makes buried or delayed jobs ready. The response is their number.
+    /// Makes buried or delayed jobs ready. The response is the number of affected jobs.
     Kick { tube: String, bound: u32 },
     /// Makes a buried or delayed job ready.
     KickJob { id: u64 },
@@ -55,8 +55,8 @@ pub enum Command {
     Pause { tube: String, seconds: u32 },
     /// Releases the jobs of a client that has disconnected.
     Leave { client: Client },
-    /// Releases the jobs of all clients that were connected to `first`'s replica before it
-    /// restarted.
+    /// Releases the jobs of all clients that were connected to the replica of `first` before that
+    /// replica restarted.
     Start { first: Client },
     /// A no-op, which allows another snapshot to be taken.
     Nothing,
@@ -79,7 +79,8 @@ pub struct Machine {
     local: LocalState,
 }
 
-/// The unreplicated state that a state machine shares with its service. Clones share it too.
+/// The unreplicated state that a state machine shares with its service. All clones refer to the
+/// same state.
 #[derive(Clone, Debug, Default)]
 pub struct LocalState {
     /// Answers the other replicas' queries about disk space.
@@ -116,8 +117,8 @@ impl StateMachine for Machine {
     /// A job ID or a count, or `None` if the job is not available to the client.
     type Response = Option<u64>;
 
-    /// Verification would hold two more copies of the backlog in memory, so a test checks the round
-    /// trip instead.
+    /// Verifying a snapshot would hold two more copies of the backlog in memory, so a unit test
+    /// checks that snapshots round-trip instead.
     const VERIFY_SNAPSHOTS: bool = false;
 
     fn apply(&mut self, command: Command, context: &Context) -> Option<u64> {
@@ -156,7 +157,8 @@ impl StateMachine for Machine {
 }
 
 impl Restorable for Machine {
-    /// The suffix increases with each format change, so that older data directories are rejected.
+    /// The cluster name. Its numeric suffix is incremented with each format change, so that data
+    /// directories in an older format are rejected.
     const CLUSTER_NAME: &str = "jobs-2";
 
     fn create(_: &Path) -> io::Result<Self> {

@@ -50,9 +50,9 @@ enum Options {
         #[arg(long, default_value_t = 65_535, help_heading = "Client API")]
         max_job_size: usize,
     },
-    /// Replace a lost replica with a new one
+    /// Replace a lost replica with a new replica
     Replace(ReplaceOptions),
-    /// Skip a poison entry that stops the replicas at every start
+    /// Skip a poison entry that stops the replicas each time they start
     Skip(SkipOptions),
     /// Inspect an archive
     #[command(subcommand)]

@@ -10,8 +10,9 @@ use crate::job::Schedule;
 /// The maximum length of a request line in bytes, including the line ending.
 const LINE_BYTES_MAX: u64 = 224;
 const TUBE_BYTES_MAX: usize = 200;
-/// Prefixes of HTTP lines and of a TLS handshake. Any website can make a browser send these to our
-/// port, followed by arbitrary commands. `Host:` catches HTTP requests with other methods.
+/// The prefixes of HTTP lines and of a TLS handshake. Any website can make a browser send such data
+/// to the client port, followed by arbitrary commands. The `Host:` prefix detects HTTP requests
+/// that use other methods.
 const FOREIGN: [&[u8]; 7] = [
     b"GET ",
     b"HEAD ",

@@ -78,8 +78,8 @@ impl WaitQueue {
                 tokio::spawn(async move {
                     let tubes = tubes.to_vec();
                     let reserved = service.propose(Command::Reserve { client, tubes }).await;
-                    // If the outcome is unknown, a reserved job is released when its time to run
-                    // expires.
+                    // If the outcome is unknown and a job was in fact reserved, the job is released
+                    // when its time to run (TTR) expires.
                     service.line.end(number, reserved.ok().flatten());
                 });
             }
@@ -114,7 +114,7 @@ impl WaitQueue {
             .map_or_else(|_| Vec::new(), |matches| matches.value);
         let mut waiters = self.waiters();
         let served = matches.into_iter().map(|at| waiting[at].clone());
-        // Some waiters may have left during the read.
+        // Some waiters may have left the queue during the read.
         let served = served.filter(|(number, ..)| {
             let waiter = waiters.get_mut(number);
             waiter.map(|waiter| waiter.is_served = true).is_some()
@@ -131,7 +131,8 @@ impl WaitQueue {
         waiter.is_served = false;
         if job.is_some() || waiter.has_given_up {
             let waiter = waiters.remove(&number).expect("waiter should exist");
-            // The connection waits for this result, and releases the job if it no longer needs it.
+            // The connection task waits for this result, and releases the job if the client no
+            // longer needs it.
             let _ = waiter.answer.send(job);
         } else {
             self.changed.notify_one();
@@ -144,7 +145,7 @@ impl Ticket<'_> {
     pub async fn job(&mut self) -> u64 {
         match (&mut self.answer).await {
             Ok(Some(job)) => job,
-            // `None` is only sent to a waiter that has given up.
+            // `None` is sent only to a waiter that has canceled its wait.
             _ => std::future::pending().await,
         }
     }

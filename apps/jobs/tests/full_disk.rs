@@ -27,7 +27,7 @@ fn peek(jobs: &Program, ids: &Keys) -> Response<Keys> {
 
 fn delete(jobs: &Program, id: u64) -> Response<()> {
     let response = jobs.exchange(&format!("delete {id}\r\nquit\r\n"));
-    // An earlier attempt with an unknown outcome may have deleted the job.
+    // An earlier attempt with an unknown outcome may already have deleted the job.
     let is_gone = matches!(response.trim(), "DELETED" | "NOT_FOUND");
     ensure(is_gone, &response)
 }

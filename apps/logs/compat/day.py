@@ -106,7 +106,7 @@ def start(directory):
 def query(query):
     """Runs a query over the whole day. Returns the result and the latency in seconds."""
     now = time.time_ns()
-    # The extra hour covers the time that loading took.
+    # The extra hour accounts for the time spent loading the data.
     parameters = {"query": query, "start": now - DAY - HOUR, "end": now, "limit": 1000, "direction": "backward", "step": "300"}
     begin = time.monotonic()
     answer = ask("GET", f"/loki/api/v1/query_range?{urllib.parse.urlencode(parameters)}")

@@ -33,12 +33,12 @@ pub fn corruption_error(path: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// Whether the [`ChunkStore`](crate::files::ChunkStore) that a chunk belongs to have been closed.
-/// After that, the chunk's path may refer to a file of a repaired state.
+/// Whether the [`ChunkStore`](crate::files::ChunkStore) that a chunk belongs to has been closed.
+/// Once the store is closed, a repair may reuse the chunk's path for a different file.
 pub type IsClosed = Arc<RwLock<bool>>;
 
-/// The file of a chunk. Once the chunk is obsolete, the file is removed when its last reader drops
-/// it.
+/// The file of a chunk. Once the chunk is obsolete, the file is removed when the last reference to
+/// it is dropped.
 pub struct ChunkFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,

@@ -16,8 +16,8 @@ use crate::port::IO_TIMEOUT;
 /// The maximum size of a push request in bytes, after decompression.
 pub const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// Reads a whole body. If it uses gzip or deflate, decompresses it and removes the
-/// `ChunkLocation-Encoding` header.
+/// Reads a whole request body. If the body uses gzip or deflate, this function decompresses it and
+/// removes the `Content-Encoding` header.
 ///
 /// # Errors
 /// If the body is too large, exceeds the memory budget, times out, or cannot be decompressed.
@@ -30,8 +30,8 @@ pub async fn read(
     let body = receive(body, bytes_max, permit).await?;
     let mut rest = &body[..];
     let plain = match header_value(headers, CONTENT_ENCODING)? {
-        // A gzip body may have several members, and the `tower-http` layer would drop all but the
-        // first.
+        // A gzip body may consist of several gzip members, and the `tower-http` decompression layer
+        // would drop all members but the first.
         "gzip" => inflate(MultiGzDecoder::new(&mut rest), bytes_max, permit)?,
         "deflate" => inflate(ZlibDecoder::new(&mut rest), bytes_max, permit)?,
         _ => return Ok(body),

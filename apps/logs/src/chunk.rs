@@ -23,7 +23,7 @@ pub struct Chunk {
     pub bytes: u64,
     /// The ID and line count of each stream, in the order in which the lines are stored.
     pub streams: Arc<[(u32, u32)]>,
-    /// The metadata names that occur in the lines, or `None` if there are too many.
+    /// The metadata names that occur in the lines, or `None` if there are too many names to record.
     pub metadata: Option<Arc<[String]>>,
     /// The lines, which are stored in a separate file.
     #[serde(skip)]
@@ -51,7 +51,8 @@ impl Chunk {
         matches!(self.content, ChunkLocation::Memory(_))
     }
 
-    /// Returns whether it is certain that no line has a metadata name that matches `named`.
+    /// Returns `true` if no line has a metadata name that matches `named`, and `false` if a line
+    /// may have such a name.
     pub fn has_no_metadata(&self, named: impl Fn(&str) -> bool) -> bool {
         let names = self.metadata.as_ref();
         names.is_some_and(|names| !names.iter().any(|name| named(name)))

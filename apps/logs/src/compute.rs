@@ -10,8 +10,8 @@ use crate::logql::{Aggregation, Function, Grouping, Metric, Operator};
 
 /// The maximum number of points per series, as in Loki.
 const SERIES_POINTS_MAX: u64 = 11_000;
-/// The maximum number of points in all series, which bounds memory and exceeds what a graph can
-/// show.
+/// The maximum total number of points in all series. This limit bounds memory usage, and is higher
+/// than the number of points that a graph can display.
 const TOTAL_POINTS_MAX: usize = 500_000;
 /// The memory limit for the labels of all series.
 const LABEL_BYTES_MAX: usize = 256 << 20;
@@ -61,7 +61,7 @@ impl EvalTimes {
     /// Returns the evaluation times of a range query.
     ///
     /// # Errors
-    /// If there are none or too many.
+    /// If the range contains no evaluation times, or too many.
     pub fn each(step: Time, first: Time, last: Time) -> Result<Self, LimitError> {
         let range = last.checked_sub(first).ok_or(LimitError::NoEvalTimes)?;
         let after_first = range.checked_div(step).ok_or(LimitError::NoEvalTimes)?;
@@ -76,7 +76,8 @@ impl EvalTimes {
         (0..self.count as u64).map(move |at| self.first + at * self.step)
     }
 
-    /// Returns the time range of the lines to read if each point covers the preceding `range`.
+    /// Returns the time range of the lines that must be read, given that each point covers a window
+    /// of length `range` that ends at that point.
     pub fn lines(self, range: Time) -> Range<Time> {
         let last = self.first + (self.count as u64 - 1) * self.step;
         // A point's window excludes its start and includes its end.
@@ -115,7 +116,8 @@ impl<'a> Accumulator<'a> {
     /// Creates an empty accumulator.
     pub fn new(metric: &'a Metric, eval_times: EvalTimes) -> Self {
         let (mut aggregations, mut grouping) = (&metric.aggregations[..], Grouping::by_all());
-        // Compute an innermost sum directly, because its input could have one series per line.
+        // If the innermost aggregation is a sum, compute it while reading the lines, because its
+        // input could otherwise have one series per line.
         if let [outer @ .., last] = aggregations
             && last.operator == Operator::Sum
         {
@@ -132,8 +134,8 @@ impl<'a> Accumulator<'a> {
         }
     }
 
-    /// Returns whether the grouping depends on this metadata name. If so, lines that have it must
-    /// be read; otherwise their streams and timestamps suffice.
+    /// Returns whether the grouping depends on this metadata name. If it does, lines with that name
+    /// must be read in full. Otherwise, their streams and timestamps are sufficient.
     pub fn needs(&self, metadata: &str) -> bool {
         self.grouping.has(metadata)
     }

@@ -1,6 +1,6 @@
-//! The state machine's files: one per chunk, and a state file that lists the chunks and holds
-//! everything else. The state file is replaced atomically, so a crash leaves either the old or the
-//! new state.
+//! The state machine's files: one file per chunk, and a state file that lists the chunks and holds
+//! the rest of the state. The state file is replaced atomically, so a crash leaves either the old
+//! or the new state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,14 +27,15 @@ const LOCK: &str = "lock";
 pub struct ChunkStore {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// A part of each chunk's file name. It increases when a snapshot is restored, so that no file
-    /// of the old state is overwritten.
+    /// The generation number, which is part of each chunk's file name. It is incremented when a
+    /// snapshot is restored, so that no file of the old state is overwritten.
     generation: u64,
     chunks: BTreeMap<u64, Arc<ChunkFile>>,
     /// The number of chunks written since the last save.
     unsaved: usize,
     is_closed: IsClosed,
-    /// Keeps out other processes, which would remove unsaved chunk files.
+    /// The directory lock. Without it, another process could open the directory and remove unsaved
+    /// chunk files.
     _lock: Box<dyn DiskLock>,
 }
 
@@ -67,7 +68,8 @@ impl ChunkStore {
     /// If the directory cannot be read, is corrupt, or is locked by another process.
     pub fn open(disk: Arc<dyn Disk>, dir: PathBuf) -> io::Result<(Self, Option<State>)> {
         disk.create_dir(&dir)?;
-        // A killed process may have renamed the state file without syncing the directory.
+        // A previous process may have been killed after renaming the state file but before syncing
+        // the directory.
         disk.sync_dir(&dir)?;
         let lock = disk.lock(&dir.join(LOCK)).map_err(|error| {
             let reason = format!(
@@ -170,8 +172,8 @@ impl ChunkStore {
     fn create(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let file = self.disk.create(path)?;
         let written = file.write_at(bytes, 0).and_then(|()| file.sync_data());
-        // A partial file only wastes space. If removing it fails, it is removed at the next
-        // startup.
+        // A partially written file only wastes space. If it cannot be removed now, it is removed at
+        // the next startup.
         written.inspect_err(|_| drop(self.disk.remove(path)))
     }
 

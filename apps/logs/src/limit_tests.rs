@@ -127,7 +127,8 @@ async fn idle_clients_are_disconnected() {
 async fn partial_messages_share_the_memory_budget() {
     let client = Client::new();
     let (now, large) = (client.service.time(), "x".repeat(200_000));
-    // The remaining budget fits one large message, as both a body and a command.
+    // The remaining memory budget is enough for one large message, which is held in memory both as
+    // a body and as a command.
     let mut others = client.service.memory.permit();
     others.grow(BUDGET_BYTES - 400_000).unwrap();
     let half = "x".repeat(500_000);

@@ -140,8 +140,8 @@ pub type Streams = Vec<(Labels, Vec<Record>)>;
 pub struct Batch {
     /// The idempotency key. A later batch with the same key is treated as a retry.
     pub name: Option<[u8; 16]>,
-    /// Whether to drop lines that an earlier batch contained, with the same timestamp, labels, text
-    /// and metadata.
+    /// Whether to drop each line that has the same timestamp, labels, text and metadata as a line
+    /// of an earlier batch.
     pub drops_repeated: bool,
     /// The lines of each stream, in order.
     pub streams: Streams,

@@ -22,8 +22,9 @@ use crate::logs::{Logs, Retention};
 const TAIL_CAPACITY: usize = 1024;
 /// The number of entries between saves. After a crash, unsaved entries are replayed from the log.
 pub const SAVE_EVERY: u64 = 50_000;
-/// The number of new chunks that also triggers a save. It is above one because the state file holds
-/// up to a million idempotency keys and can be larger than a chunk.
+/// The number of new chunks that triggers a save, regardless of the number of entries. Saving after
+/// every chunk would be too expensive, because the state file holds up to a million idempotency
+/// keys and can be larger than a chunk.
 const SAVE_EVERY_CHUNKS: usize = 4;
 
 /// A replicated command: batches from one client, to be added in order.
@@ -59,7 +60,8 @@ pub struct Machine {
     pub logs: Logs,
     local: LocalState,
     files: ChunkStore,
-    /// Whether a command has removed lines without adding any. Only a save frees their space.
+    /// Whether a command has removed lines without adding any. The disk space of removed lines is
+    /// freed only when the state is saved.
     has_shrunk: bool,
     saved: (Position, LibraryState),
     /// The files of the previous state, while a restored snapshot has not been saved yet.
@@ -115,13 +117,14 @@ impl RawStateMachine for Machine {
     type Response = PushResult;
     type Snapshot = View;
 
-    /// A serialized [`Push`]. Decoding allocates every line of up to 16 MiB, which is too expensive
-    /// to repeat for each proposal.
+    /// Commands are kept as serialized [`Push`] values. Decoding a command of up to 16 MiB
+    /// allocates every line in it, which is too expensive to repeat for each proposal.
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<PushResult> {
         let now = unix_nanos(context.time);
-        // A newer version may be able to decode it, so skipping it would make replicas diverge.
+        // A newer version may be able to decode this command, so skipping the command would make
+        // the replicas diverge.
         let push: Push = postcard::from_bytes(&command).map_err(|error| {
             let text = format!("cannot decode the command, so an upgrade is needed: {error}");
             io::Error::new(io::ErrorKind::Unsupported, text)
@@ -130,7 +133,7 @@ impl RawStateMachine for Machine {
         let (mut added, mut rejected_batch) = (Vec::new(), None);
         for (index, mut batch) in push.batches.into_iter().enumerate() {
             let admitted = self.logs.admit(&mut batch);
-            // This also applies retention, which frees the budget.
+            // `push` also applies the retention policy, which frees part of the label budget.
             added.extend(self.logs.push(now, batch, push.keep));
             if admitted.is_err() {
                 rejected_batch = Some(index);
@@ -158,7 +161,8 @@ impl RawStateMachine for Machine {
         let old = self.files.start_generation();
         self.replaced.get_or_insert_default().extend(old);
         logs.set_contents(|number, _| self.files.write(number, &read(snapshot)?))
-            // The files of a failed attempt would take the space that the next one needs.
+            // Remove the files of a failed attempt, because they occupy disk space that the next
+            // attempt needs.
             .inspect_err(|_| {
                 self.files
                     .start_generation()

@@ -64,7 +64,7 @@ use crate::service::Service;
 use crate::users::Users;
 
 /// mimalloc returns the memory of a large request to the OS, whereas the system allocator retains
-/// it per thread.
+/// that memory in each thread.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
@@ -90,8 +90,9 @@ enum Options {
         /// Maximum uncompressed size of all lines in MiB. The oldest lines are removed first
         #[arg(long, default_value_t = 10_240, help_heading = "Retention")]
         retention_mib: u64,
-        /// Require authentication, with one NAME:PASSWORD per line in this file. Syslog has no
-        /// authentication, so it is then accepted only from loopback addresses
+        /// Require authentication, using a file with one NAME:PASSWORD per line. Syslog has no
+        /// authentication, so with this option syslog connections are accepted only from loopback
+        /// addresses
         #[arg(long, help_heading = "Client API")]
         user_file: Option<PathBuf>,
     },
@@ -117,9 +118,9 @@ enum Options {
         #[arg(long)]
         user_file: Option<PathBuf>,
     },
-    /// Replace a lost replica with a new one
+    /// Replace a lost replica with a new replica
     Replace(ReplaceOptions),
-    /// Skip a poison entry that stops the replicas at every start
+    /// Skip a poison entry that stops the replicas each time they start
     Skip(SkipOptions),
     /// Inspect an archive
     #[command(subcommand)]

@@ -7,8 +7,8 @@ use tokio::sync::Semaphore;
 
 /// The total size of all in-flight messages.
 pub const BUDGET_BYTES: usize = 256 << 20;
-/// The size of each message that is exempt, so that small messages succeed while large ones exhaust
-/// the budget.
+/// The number of bytes per message that do not count against the memory budget, so that small
+/// messages still succeed when large messages have exhausted the budget.
 const FREE_BYTES: usize = 64 << 10;
 
 /// The memory budget that all connections share.
@@ -41,8 +41,8 @@ impl MemoryBudget {
 }
 
 impl MemoryPermit {
-    /// Acquires `more` bytes. It fails instead of waiting, because messages that each hold part of
-    /// the budget could deadlock.
+    /// Acquires `more` additional bytes. This method fails instead of waiting, because messages
+    /// that each hold part of the budget could otherwise deadlock.
     ///
     /// # Errors
     /// If the budget is exhausted.

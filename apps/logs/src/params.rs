@@ -20,8 +20,8 @@ const SECOND: Time = 1_000_000_000;
 const LIMIT_MAX: usize = 1_000_000;
 /// The maximum size of a form in bytes. URLs have the same limit.
 const FORM_BYTES_MAX: usize = 64 << 10;
-/// The maximum number of regular expressions in a request. Each may take up to 10 MiB once
-/// compiled.
+/// The maximum number of regular expressions in a request. Each compiled expression may use up to
+/// 10 MiB of memory.
 const REGEXES_MAX: usize = 32;
 const FORM: &str = "application/x-www-form-urlencoded";
 
@@ -148,7 +148,8 @@ impl Params {
 
 /// Parses a Unix time in seconds or nanoseconds, or an RFC 3339 date.
 fn time(text: &str) -> Result<Time, HttpError> {
-    // A Unix time in seconds has at most ten digits for the next 260 years.
+    // For the next 260 years, a Unix time in seconds has at most ten digits, so a longer number is
+    // in nanoseconds.
     let nanoseconds = text.parse().ok().filter(|_| text.len() > 10);
     let date = || {
         let date = DateTime::parse_from_rfc3339(text).ok()?;

@@ -17,8 +17,8 @@ use parquet::schema::types::ColumnPath;
 
 use crate::line::{Labels, Line, Record, Time};
 
-/// The columns, in the order in which they are written. `stream` and `labels` are only for other
-/// tools, because a line's row number already identifies its stream.
+/// The columns, in the order in which they are written. The `stream` and `labels` columns exist
+/// only for external tools, because a line's row number already identifies its stream.
 const SCHEMA: &str = "message lines {
     required int32 stream;
     required int64 time (TIMESTAMP(NANOS, true));
@@ -37,7 +37,7 @@ const PAGE_LINES: usize = 1_024;
 /// A line with its stream ID.
 pub type Row = (u32, Line);
 
-/// The row range of one stream, in which timestamps ascend, and the stream's labels.
+/// The row range and the labels of one stream. The rows in the range are sorted by timestamp.
 pub type RowRange = (Range<usize>, Arc<Labels>);
 
 /// A stream's labels and the ascending timestamps of its lines.
@@ -62,7 +62,7 @@ pub fn write(rows: &[Row]) -> Result<Vec<u8>> {
     // Without a dictionary, each row would repeat the labels, which can be a hundred times larger
     // than the line.
     properties = properties.set_column_dictionary_page_size_limit("labels".into(), usize::MAX);
-    // Metric queries read all timestamps, and compression barely shrinks them.
+    // Metric queries read all timestamps, and compression barely reduces the size of that column.
     let time = ColumnPath::from("time");
     properties = properties
         .set_column_data_page_row_count_limit(time.clone(), rows.len().max(1))

@@ -19,12 +19,13 @@ use crate::relp;
 use crate::service::Service;
 
 /// The timeout for receiving a message, and for idle HTTP connections. Go clients close idle
-/// connections after 90 seconds, so their requests never race with this timeout.
+/// connections after 90 seconds, so they never send a request on a connection that the server is
+/// about to close.
 pub const IO_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum size of the request headers in bytes. It also applies to unauthenticated clients.
 const HEAD_BYTES_MAX: usize = 128 << 10;
 
-/// Throttled because any client can open and break RELP connections.
+/// Throttles the logging of RELP connection errors, because any client can cause them at will.
 static BROKEN: LogThrottle = LogThrottle::every(Duration::from_secs(60));
 
 /// The server for client connections.
@@ -47,8 +48,8 @@ impl Server {
         let mut port = Port::new(listener)?;
         loop {
             let (stream, from) = port.accept().await;
-            // Limits how long an unread response stays in memory. This fails only if the client has
-            // disconnected.
+            // This timeout limits how long an unread response stays in memory. Setting it fails
+            // only if the client has disconnected.
             #[cfg(target_os = "linux")]
             let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(IO_TIMEOUT));
             let stream = WatchedStream::new(stream);
@@ -65,7 +66,7 @@ impl Server {
         from: SocketAddr,
         disconnected: impl Future<Output = ()>,
     ) {
-        // The buffer only serves to peek at the first byte; larger reads bypass it.
+        // The buffer is used only to peek at the first byte. Larger reads bypass it.
         let mut stream = BufReader::with_capacity(1, stream);
         let Ok(Ok([first])) = timeout(IO_TIMEOUT, stream.fill_buf()).await else {
             return;

@@ -130,7 +130,8 @@ struct LabelPair {
 fn from_protobuf(body: &[u8]) -> Result<Streams, HttpError> {
     let push = PushRequest::decode(body).map_err(HttpError::bad)?;
     let stream = |stream: StreamAdapter| {
-        // Invalid labels become empty, so that validation rejects only this stream.
+        // Invalid labels are replaced by an empty label set, so that validation rejects only this
+        // stream and not the whole request.
         let labels = Query::labels(&stream.labels).unwrap_or_default();
         let line = |entry: EntryAdapter| {
             let time = entry.timestamp.unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Validates lines. Invalid lines are rejected, but the rest of the request is stored, because
-//! collectors do not retry it.
+//! Validates lines. Invalid lines are rejected, but the other lines of the request are stored,
+//! because collectors do not retry a rejected request.
 
 use std::fmt;
 
@@ -12,7 +12,8 @@ use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Record, Time};
 pub const LINE_BYTES_MAX: usize = 256 << 10;
 /// How far a timestamp may be ahead of cluster time.
 pub const FUTURE_MAX: Time = 10 * 60 * 1_000_000_000;
-/// The maximum number of rejected lines that a response lists. The rest are only counted.
+/// The maximum number of rejected lines that a response lists individually. Further rejected lines
+/// are only counted.
 const NAMED_MAX: usize = 10;
 /// The maximum number of characters of a stream's labels that a response quotes.
 const SHOWN_MAX: usize = 1_000;
@@ -40,7 +41,7 @@ pub struct Rejections {
     all: usize,
 }
 
-/// Uses Loki's format, which users know from their collectors' logs.
+/// Uses Loki's message format, which is familiar to users from the logs of their collectors.
 impl fmt::Display for Rejections {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         for line in &self.first {

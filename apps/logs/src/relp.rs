@@ -14,15 +14,15 @@ use crate::port::IO_TIMEOUT;
 use crate::service::Service;
 use crate::syslog;
 
-/// The read buffer size per connection. It holds rsyslog's whole window, unless the messages are
-/// long.
+/// The size of the read buffer per connection. The buffer holds a full rsyslog send window, unless
+/// the messages are long.
 const BUFFER_BYTES: usize = 128 << 10;
 /// The maximum frame size in bytes. The stored text is truncated to a lower limit.
 const FRAME_BYTES_MAX: usize = 16 << 20;
 /// The maximum number of messages per command.
 const BATCH_MAX: usize = 1_000;
-/// The size at which a command is closed. It leaves room below the 16 MiB command limit, because
-/// invalid UTF-8 expands when it is replaced.
+/// The size at which no more messages are added to a command. This is well below the 16 MiB command
+/// limit, because replacing invalid UTF-8 sequences makes the text longer.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
 struct Frame {
@@ -56,7 +56,8 @@ pub async fn serve(
             service.disk.admit().map_err(io::Error::other)?;
             let pushed = service.push(service.command(batches)).await;
             if let Some(rejected) = pushed.map_err(io::Error::other)?.rejected_batch {
-                // Acknowledge the stored messages, so that the sender resends only the others.
+                // Acknowledge the stored messages, so that the sender resends only the rejected
+                // messages.
                 let stored = lines.take(rejected);
                 let answers: String = stored.map(answer_to).collect();
                 stream.write_all(answers.as_bytes()).await?;
@@ -72,8 +73,8 @@ pub async fn serve(
     Ok(())
 }
 
-/// Reads the next message and any others that are already buffered, so that they can share a
-/// command.
+/// Reads the next message and any further messages that are already buffered, so that they can be
+/// proposed as one command.
 async fn read_batch(
     input: &mut BufReader<impl AsyncRead + Unpin>,
     permit: &mut MemoryPermit,
@@ -133,7 +134,8 @@ async fn read(
     }))
 }
 
-/// Reads a frame's data. Memory is charged as the data arrives, not for the declared length.
+/// Reads a frame's data. The memory budget is charged as the data arrives, rather than in advance
+/// for the declared length.
 async fn read_data(
     input: &mut (impl AsyncBufRead + Unpin),
     length: usize,

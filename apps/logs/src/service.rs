@@ -27,13 +27,13 @@ use crate::memory::MemoryBudget;
 use crate::rejection::Rejections;
 use crate::tenant::Tenants;
 
-/// The entries of the data directory in which earlier versions kept the state.
+/// The names of the files and subdirectories in which earlier versions kept the state.
 const OLD_FILES: &[&str] = &["lines"];
 /// The maximum number of concurrent queries, each of which may hold a chunk in memory.
 const READERS_MAX: usize = 4;
 /// The maximum number of small requests that are decoded concurrently.
 const DECODERS_MAX: usize = 16;
-/// The retry interval for startup and retention while the disk is full.
+/// The interval at which startup and retention are retried while the disk is full.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state that all connections share.
@@ -98,7 +98,8 @@ impl Service {
         Ok(service)
     }
 
-    /// Applies retention while new lines are rejected, because it only runs as part of a push.
+    /// Applies the retention policy while new lines are being rejected. This is needed because the
+    /// policy is otherwise applied only when lines are pushed.
     async fn expire_while_full(self: Arc<Self>) {
         while self.replica.status().stopped.is_none() {
             tokio::time::sleep(FULL_DISK_INTERVAL).await;
@@ -144,8 +145,8 @@ impl Service {
         Rejections::of(batch, self.time(), self.keep.age)
     }
 
-    /// Decodes a body of `bytes` bytes on a blocking thread. Large bodies are decoded one at a
-    /// time, because decoding can expand them a hundredfold.
+    /// Decodes a body of length `bytes` on a blocking thread. Large bodies are decoded one at a
+    /// time, because decoding can increase their size a hundredfold.
     ///
     /// # Errors
     /// If `decode` fails.
@@ -192,8 +193,8 @@ impl Service {
         self.replica.read(|machine| machine.logs.clone()).await
     }
 
-    /// Runs `inspect` on the lines of `tenants`, on a blocking thread because it may read millions
-    /// of lines from files. `inspect` should return early if the client disconnects.
+    /// Runs `inspect` on the lines of `tenants`. It runs on a blocking thread, because it may read
+    /// millions of lines from files, and should return early if the client disconnects.
     ///
     /// # Errors
     /// If the cluster is unavailable, or `inspect` fails.
@@ -204,8 +205,8 @@ impl Service {
     ) -> Result<T, HttpError> {
         let turn = Arc::clone(&self.readers).acquire_owned().await;
         let turn = turn.map_err(HttpError::unavailable)?;
-        // Take the view only after the permit, so that queued queries do not pin old files and
-        // memory.
+        // Clone the state only after acquiring the permit, so that queued queries do not keep old
+        // files and memory in use.
         let logs = self.logs().await.map_err(HttpError::unavailable)?;
         on_thread(turn, move |is_canceled| {
             inspect(

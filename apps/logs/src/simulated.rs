@@ -24,7 +24,8 @@ fn push(chance: &mut Chance<'_>) -> Vec<u8> {
     let name = [chance.below(200) as u8; 16];
     let name = (chance.below(2) == 0).then_some(name);
     let streams = vec![(labels, lines)];
-    // All timestamps are in 1970, so only the size limit applies. It also keeps chunks small.
+    // All timestamps are in 1970, so only the size limit removes lines. The low size limit also
+    // keeps chunks small.
     let keep = Retention {
         age: u64::MAX / 2,
         bytes: 2_000 + chance.below(2_000),

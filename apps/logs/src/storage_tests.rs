@@ -85,7 +85,7 @@ fn restart_resumes_from_the_saved_state() {
     let mut machine = open(&disk);
     push(&mut machine, 1, 10_000);
     commit(&mut machine, 1);
-    // These lines are not saved. The first push creates a chunk, and the second does not.
+    // These lines are not saved. The first push creates a chunk, and the second push does not.
     for (index, bytes) in [(2, 10_000), (3, 1 << 30)] {
         push(&mut machine, index, bytes);
         let committed = machine.commit(Position::new(SAVE_EVERY + 1, 1), &LibraryState::default());
@@ -106,7 +106,7 @@ fn restart_resumes_from_the_saved_state() {
     commit(&mut machine, 2);
     assert_eq!((mail(&machine).unwrap().len(), chunks(&disk).len()), (4, 2));
 
-    // A reader of the old state keeps its files after they expire.
+    // The files of expired chunks are kept while a reader still holds the old state.
     let reader = machine.logs.clone();
     push(&mut machine, 3, 0);
     commit(&mut machine, 3);
@@ -151,7 +151,7 @@ fn snapshot_transfers_chunks_and_new_lines() {
     for index in 1..4 {
         push(&mut machine, index, 10_000);
     }
-    // The last lines are not in a chunk, and the chunks are not in files.
+    // The last lines are not in a chunk yet, and the chunks have not been written to files yet.
     push(&mut machine, 4, 1 << 30);
     let mut view = machine.snapshot().expect("snapshot should succeed");
     let mut bytes = Vec::new();

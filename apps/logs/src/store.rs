@@ -49,7 +49,8 @@ fn prepare(
     tenant: &Tenant,
     mut streams: Streams,
 ) -> Result<(Option<Vec<u8>>, Option<Rejections>), HttpError> {
-    // This precedes validation, because the tenant counts towards the size limit of the labels.
+    // Assign the tenant before validation, because the tenant label counts towards the size limit
+    // for labels.
     tenant.assign(&mut streams);
     let mut batch = Batch {
         name: None,
@@ -60,8 +61,8 @@ fn prepare(
     if batch.streams.is_empty() {
         return Ok((None, rejection));
     }
-    // The key covers only the stored lines, so that a retry can add lines that were too far in the
-    // future.
+    // The idempotency key covers only the stored lines, so that a retry can add lines that were
+    // rejected for being too far in the future.
     batch.name = Some(name_of(&batch.streams)?);
     Ok((Some(service.command(vec![batch])), rejection))
 }

@@ -44,8 +44,9 @@ pub fn batch(message: &[u8], now: Time) -> Batch {
     };
     Batch {
         name: uuid.map(|(_, uuid)| name(uuid.as_bytes())),
-        // Syslog timestamps may be whole seconds, and each message is its own batch, so only the
-        // UUID identifies a duplicate.
+        // Syslog timestamps may have a resolution of one second, and each message is a separate
+        // batch, so identical lines are not necessarily duplicates. Only the UUID identifies a
+        // duplicate.
         drops_repeated: false,
         streams: vec![(labels.collect(), vec![line])],
     }

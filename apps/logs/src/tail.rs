@@ -18,7 +18,7 @@ use crate::service::Service;
 use crate::streams::{Encoding, streams};
 use crate::tenant::{Tenant, Tenants};
 
-/// The maximum size of a client message in bytes. Clients have no reason to send any.
+/// The maximum size of a client message in bytes. Clients are not expected to send messages.
 const MESSAGE_BYTES_MAX: usize = 1 << 10;
 
 /// Sends the latest lines, then streams new ones.
@@ -62,8 +62,8 @@ pub async fn tail(
                     _ => return,
                 },
             };
-            // Lines that arrive in a snapshot, as after a repair, are not published. The client
-            // gets them when it reconnects.
+            // Lines that arrive in a snapshot, for example after a repair, are not published. Close
+            // the connection, so that the client receives those lines when it reconnects.
             if added.first().is_some_and(|line| line.number > seen + 1) {
                 return;
             }

@@ -1,7 +1,8 @@
 //! Tenants, which a request selects with Loki's `X-Scope-OrgID` header.
 //!
 //! The tenant is stored as a reserved label of each stream, so streams, duplicate detection and
-//! files are separated without further code. Streams of the default tenant have no such label.
+//! files distinguish between tenants without any tenant-specific code. Streams of the default
+//! tenant do not have this label.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,15 +17,16 @@ use crate::line::{Labels, Streams, TENANT_LABEL as LABEL};
 
 /// The header with the tenant IDs, separated by `|`.
 pub const HEADER: HeaderName = HeaderName::from_static("x-scope-orgid");
-/// The tenant of syslog and of requests without the header, as in single-tenant Loki.
+/// The tenant for syslog messages and for requests without the tenant header. Single-tenant Loki
+/// uses the same name.
 const DEFAULT: &str = "fake";
 const ID_BYTES_MAX: usize = 150;
 
 #[derive(Debug, Error)]
 enum TenantError {
     #[error(
-        "invalid tenant ID {0:?}; use 1 to {ID_BYTES_MAX} letters, digits and characters of \
-         !-_.*'(), except . and .."
+        "invalid tenant ID {0:?}; use 1 to {ID_BYTES_MAX} letters, digits or characters from \
+         !-_.*'() (the IDs . and .. are not allowed)"
     )]
     InvalidId(String),
     #[error("the X-Scope-OrgID header is repeated; separate tenants with |")]
@@ -106,7 +108,8 @@ fn label(tenant: &str) -> Labels {
     Labels::from_iter([(LABEL.to_owned(), tenant.to_owned())])
 }
 
-/// Prefixes a client's own `__tenant_id__` with `original_`, so that it cannot select a tenant.
+/// Adds the prefix `original_` to a client-supplied `__tenant_id__` label, so that a client cannot
+/// use that label to select a tenant.
 fn rename_reserved(labels: &mut Labels) {
     let Some(value) = labels.get(LABEL) else {
         return;

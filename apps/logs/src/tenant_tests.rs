@@ -53,7 +53,8 @@ impl Client {
 #[tokio::test]
 async fn every_query_sees_only_its_tenant() {
     let client = Client::new();
-    // The second round has more than one chunk of data, so both storage locations are queried.
+    // The second round writes more than one chunk of data, so both chunks and buffered lines are
+    // queried.
     for padding in [0, 100_000] {
         client.push_as("a", "mine").await;
         let secret = line("secret", client.service.time(), &"x".repeat(padding));
@@ -159,7 +160,8 @@ async fn invalid_pushes_are_rejected() {
     let twice = twice.header(HEADER, "b").body(Body::empty());
     assert_eq!(client.ask(twice.unwrap()).await.0, 400);
 
-    // The tenant counts towards the size limit, and does not count as the required label.
+    // The tenant label counts towards the size limit, but does not satisfy the requirement that a
+    // stream has at least one label.
     let large = line(&"x".repeat(LABELS_BYTES_MAX - 100), now, "x");
     let unlabeled = json!({ "streams": [{ "stream": {}, "values": [[now.to_string(), "x"]] }] });
     for body in [large, unlabeled] {

@@ -54,7 +54,7 @@ fn cluster_survives_full_disks() {
     };
     cluster.survive_full_disks();
 
-    // Retention deletes lines although no new ones are accepted.
+    // The retention policy deletes lines even though no new lines are accepted.
     assert!(cluster.disks.iter().all(|disk| chunk_files(disk) > 1));
     cluster.disks.iter().for_each(Disk::fill);
     cluster.restart(0, &["--retention-mib=0"]);

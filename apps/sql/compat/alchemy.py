@@ -8,8 +8,8 @@ import time
 from sqlalchemy import ForeignKey, String, create_engine, select, text
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, relationship
 
-# The errors that a request may return while replicas are killed. The last two are the client's
-# messages for a lost connection and for a proxy error.
+# The errors that a request may return while replicas are being killed. The last two entries are the
+# client's messages for a lost connection and for a proxy error.
 DOCUMENTED = ["SQLITE_BUSY", "STREAM_EXPIRED", "NO_LEADER", "OUTCOME_UNKNOWN", "http error", "status="]
 
 

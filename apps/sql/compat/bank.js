@@ -36,8 +36,8 @@ async function work(client) {
         made.push(number);
         break;
       } catch (error) {
-        // The transaction failed or its outcome is unknown. The retry first checks whether it was
-        // committed.
+        // The transaction failed or its outcome is unknown. The next attempt first checks whether
+        // the transaction was committed.
         if (!isDocumented(error)) throw error;
         await pause();
       }

@@ -66,7 +66,7 @@ async function work(owner) {
       if (NOTHING_DONE.includes(error.code)) possible = way === WAYS[4] ? [rows, after] : [rows];
       else if (isUnknown(error)) possible = [rows, after];
       else throw error;
-      // Once a later write has committed, the failed one has either taken effect or never will.
+      // Once a later write has committed, the failed write has either taken effect or never will.
       await untilDone(() => db.execute({ sql: "UPDATE fences SET count = count + 1 WHERE owner = ?", args: [owner] }));
     }
     const found = await untilDone(() => { calls++; return read([undefined, "read", "deferred"][count % 3]); });

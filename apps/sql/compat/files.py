@@ -33,7 +33,7 @@ def main():
         urllib.request.urlopen(urllib.request.Request(url, path.read_bytes(), method="PUT"), timeout=60)
         assert ask(three.url, "SELECT name FROM sqlite_schema ORDER BY name") == [("i",), ("t",)]
 
-        # Each statement is one transaction that changes nearly all pages.
+        # Each statement runs as one transaction that changes nearly all pages.
         for change in ["UPDATE t SET y = zeroblob(1900), x = x || '!'", "DELETE FROM t WHERE id % 5 = 0"]:
             before.execute(change)
             ask(three.url, change)

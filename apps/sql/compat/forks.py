@@ -106,7 +106,8 @@ def main():
             clients.avoid(leader, ports)
             time.sleep(random.uniform(0.2, 0.6))
             if kill % 4 == 3:
-                # Freeze this leader first, so that its connections stay open.
+                # Suspend this leader with SIGSTOP before killing it, so that its connections stay
+                # open during the failover.
                 os.kill(three.processes[replica], signal.SIGSTOP)
                 leader_among(clients.ports)
             three.kill(replica)

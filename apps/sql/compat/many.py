@@ -128,7 +128,7 @@ def add_member(directory, replicas):
     Connection(PORT + 4).send("GET", "/file")
     seconds = time.monotonic() - begun
     theirs = for_all(PORT + 1, lambda connection, name: hash(connection.send("GET", f"/dev/{name}/file")), 4)
-    # Stop the others, so that the new replica cannot fetch missing files.
+    # Stop the other replicas, so that the new replica cannot fetch missing files from them.
     for replica in [1, 2, 3]:
         replicas[replica].kill()
     assert len(list(pathlib.Path(directory, "4", "state/databases").glob("customer-*.sqlite"))) == COUNT

@@ -20,8 +20,8 @@ pub struct Failure {
     pub code: &'static str,
     /// The human-readable message.
     pub message: String,
-    /// Whether a constraint was violated. If so, SQLite has already rolled back as much as the
-    /// conflict clause, such as `OR FAIL`, specifies.
+    /// Whether a constraint was violated. If so, SQLite has already performed the rollback that the
+    /// conflict clause (such as `OR FAIL`) specifies.
     pub is_constraint: bool,
 }
 
@@ -37,7 +37,7 @@ impl Failure {
 
     /// Creates a retryable failure: nothing was committed.
     pub fn busy(reason: &str) -> Self {
-        let message = format!("{reason}; nothing was committed, retry the transaction");
+        let message = format!("{reason}; nothing was committed, so retry the transaction");
         Self::new("SQLITE_BUSY", message)
     }
 
@@ -72,8 +72,8 @@ impl Failure {
     }
 
     /// Verifies the file if this failure suggests corruption, and returns the verification error if
-    /// there is one. `SQLITE_CORRUPT` alone is not proof, because an uploaded file may have been
-    /// malformed from the start.
+    /// verification fails. `SQLITE_CORRUPT` alone does not prove that this replica's file is
+    /// corrupt, because the file may already have been malformed when it was uploaded.
     pub fn suspect(self, file: &Arc<OpenFile>) -> Self {
         match self.is_corrupt().then(|| file.verify()) {
             Some(Err(corruption)) if corruption.is_corruption() => corruption.into(),
@@ -91,7 +91,7 @@ impl Failure {
 
     /// Creates the failure for a transaction whose outcome is unknown.
     pub fn unknown(error: impl std::fmt::Display) -> Self {
-        let message = format!("outcome unknown, the transaction may have been committed: {error}");
+        let message = format!("outcome unknown (the transaction may have been committed): {error}");
         Self::new("OUTCOME_UNKNOWN", message)
     }
 
@@ -165,7 +165,7 @@ impl From<PagesError> for Failure {
             PagesError::Corrupt(finding) => {
                 let text = format!(
                     "database is corrupt on this replica ({finding}) and is being fetched from \
-                     another one; the request was not executed, retry it"
+                     another replica; the request was not executed and can be retried"
                 );
                 Self::new("DATABASE_DAMAGED", text)
             }

@@ -29,10 +29,11 @@ use crate::state::machine::Machine;
 
 /// sqld's default port.
 const PORT: u16 = 8080;
-/// The size of the blocking pool. Each request that waits for its turn occupies a thread.
+/// The size of the blocking thread pool. Each request that is waiting for a write permit occupies a
+/// thread.
 const THREADS: usize = 4_096;
-/// The stack size per thread, which covers SQLite's combined nesting limits for expressions, views
-/// and triggers. Only the used part consumes memory.
+/// The stack size per thread, which is large enough for SQLite's combined nesting limits for
+/// expressions, views and triggers. Only the used part of the stack consumes memory.
 const STACK_BYTES: usize = 8 << 20;
 
 /// Replicated SQLite for libSQL clients.
@@ -43,9 +44,9 @@ enum Options {
     Demo(DemoOptions),
     /// Run one replica
     Serve(ServeOptions),
-    /// Replace a lost replica with a new one
+    /// Replace a lost replica with a new replica
     Replace(ReplaceOptions),
-    /// Skip a poison entry that stops the replicas at every start
+    /// Skip a poison entry that stops the replicas each time they start
     Skip(SkipOptions),
     /// Inspect an archive
     #[command(subcommand)]

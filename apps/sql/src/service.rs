@@ -28,7 +28,7 @@ use crate::state::staged::Progress;
 
 /// The maximum number of pages per log entry (4 MB).
 const PAGES_MAX: usize = 1_000;
-/// The entries of the data directory in which earlier versions kept the state.
+/// The names of the files and subdirectories in which earlier versions kept the state.
 const OLD_FILES: &[&str] = &[DATABASES, CATALOG, "database.sqlite"];
 
 /// The current term and its leader, if known.
@@ -57,7 +57,7 @@ pub struct Service {
     /// The number of changes rejected because another change committed first.
     pub conflicts: AtomicU64,
     readers: mpsc::UnboundedSender<Reader>,
-    /// The state machine stages one large change at a time.
+    /// Serializes large changes, because the state machine can stage only one change at a time.
     staging: Mutex<()>,
     runtime: Handle,
 }
@@ -102,8 +102,8 @@ impl Service {
         }))
     }
 
-    /// Returns the state of the current state machine. A repair replaces it, so it must not be kept
-    /// beyond one request.
+    /// Returns the shared state of the current state machine. A repair replaces the state machine,
+    /// so callers must not keep the returned value beyond one request.
     pub fn state(&self) -> Arc<Shared> {
         let state = self.reopened.borrow().clone();
         state.expect("a started replica should have opened its state machine")
@@ -126,8 +126,8 @@ impl Service {
         record.ok_or_else(|| Failure::missing(&database.name))
     }
 
-    /// Waits until this replica has applied everything that was committed before the call. Callers
-    /// that arrive during one read barrier share the next one.
+    /// Waits until this replica has applied all entries that were committed before the call.
+    /// Callers that arrive while a read barrier is in progress share the next read barrier.
     ///
     /// # Errors
     /// If the cluster is unavailable.
@@ -147,7 +147,7 @@ impl Service {
         caught_up.map_err(Failure::no_leader)
     }
 
-    /// Blocks until it is the caller's turn to write to a database.
+    /// Blocks until the caller acquires the write permit of a database.
     ///
     /// # Errors
     /// If the wait times out, or a reader keeps an oversized WAL from being truncated.
@@ -160,8 +160,8 @@ impl Service {
         Ok(turn)
     }
 
-    /// Replicates the changes of a transaction. If `term` is set, only that term's leader may
-    /// append them.
+    /// Replicates the changes of a transaction. If `term` is set, only the leader of that term may
+    /// append the changes to the log.
     ///
     /// # Errors
     /// If another transaction was committed first, or the outcome is unknown.
@@ -182,8 +182,8 @@ impl Service {
         )
     }
 
-    /// Replicates `pages`. If they exceed one entry, all but the last batch are staged, and the
-    /// last entry applies them atomically.
+    /// Replicates `pages`. If the pages do not fit in one log entry, all batches but the last are
+    /// staged, and the last entry applies all pages atomically.
     ///
     /// # Errors
     /// See [`commit`](Self::commit). Also fails if `pages` yields an error.
@@ -241,7 +241,7 @@ impl Service {
             Outcome::Missing(name) => Err(Failure::missing(&name)),
             Outcome::Exists(name) => Err(Failure::exists(&name)),
             Outcome::Invalid(reason) => {
-                let text = format!("invalid change, nothing was committed: {reason}");
+                let text = format!("invalid change (nothing was committed): {reason}");
                 Err(Failure::new("SQLITE_CORRUPT", text))
             }
         }

@@ -65,8 +65,8 @@ fn cluster_is_restored_to_before_a_mistake() {
     create(&sql[0], "bob");
     assert_eq!(rows(&sql[1], "ada"), "old,new");
     let later = cluster.moment();
-    // The cluster can restore points on both its parent timeline and its own. Each replica forwards
-    // the requests to the leader.
+    // The cluster can restore points in time from both its parent timeline and its own timeline.
+    // Each replica forwards the requests to the leader.
     for (index, replica) in sql.iter().enumerate() {
         manage(replica, "POST", &format!("/ada/fork/{index}"), &at(&after));
         assert_eq!(rows(replica, &index.to_string()), "wrong");

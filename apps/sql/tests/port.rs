@@ -44,7 +44,8 @@ fn disconnect_is_detected_after_trailing_bytes() {
     caller
         .shutdown(Shutdown::Write)
         .expect("shutdown should succeed");
-    // If the request kept running, it would get a response when its statement times out.
+    // If the request had kept running, the client would receive a response when the statement timed
+    // out.
     let mut answer = String::new();
     let _ = caller.read_to_string(&mut answer);
     assert_eq!(answer, "");

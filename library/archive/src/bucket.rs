@@ -66,8 +66,8 @@ impl Bucket {
         })
     }
 
-    /// Returns a clone for a background task. It can be canceled separately, and it does not retry,
-    /// because the task reports each failure and has its own backoff.
+    /// Returns a clone for a background task. The clone can be canceled separately. It does not
+    /// retry failed requests, because the task reports each failure and has its own backoff.
     pub fn child(&self) -> Self {
         Self {
             cancel: self.cancel.child_token(),
@@ -140,8 +140,8 @@ impl Bucket {
         decode(name, self.get(name)?)
     }
 
-    /// Reads several objects concurrently. A corrupt or missing object yields an error in its own
-    /// slot.
+    /// Reads several objects concurrently. If an object is corrupt or missing, only its element of
+    /// the result is an error.
     pub fn get_all(&self, names: &[String]) -> Result<Vec<Result<Bytes>>> {
         let paths: Vec<Path> = names.iter().map(|name| name.as_str().into()).collect();
         let objects = self.call_all(paths, |store, path| async move {
@@ -219,7 +219,7 @@ impl Bucket {
         Ok(self.call_all(vec![input], request)?.remove(0))
     }
 
-    /// Runs one request per input, concurrently. Each has its own timeout and retries.
+    /// Runs one request per input, concurrently. Each request has its own timeout and retries.
     fn call_all<I, T, F>(
         &self,
         inputs: Vec<I>,

@@ -42,8 +42,8 @@ impl Bucket {
         self.names(hour, SegmentName::parse)
     }
 
-    /// Returns the end of a timeline, if it has a segment. Corrupt segments are skipped, so that
-    /// one of them cannot block all restores.
+    /// Returns the end of a timeline, or `None` if the timeline has no segments. Corrupt segments
+    /// are skipped, so that a single corrupt segment cannot block all restores.
     pub fn end(&self, timeline: TimelineId) -> Result<Option<ChainEnd>> {
         let first_intact = |segments: Vec<SegmentName>| {
             let mut ends = segments

@@ -1,8 +1,8 @@
 //! Translates between cluster time and wall-clock time.
 //!
-//! Entries and object names use cluster time, which follows a jump of the leader's wall clock at
-//! only 0.1 s per second. Users specify wall-clock times, so the writer archives [`ClockSample`]s
-//! of both clocks, and readers interpolate between them.
+//! Entries and object names use cluster time. When the leader's wall clock jumps, cluster time
+//! converges on it by only 0.1 s per second. Users specify wall-clock times, so the writer archives
+//! [`ClockSample`]s of both clocks, and readers interpolate between the samples.
 
 use std::time::SystemTime;
 
@@ -10,8 +10,8 @@ use little_raft_core::codec_struct;
 
 use crate::time::{nanos, system_time};
 
-/// The change of the offset, in nanoseconds, at which the writer archives a sample. A larger change
-/// between two consecutive samples is therefore a jump.
+/// The writer archives a sample whenever the offset between the clocks has changed by this many
+/// nanoseconds. A larger change between two consecutive samples therefore indicates a clock jump.
 const STEP: u64 = 1_000_000_000;
 /// The offset, in nanoseconds, below which the clocks are considered in sync again.
 const SETTLED: u64 = STEP / 10;
@@ -26,7 +26,7 @@ pub(crate) struct ClockSample {
 codec_struct! { ClockSample { cluster, wall } }
 
 impl ClockSample {
-    /// Reads both clocks, and retries if the thread was preempted in between.
+    /// Reads both clocks, and retries if the thread was preempted between the two readings.
     pub fn read(cluster: impl Fn() -> u64, wall: fn() -> SystemTime) -> Self {
         loop {
             let (before, cluster, wall) = (nanos(wall()), cluster(), nanos(wall()));
@@ -82,15 +82,16 @@ pub(crate) struct SampleFilter {
 }
 
 impl SampleFilter {
-    /// Continues after the last archived sample and the sample of the last segment.
+    /// Creates a filter that resumes from the last archived sample and the sample stored in the
+    /// last segment.
     pub fn resume(archived: Option<ClockSample>, latest: ClockSample) -> Self {
         let archived = archived.unwrap_or_default();
         let latest = latest.max(archived);
         Self { archived, latest }
     }
 
-    /// Takes a new reading, and returns the samples to archive, if any. The previous reading is one
-    /// of them, so that readers can locate a jump precisely.
+    /// Processes a new clock reading, and returns the samples to archive, if any. The result
+    /// includes the previous reading, so that readers can determine precisely when a jump occurred.
     pub fn observe(&mut self, mut now: ClockSample) -> Option<[ClockSample; 2]> {
         // After a restart, cluster time can be earlier than the end of the archive.
         now.cluster = now.cluster.max(self.latest.cluster.saturating_add(1));
@@ -181,8 +182,8 @@ impl WallClock {
             }
         }
         let is_certain = !exact.is_empty() && uncertain.is_empty();
-        // A time that one jump skipped is still unique if the clock was later set back and passed
-        // through it.
+        // If the wall clock jumped over a time, but was later set back and then reached that time
+        // normally, the time is not ambiguous.
         let mut all = if exact.is_empty() && uncertain.is_empty() {
             skipped
         } else {
@@ -201,7 +202,8 @@ impl WallClock {
     fn between(&self, first: u64, last: u64) -> Vec<ClockSample> {
         let inner = self.samples.iter().copied();
         let inner = inner.filter(|sample| first < sample.cluster && sample.cluster < last);
-        // A jump that is in progress at `last` must remain visible.
+        // If the clock was jumping at `last`, include the sample after the jump so that the jump is
+        // still detected.
         let next = self.samples.partition_point(|sample| sample.cluster < last);
         let end = match self.samples[next.saturating_sub(1)..] {
             [from, to, ..] if next > 0 && !is_steady(from, to) => to,
@@ -353,7 +355,8 @@ mod tests {
     fn times_repeated_after_restart_are_ambiguous() {
         let mut leader = Leader::new();
         leader.run(100);
-        // Cluster time resumes at the last entry, although the archive ends later.
+        // After the restart, cluster time resumes from the timestamp of the last entry, which is
+        // earlier than the end of the archive.
         leader.now = ClockSample::in_sync(START + 50 * STEP);
         let after = leader.run(100);
         assert!(

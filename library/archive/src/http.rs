@@ -26,8 +26,8 @@ pub(crate) struct Connector;
 #[derive(Debug)]
 struct Client {
     inner: reqwest::Client,
-    /// Whether the server has ever responded. Until it has, a connection failure suggests a wrong
-    /// endpoint.
+    /// Whether the server has ever responded. Before the first response, a connection failure
+    /// suggests that the endpoint is wrong.
     has_responded: AtomicBool,
 }
 
@@ -84,7 +84,7 @@ impl HttpService for Client {
 }
 
 fn upload(body: HttpRequestBody) -> reqwest::Body {
-    // Only the payload of an object is large, and only it comes with a `Content-Length` header.
+    // Only object uploads have a large body, and only they have a `Content-Length` header.
     if let Some(bytes) = body.as_bytes() {
         return bytes.clone().into();
     }

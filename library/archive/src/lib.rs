@@ -65,7 +65,7 @@ pub struct Archive {
     bucket: Bucket,
     /// The timeline to which lookups are restricted.
     only: Option<TimelineId>,
-    /// The cluster to whose timelines lookups are restricted.
+    /// If set, lookups only consider the timelines of this cluster.
     cluster: Option<u64>,
     /// An exclusive upper bound on the snapshots that a replay may use.
     before: Option<SnapshotName>,
@@ -114,37 +114,39 @@ impl Archive {
         }
     }
 
-    /// Encrypts all objects with `key`. The key of an existing archive cannot be added, changed or
-    /// removed.
+    /// Encrypts all objects with `key`. Encryption cannot be enabled or disabled for an existing
+    /// archive, and its key cannot be changed.
     pub fn with_key(mut self, key: Key) -> Self {
         self.bucket.key = Some(key);
         self
     }
 
-    /// Restricts lookups to one timeline. This is required if more than one matches a recovery
-    /// target.
+    /// Restricts lookups to one timeline. This is required if more than one timeline matches a
+    /// recovery target.
     pub fn in_timeline(mut self, id: TimelineId) -> Self {
         self.only = Some(id);
         self
     }
 
-    /// Restricts lookups to the timelines of one cluster. For a time before that cluster was
-    /// restored, its source cluster is used instead.
+    /// Restricts lookups to the timelines of one cluster. If that cluster was created by a restore
+    /// and the target is earlier than the restore, the timelines of the source cluster are used
+    /// instead.
     pub fn of_cluster(mut self, id: u64) -> Self {
         self.cluster = Some(id);
         self
     }
 
-    /// Starts a replay to the [newest](RecoveryTarget::Newest) state from a snapshot before `time`,
-    /// or from the first snapshot after the last gap if that is later. The state machine then
-    /// observes all commands since that snapshot.
+    /// Makes a replay to the [newest](RecoveryTarget::Newest) state start from a snapshot taken
+    /// before `time`. If the archive has a gap after that snapshot, the replay starts from the
+    /// first snapshot after the last gap instead. The state machine observes all commands after the
+    /// chosen snapshot.
     pub fn since(mut self, time: SystemTime) -> Self {
         self.since = Some(time);
         self
     }
 
-    /// Restricts replays to the timeline of `past`, and to snapshots older than the one it used.
-    /// Use this if the state turns out to be corrupt after a replay.
+    /// Restricts replays to the timeline of `past`, and to snapshots older than the snapshot from
+    /// which `past` was replayed. Use this if the state turns out to be corrupt after a replay.
     pub fn before_snapshot_of<M>(mut self, past: &PastState<M>) -> Self {
         self.before = Some(past.snapshot);
         self.in_timeline(past.timeline)

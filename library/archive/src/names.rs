@@ -20,7 +20,7 @@ const TIME: &str = "%FT%H%M%S%.9fZ";
 pub struct TimelineId(pub u64);
 
 /// The name of a segment, which is derived from the previous segment. Two competing writers
-/// therefore choose the same name, and only one can create it.
+/// therefore choose the same name, and only one of them can create the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SegmentName {
     pub number: u64,

@@ -25,12 +25,13 @@ tokio::task_local! {
     static ATTEMPT: Arc<Attempt>;
 }
 
-/// The limits of a request. Its total duration is unlimited, because the link may be slow.
+/// The timeouts of a request. The total duration of a request is unlimited, because the link may be
+/// slow.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timeouts {
     /// The time without progress after which an attempt fails.
     pub idle: Duration,
-    /// How long transient failures are retried, measured from the first one.
+    /// How long transient failures are retried, measured from the first failure.
     pub retry: Duration,
 }
 
@@ -85,13 +86,15 @@ impl Attempt {
         })
     }
 
-    /// Returns the attempt that is being polled, or a detached one.
+    /// Returns the attempt that is being polled, or a new, unused attempt if called outside of a
+    /// request.
     pub fn current() -> Arc<Self> {
         ATTEMPT.try_with(Arc::clone).unwrap_or_else(|_| Self::new())
     }
 
-    /// Restarts the idle timeout, and extends it for the bytes that were sent without a response.
-    /// They may still be in socket buffers, where their progress is invisible.
+    /// Restarts the idle timeout, and extends it in proportion to the bytes that were sent without
+    /// a response. Those bytes may still be in socket buffers, where their progress cannot be
+    /// observed.
     pub fn progress(&self, sent: usize) {
         let progress = self.progress.lock();
         *progress.unwrap_or_else(PoisonError::into_inner) =
@@ -113,9 +116,9 @@ impl Attempt {
         request: impl Future<Output = object_store::Result<T>>,
         idle: Duration,
     ) -> Result<T, String> {
-        // `object_store` logs each of its own retries, and panics on credentials that are not valid
-        // in an HTTP header. Credentials from files and metadata services cannot be checked in
-        // advance.
+        // Suppress logging and catch panics, because `object_store` logs each of its own retries,
+        // and panics on credentials that are not valid in an HTTP header. Credentials from files
+        // and metadata services cannot be checked in advance.
         let request = AssertUnwindSafe(request.with_subscriber(NoSubscriber::default()));
         let mut request = pin!(ATTEMPT.scope(self.clone(), request.catch_unwind()));
         while Instant::now() < self.deadline(idle) {

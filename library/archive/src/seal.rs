@@ -107,7 +107,8 @@ pub(crate) fn unseal(key: Option<&Key>, name: &str, object: &[u8]) -> Result<Byt
             unpack(&decrypt(key, name, sealed).ok_or(ArchiveError::OtherKey(WRONG_KEY))?)
         }
         (Some((ENCRYPTED, _)), None) => return Err(ArchiveError::OtherKey(NEEDS_KEY)),
-        // Otherwise, anyone with write access to the store could forge objects.
+        // Reject unencrypted objects if a key is set. Otherwise, anyone with write access to the
+        // store could forge objects.
         (Some((PLAIN, _)), Some(_)) => return Err(ArchiveError::OtherKey(HAS_NO_KEY)),
         _ => return Err(ArchiveError::unreadable(name, "unknown format")),
     };

@@ -21,17 +21,17 @@ pub(crate) struct ChainEnd {
     /// The name of this segment.
     pub name: SegmentName,
     /// The number of the first segment since the last gap. If it is higher than this segment's
-    /// number, this segment only marks a gap.
+    /// number, this segment is only a marker for a gap.
     pub run: u64,
-    /// The time up to which the run contains every acknowledged command.
+    /// The time up to which the segments since the last gap contain every acknowledged command.
     pub until: u64,
-    /// The position and time of the last entry, by which a writer recognizes its cluster's
-    /// timeline.
+    /// The position and time of the last entry. A writer compares them with its log to identify its
+    /// cluster's timeline.
     pub last: (Position, u64),
     /// The ids of the members' data directories, which distinguish clusters that were started with
     /// the same settings.
     pub directories: Vec<u64>,
-    /// The state machine's revision after the last entry, or slightly later.
+    /// The state machine's revision, read at or shortly after the last entry.
     pub revision: u64,
     /// The writer's retention period, in nanoseconds.
     pub retention: u64,
@@ -39,7 +39,8 @@ pub(crate) struct ChainEnd {
     pub idle_interval: u64,
     /// The writer's latest reading of both clocks.
     pub clock: ClockSample,
-    /// A copy of the timeline's record, so that the timeline survives the loss of that object.
+    /// A copy of the timeline's record, so that the timeline remains usable if the original record
+    /// is lost.
     pub timeline: Timeline,
 }
 
@@ -53,8 +54,8 @@ impl ChainEnd {
         self.run > self.name.number
     }
 
-    /// Returns the name of the next segment. A number is skipped after a gap, so that names alone
-    /// reveal both gaps and lost segments.
+    /// Returns the name of the next segment. A segment number is skipped after a gap, so that both
+    /// gaps and lost segments can be detected from the names alone.
     pub fn next(&self) -> SegmentName {
         SegmentName {
             number: self.run.max(self.name.number + 1),

@@ -53,8 +53,8 @@ codec_struct! {
 pub struct Branch {
     /// The id of the timeline, which must also be used as the id of the new cluster.
     pub id: TimelineId,
-    /// The revision at which the new cluster must start. It is higher than those of all other
-    /// timelines.
+    /// The revision at which the new cluster must start. It is higher than the revisions of all
+    /// other timelines.
     pub revision: u64,
 }
 
@@ -134,8 +134,8 @@ impl Bucket {
         revision: u64,
         headroom: u64,
     ) -> Result<Branch> {
-        // If two callers race, only one creates the next number. The other retries, and then sees
-        // that timeline's revision.
+        // If two callers race, only one of them can create the timeline with the next number. The
+        // other caller retries, and then takes the new timeline's revision into account.
         loop {
             let (timelines, mut highest) = (self.timelines()?, revision);
             if let Some(origin) = &origin {

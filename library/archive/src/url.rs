@@ -40,7 +40,8 @@ fn redact(url: &str) -> String {
     let (before, after) = rest.split_once('?').unwrap_or((rest, ""));
     let query = if after.is_empty() { "" } else { "?***" };
     match before.rsplit_once('@') {
-        // The question mark may be part of a password, or the at sign part of a token.
+        // Hide everything after the scheme, because the `?` may be part of a password, or the `@`
+        // may be part of a token in the query.
         _ if after.contains('@') => format!("{scheme}***"),
         Some((_, place)) => format!("{scheme}***@{place}{query}"),
         None => format!("{scheme}{before}{query}"),
@@ -57,7 +58,8 @@ fn find(text: &str) -> Result<Found, Box<dyn Error>> {
         return directory(Path::new(text));
     }
     let url = Url::parse(text)?;
-    // Azure has the form `container@account`. A password with a slash in it parses as a port.
+    // Azure URLs have the form `container@account`, so a user name is allowed there. A password
+    // that contains a slash is parsed as a port.
     let has_user = !url.username().is_empty() && url.scheme() != "az";
     let has_password = url.password().is_some() || (url.port().is_some() && text.contains('@'));
     if has_user || has_password || url.query().is_some() {

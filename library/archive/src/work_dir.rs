@@ -7,8 +7,8 @@ use std::{fs, io, mem, process, thread};
 
 use tokio::runtime::Builder;
 
-/// The number of attempts to remove a directory, which fails if another thread creates a file in it
-/// concurrently.
+/// The number of attempts to remove a directory. An attempt fails if another thread concurrently
+/// creates a file in the directory.
 const REMOVAL_ATTEMPTS: usize = 10;
 
 static REGISTRY: Mutex<Registry> = Mutex::new(Registry {
@@ -110,7 +110,8 @@ fn listen() -> io::Result<()> {
     };
     let handler = move || {
         let code = runtime.block_on(signal);
-        // The lock is held until the exit, so that no directory is created or kept in between.
+        // Hold the lock until the process exits, so that no other thread can create or keep a
+        // directory after the cleanup.
         let registry = registry();
         registry.paths.iter().for_each(|path| remove(path));
         #[allow(clippy::exit, reason = "the signal requests termination")]

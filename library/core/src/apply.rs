@@ -2,7 +2,7 @@
 
 use crate::raft::Common;
 
-/// The maximum number of batches that the state machine may have outstanding.
+/// The maximum number of batches that have been passed to the state machine but not yet applied.
 const APPLYING_MAX: usize = 4;
 
 impl Common {
@@ -25,8 +25,8 @@ impl Common {
 
     /// Records that the state machine has applied all entries up to `index`.
     ///
-    /// A late report never lowers the applied index. After a restart, a persistent state machine
-    /// may report an index above this replica's commit index.
+    /// The applied index never decreases, even if calls arrive out of order. After a restart,
+    /// `index` may exceed this replica's commit index if the state machine is persistent.
     pub(crate) fn applied(&mut self, index: u64) {
         let index_in_log = index.min(self.log.last().index);
         self.log.applied = self.log.applied.max(index_in_log);

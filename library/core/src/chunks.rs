@@ -16,7 +16,7 @@ use crate::{Entry, codec_struct};
 pub struct Chunks {
     /// Invariant: the chunks are non-empty and contiguous.
     chunks: VecDeque<Chunk>,
-    /// The most recently appended entries. The next read turns them into a chunk.
+    /// The most recently appended entries, which are moved into a chunk on the next read.
     open: Vec<Entry>,
     /// The total size of all entries.
     bytes: usize,

@@ -27,8 +27,8 @@ pub struct Config {
     /// Enables lease reads, which need no heartbeat round. All replicas must use the same setting.
     /// Lease reads are safe only if clock drift stays within the configured limit.
     pub leases: Option<Leases>,
-    /// How long an initial member without data waits for the others to report whether the cluster
-    /// already exists. Zero disables this check.
+    /// How long an initial member without data waits for the other initial members to report
+    /// whether the cluster already exists. Zero disables this check.
     pub bootstrap_wait: Duration,
     /// Whether an empty replica requests re-admission if the cluster has bound its id to an earlier
     /// data directory.
@@ -116,7 +116,8 @@ impl Timing {
         self.check_consistency()
     }
 
-    /// Checks only what the algorithm requires, because the model checker's clock has tiny units.
+    /// Checks only the constraints that the algorithm requires. The minimum durations are not
+    /// enforced here, because the model checker uses very short timeouts.
     pub(crate) fn check_consistency(&self) -> Result<(), ConfigError> {
         let is_ordered = self.heartbeat <= self.election / 2;
         if self.heartbeat.is_zero() || !is_ordered || self.election > Duration::from_secs(3600) {
@@ -136,15 +137,16 @@ impl Timing {
 
 /// The configuration of lease reads (thesis §6.4.1).
 ///
-/// With each reply, a follower promises not to vote for another candidate for a limited time. No
-/// other leader can be elected while the promises of a quorum are valid.
+/// With each reply to the leader, a follower promises not to vote for any other replica for a
+/// limited time. No other leader can be elected until the promises from a quorum have expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Leases {
-    /// The maximum duration of a promise, regardless of the election timeout. A replica does not
-    /// vote for this long after startup, because it may have made a promise before it restarted.
+    /// The maximum duration of a follower's promise not to vote, regardless of the election
+    /// timeout. A replica does not vote for this long after startup, because it may have made a
+    /// promise before it restarted.
     pub longest: Duration,
-    /// The maximum drift between two clocks over that duration. The leader subtracts it from each
-    /// promise.
+    /// The maximum drift between the clocks of two replicas over the duration `longest`. The leader
+    /// subtracts the drift from the duration of each lease promise.
     pub drift: Duration,
 }
 

@@ -12,12 +12,13 @@ pub(crate) struct Disk {
     last_write: u64,
     /// All writes up to this number are durable.
     flushed: u64,
-    /// The write that persists the current term, vote and snapshot metadata. It may not have been
-    /// issued yet.
+    /// The number of the write that persists the current term, vote and snapshot metadata. This
+    /// write may not have been issued yet.
     pub(crate) hard_state_write: u64,
     /// New snapshot metadata to include in the next write.
     base: Option<Box<SnapshotMeta>>,
-    /// When the disk last became busy or completed a write, or `None` if it is idle.
+    /// The time at which the disk last became busy or completed a write, or `None` if the disk is
+    /// idle.
     pub(crate) busy_since: Option<u64>,
 }
 

@@ -88,14 +88,14 @@ impl Raft {
     }
 
     // ANCHOR: become_candidate
-    /// Increments the term, votes for itself and requests votes from all other voters (Raft Figure
-    /// 2).
+    /// Starts an election: the replica increments its term, votes for itself and requests votes
+    /// from all other voters (Raft Figure 2).
     fn become_candidate(&mut self, kind: VoteKind) {
         let request = self.start_campaign(self.common.term + 1, kind);
         self.common.vote_for(self.common.config.id);
         for voter in self.common.other_voters() {
-            // The term, the vote and the claimed log position must be durable before the request is
-            // sent.
+            // The term, the vote and the last log position in the request must be durable before
+            // the request is sent.
             let request = Body::RequestVote(request);
             self.common.send_once_durable(voter, request);
         }
@@ -122,9 +122,10 @@ impl Raft {
         if request.kind == VoteKind::PreVote {
             return self.handle_pre_vote(from, term, request);
         }
-        // Leader stickiness: while the leader is alive, ignore the candidate and its term. A lease
-        // promise applies in every term, including the current one. The target of a leadership
-        // transfer is exempt, because the leader has given up its lease (see `Leader::has_lease`).
+        // Leader stickiness: while the leader is alive, reject the request without adopting the
+        // candidate's term. A lease promise applies in every term, including the current one.
+        // Requests from the target of a leadership transfer are exempt, because the leader has
+        // given up its lease (see `Leader::has_lease`).
         let is_transfer = request.kind == VoteKind::Transfer;
         if term >= self.common.term && self.common.supports_leader() && !is_transfer {
             let rejection = VoteRejection::HasLeader(self.common.leader);
@@ -142,8 +143,8 @@ impl Raft {
         let rejection = match common.vote {
             _ if term < common.term => Some(VoteRejection::StaleTerm),
             Some(other) if other != from => Some(VoteRejection::Voted(other)),
-            // If this term already has a leader, no vote is needed, and this replica may have lost
-            // the record of its earlier vote.
+            // Reject the request if this term already has a leader. The election is over, and this
+            // replica may have lost the record of a vote that it already cast in this term.
             None if common.follower.has_leader() => Some(VoteRejection::HasLeader(common.leader)),
             _ => common.check_up_to_date(request.last),
         };
@@ -159,8 +160,8 @@ impl Raft {
     }
 
     // ANCHOR: handle_pre_vote
-    /// Handles a pre-vote request (thesis §9.6). It changes no state, unless the candidate's term
-    /// is implausibly high.
+    /// Handles a pre-vote request (thesis §9.6). The request does not change this replica's state,
+    /// unless the candidate's term is implausibly high.
     fn handle_pre_vote(&mut self, from: ReplicaId, term: u64, request: RequestVote) {
         let supports_leader = self.common.supports_leader();
         if self.common.is_distant(term) {
@@ -187,19 +188,20 @@ impl Raft {
     }
     // ANCHOR_END: handle_pre_vote
 
-    /// Starts an election immediately if this replica is not eligible to lead and has just rejected
-    /// a candidate for a stale log, because it is possible that no eligible replica has the latest
-    /// entries.
+    /// Starts an election immediately if this replica has just rejected a candidate with a stale
+    /// log and is not itself eligible to lead. Ineligible replicas normally wait longer, but in
+    /// this case they may be the only replicas that have the latest entries.
     fn campaign_for_log(&mut self, rejection: Option<VoteRejection>) {
         let Some(VoteRejection::StaleLog(last)) = rejection else {
             return;
         };
         let common = &self.common;
-        // A witness that has already dropped entries that the candidate lacks cannot bring it up to
-        // date, so it lets other replicas go first.
+        // A witness cannot bring the candidate up to date if it has already discarded entries that
+        // the candidate lacks. In that case, it waits so that another replica starts an election
+        // first.
         let can_help = !common.config.witness || common.log.base().index <= last.index;
-        // The leader may still be alive: it may itself have sent this request during an earlier
-        // transfer.
+        // Check that there is no live leader, because the request may be a delayed one that the
+        // current leader sent as a candidate during an earlier leadership transfer.
         let is_free = matches!(self.state, ServerState::Follower) && !common.has_live_leader();
         if is_free && can_help && !common.is_eligible_to_lead() {
             self.election_timeout();
@@ -237,7 +239,8 @@ impl Raft {
             return;
         }
         if candidate.request.kind == VoteKind::PreVote {
-            // A replica that has lost acknowledged entries would not grant its own vote.
+            // Do not start the election if this replica has lost entries that it acknowledged,
+            // because its log is then too stale to receive its own vote.
             let common = &self.common;
             if common.may_campaign() && common.is_up_to_date(common.log.last()) {
                 self.become_candidate(VoteKind::Vote);
@@ -288,8 +291,9 @@ impl Common {
     }
 
     // ANCHOR: is_up_to_date
-    /// Returns whether a log that ends at `last` is at least as up-to-date as this one (Raft
-    /// §5.4.1). Entries that this replica acknowledged and then lost still count.
+    /// Returns whether a log that ends at `last` is at least as up-to-date as this replica's log
+    /// (Raft §5.4.1). The comparison includes entries that this replica acknowledged and later
+    /// lost.
     fn is_up_to_date(&self, last: Position) -> bool {
         last >= self.log.last() && Some(last) >= self.lost_up_to
     }

@@ -20,7 +20,8 @@ pub(crate) struct FollowerState {
     pub(crate) verified: u64,
     /// The leader's commit index.
     leader_committed: u64,
-    /// The highest index that has been acknowledged, or will be after the pending sync.
+    /// The highest index that this follower has acknowledged, or will acknowledge when the pending
+    /// sync completes.
     acknowledged: u64,
     /// Whether an AppendEntries needs a reply, even if there is nothing new to acknowledge.
     is_reply_due: bool,
@@ -180,9 +181,10 @@ impl Common {
     /// Prepares the acknowledgment for the next write, so that the disk thread can send it right
     /// after the sync.
     ///
-    /// The reply remains valid if this replica enters a later term before the sync completes. It is
-    /// then equivalent to a delayed reply, because the replica already had the entries when it
-    /// voted. If the reply commits the entries, every later leader therefore has them.
+    /// The acknowledgment remains valid even if this replica enters a later term before the sync
+    /// completes. It is then equivalent to a reply that the network delayed, because the entries
+    /// were already in the log when the replica voted in the later term. Therefore, if the
+    /// acknowledgment causes the entries to be committed, every later leader has them.
     pub(crate) fn prepare_acknowledgement(&mut self) {
         let Some(leader) = self.leader else { return };
         let written = self.log.last().index.min(self.follower.verified);
@@ -216,8 +218,8 @@ impl Common {
         })
     }
 
-    /// Rejects a request from the leader of an earlier term, so that it discovers the current term.
-    /// Other stale messages get no reply.
+    /// Rejects a request from the leader of an earlier term, so that the old leader learns the
+    /// current term from the reply. Other stale messages get no reply.
     pub(crate) fn reject_stale_term(&mut self, from: ReplicaId, body: Body) {
         let prev = match body {
             Body::AppendEntries(append) => append.prev.index,

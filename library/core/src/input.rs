@@ -16,8 +16,8 @@ use crate::{
 pub struct Now {
     /// A monotonic clock with an arbitrary origin. All decisions are based on this clock.
     pub monotonic: u64,
-    /// The timestamp for new entries, since the Unix epoch. It may come from a wall clock or from a
-    /// clock that does not jump. The algorithm bases no decision on it.
+    /// The timestamp for new entries, measured from the Unix epoch. It may come from a wall clock
+    /// or from a clock that never jumps. The value does not affect the algorithm's decisions.
     pub wall: u64,
 }
 
@@ -43,9 +43,10 @@ pub enum Input {
     /// Requests a read index, which the state machine must apply before it serves a linearizable
     /// read. The result appears in [`Outputs::reads`](crate::Outputs::reads) with this ticket.
     Read(u64),
-    /// Sends a query to the leader's state machine, if a leader is known. The response appears in
-    /// [`Outputs::answers`](crate::Outputs::answers) with this number, which must be unique across
-    /// restarts of this replica. The query or its response may be lost.
+    /// Sends a query to the leader's state machine, if a leader is known. The first field is the
+    /// query number, which must be unique across restarts of this replica. The response appears in
+    /// [`Outputs::answers`](crate::Outputs::answers) under the same number. The query or its
+    /// response may be lost.
     Query(u64, Bytes),
     /// The response to a query from [`Outputs::queries`](crate::Outputs::queries).
     Answer(LeaderQuery, Bytes),
@@ -70,8 +71,8 @@ pub enum Input {
     /// Whether the state machine is stalled. A stalled follower reports that it is not eligible to
     /// lead, so that the leader does not select it as a successor.
     ApplyStalled(bool),
-    /// Transfers leadership to the given voter, or to the most up-to-date one. Has no effect unless
-    /// this replica is the leader.
+    /// Transfers leadership to the given voter, or to the most up-to-date voter if none is given.
+    /// Has no effect unless this replica is the leader.
     TransferLeadership(Option<ReplicaId>),
 }
 
@@ -85,8 +86,9 @@ pub struct Proposal {
     /// The command, or the encoded changes.
     pub payload: Bytes,
     /// The number of the preceding proposal, or zero for no ordering constraint. The leader appends
-    /// this proposal only if it has already appended that number, or a higher one with the same
-    /// prefix. Set it to the previous proposal while that one is still pending.
+    /// this proposal only if it has already appended a proposal with that number, or with a higher
+    /// number that has the same prefix. Set this field whenever the preceding proposal is still
+    /// pending.
     pub after: u64,
     /// If set, the leader appends the proposal only if the membership has this version.
     pub members_version: Option<u64>,
@@ -129,13 +131,13 @@ pub enum Change {
     SetAddress(ReplicaId, String),
     /// Changes a member's leadership priority.
     SetPriority(ReplicaId, u32),
-    /// Binds a member to the id of its data directory, so that a wiped disk is recognized as a new
-    /// identity.
+    /// Binds a member to the id of its data directory, so that the cluster can detect if the
+    /// directory is later wiped or replaced.
     Bind(ReplicaId, u64),
     /// Sets the timeouts of all replicas.
     SetTiming(Timing),
-    /// Demotes a member that lost its data to learner until it has caught up. The position is the
-    /// last entry that it still has.
+    /// Demotes a member that has lost its data to a learner until it has caught up. The position is
+    /// that of the last entry remaining in the member's log.
     Renew(ReplicaId, Position),
 }
 

@@ -16,7 +16,8 @@ pub struct Follower {
     pub id: ReplicaId,
     /// The highest index known to be replicated on the follower.
     pub match_index: u64,
-    /// When `match_index` last advanced or the follower reconnected, on the monotonic clock.
+    /// The time at which `match_index` last advanced or the follower reconnected, on the monotonic
+    /// clock.
     pub progress_at: u64,
     /// The minimum index of the snapshot that the follower needs, if it needs one.
     pub needs_snapshot: Option<u64>,
@@ -64,9 +65,10 @@ impl Raft {
 
     /// Returns the time of the last contact with the cluster, on the monotonic clock.
     ///
-    /// On a follower, this is when the last message from the leader arrived. On the leader, it is
-    /// the send time of the latest requests that a quorum had acknowledged as of the last
-    /// heartbeat. Before any contact, it is when the replica started or was elected.
+    /// On a follower, this is the arrival time of the last message from the leader. On the leader,
+    /// it is the send time of the latest requests that a quorum has acknowledged, and it is updated
+    /// at each heartbeat. If there has been no contact yet, it is the time at which the replica
+    /// started or was elected.
     pub fn last_contact(&self) -> u64 {
         self.common.last_contact
     }
@@ -126,8 +128,9 @@ impl Raft {
         self.common.log.term_at(index)
     }
 
-    /// Hashes the entire state except the random number generator, with all times relative to now.
-    /// Replicas with equal fingerprints behave identically. Take the outputs before calling this.
+    /// Hashes the replica's entire state except the random number generator. Times are hashed
+    /// relative to the current time. Replicas with equal fingerprints behave identically. Take the
+    /// pending outputs before calling this method.
     pub fn fingerprint(&self, hasher: &mut impl Hasher) {
         let mut copy = self.clone();
         copy.make_times_relative();
@@ -159,8 +162,8 @@ impl Raft {
             }
             for peer in leader.progress.values_mut() {
                 times.extend([&mut peer.last_contact, &mut peer.lease_until]);
-                // This affects only log retention and a leader with a stalled disk, and the model
-                // checker covers neither.
+                // `progress_at` affects only log retention and the behavior of a leader with a
+                // stalled disk. The model checker covers neither case.
                 peer.progress_at = 0;
                 times.extend(&mut peer.advanced_at);
             }

@@ -25,14 +25,14 @@ pub(crate) struct Leader {
     pub(crate) prefixes: BTreeMap<u32, Prefix>,
     /// The leadership transfer in progress.
     pub(crate) transfer: Option<Transfer>,
-    /// The last replica that was sent TimeoutNow in this term.
+    /// The replica to which the leader most recently sent TimeoutNow in this term.
     pub(crate) last_transferee: Option<ReplicaId>,
     /// Set while the leader's own disk lags behind the commit index.
     pub(crate) disk_lag: Option<DiskLag>,
-    /// When the commit index last advanced, or when the log was last fully committed.
+    /// The time at which the commit index last advanced or the log was last fully committed.
     pub(crate) committed_at: u64,
-    /// The last log index as of the previous heartbeat. A follower that has reached it counts as
-    /// caught up.
+    /// The leader's last log index at the previous heartbeat. A follower that has replicated this
+    /// index is considered caught up.
     pub(crate) last_at_heartbeat: u64,
     /// The earliest time for a leadership transfer to a voter with a higher priority.
     pub(crate) no_priority_transfer_before: u64,
@@ -72,8 +72,8 @@ impl Leader {
             ..Self::default()
         };
         leader.append(common, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
-        // Once this entry is committed, followers can conclude that their outstanding proposals to
-        // earlier leaders were lost.
+        // Once this entry is committed, a follower can conclude that any proposal that it sent to
+        // an earlier leader and that is not in the log has been lost.
         for progress in leader.progress.values_mut() {
             progress.awaited_commit = leader.term_start;
         }
@@ -125,7 +125,7 @@ impl Leader {
         self.transfer.take_if(|transfer| now >= transfer.until);
         self.transfer_if_ineligible(common);
         if self.transfer.is_none() {
-            // A failed transfer may have delayed a membership change.
+            // Resume any membership change that was postponed during a failed leadership transfer.
             self.continue_change(common);
             self.bind_and_promote_members(common);
         }
@@ -165,9 +165,9 @@ impl Leader {
         }
     }
 
-    /// Records the commit index if the leader's own disk has not synced it yet. The record is
-    /// cleared once that index is synced, so a disk that always lags slightly is not mistaken for a
-    /// stalled one.
+    /// Records the commit index if the leader's own disk has not synced up to that index yet. The
+    /// record is cleared as soon as the disk reaches the recorded index, so that a disk that always
+    /// lags slightly is not treated as stalled.
     fn track_disk_progress(&mut self, common: &Common) {
         let (committed, durable) = (common.committed, common.log.durable());
         self.disk_lag.take_if(|lag| lag.index <= durable);
@@ -179,14 +179,15 @@ impl Leader {
         }
     }
 
-    /// Returns when a quorum last accepted new entries, or the current time if a quorum already has
-    /// the next entry to commit.
+    /// Returns the time at which a quorum last accepted new entries, or the current time if a
+    /// quorum already has the next entry to commit.
     fn quorum_advanced_at(&self, common: &Common) -> u64 {
         let now = common.now.monotonic;
         // An entry from an earlier term cannot be committed on its own.
         let next = self.term_start.max(common.committed + 1);
-        // Count the leader itself, unless its disk lacks the next entry and the others form a
-        // quorum without it. In that case, another leader could commit.
+        // Count the leader toward the quorum, unless its disk lacks the next entry and the
+        // followers form a quorum on their own. In that case, a different leader would be able to
+        // commit.
         let others = self.reached_by_quorum(common, 0, |peer| peer.last_contact);
         let others_suffice = now < others + common.config.timing.election_nanos();
         let counts = common.log.durable() >= next || !others_suffice;
@@ -200,8 +201,8 @@ impl Leader {
         })
     }
 
-    /// Returns since when an ineligible leader has been waiting for its disk to read the entries
-    /// that a successor needs, or the current time if it is not waiting.
+    /// Returns the time at which an ineligible leader started waiting for its disk to read the
+    /// entries that a successor needs. Returns the current time if the leader is not waiting.
     fn successor_waits_since(&self, common: &Common) -> u64 {
         let waits = |id: ReplicaId, peer: &Progress| {
             peer.could_take_over(common, id)
@@ -213,8 +214,8 @@ impl Leader {
         since.unwrap_or(common.now.monotonic)
     }
 
-    /// Returns whether the leader's removal from the voters is committed and it has attempted a
-    /// leadership transfer.
+    /// Returns whether the leader has attempted a leadership transfer and the change that removes
+    /// it from the voters is committed.
     fn has_left(&self, common: &Common) -> bool {
         let is_committed = common.log.membership_index() <= common.committed;
         let has_tried_transfer = self.last_transferee.is_some();

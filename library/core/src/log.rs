@@ -15,8 +15,8 @@ pub(crate) struct Log {
     terms: Vec<Position>,
     /// The first positions of the most recent terms in the snapshot, as in [`SnapshotMeta`].
     terms_before: Vec<Position>,
-    /// The snapshot's membership, followed by those in the log, each with its index. Invariant:
-    /// never empty.
+    /// The snapshot's membership, followed by the memberships in the log, each with its log index.
+    /// Invariant: never empty.
     memberships: Vec<(u64, Membership)>,
     /// The most recent entries. Invariant: they are consecutive, end at `last`, and include every
     /// entry that is not yet durable.
@@ -124,9 +124,9 @@ impl Log {
     /// Returns the last position at or below `limit.index` whose term is at most `limit.term`, or
     /// the snapshot position if there is none.
     ///
-    /// If another log contains `limit` and this one does not, the two can match only up to the
-    /// returned position. The search for the last common entry can therefore skip an entire term at
-    /// a time (end of Raft §5.3).
+    /// If another replica's log contains `limit` and this log does not, the two logs can match only
+    /// up to the returned position. The search for the last common entry can therefore skip an
+    /// entire term at a time (end of Raft §5.3).
     pub(crate) fn find_conflict_by_term(&self, limit: Position) -> Position {
         let mut index = limit.index.min(self.last);
         for first_of_term in self.terms.iter().rev() {
@@ -166,8 +166,9 @@ impl Log {
             .map(|(_, membership)| membership)
     }
 
-    /// Returns the first index at which the membership is known. A replica that joined later does
-    /// not have the initial membership, so for it this is the first membership entry in its log.
+    /// Returns the first index at which the membership is known. On a replica that joined after
+    /// bootstrap, this is the index of the first membership entry in the log, because such a
+    /// replica does not have the initial membership.
     pub(crate) fn members_known_from(&self) -> u64 {
         let mut memberships = self.memberships.iter();
         let first = memberships.find(|(_, membership)| !membership.members.is_empty());
@@ -316,14 +317,15 @@ impl Log {
         entries.map(Entry::bytes).sum()
     }
 
-    /// Returns entries starting at `first`, up to `bytes_max` bytes but at least one. Returns
-    /// `None` if `first` is not cached.
+    /// Returns the entries starting at `first`, up to `bytes_max` bytes. At least one entry is
+    /// returned, even if it exceeds the limit. Returns `None` if `first` is not cached.
     pub(crate) fn cached(&mut self, first: u64, bytes_max: usize) -> Option<Arc<[Entry]>> {
         (first >= self.cached_from()).then(|| self.cache.get(first, self.last, bytes_max))
     }
 
-    /// Returns a batch to apply from `first` to `last`, up to `bytes_max` bytes but at least one
-    /// entry. If the entries are not cached, returns the range to read from storage.
+    /// Returns a batch of entries to apply, from `first` to `last` and limited to `bytes_max`
+    /// bytes. The batch contains at least one entry. If the entries are not cached, returns the
+    /// range to read from storage.
     pub(crate) fn batch_to_apply(&mut self, first: u64, last: u64, bytes_max: usize) -> Apply {
         let cached_from = self.cached_from();
         if first >= cached_from {

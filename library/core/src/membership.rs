@@ -6,8 +6,8 @@
 //!      +--- any other change
 //! ```
 //!
-//! A new member starts as a learner, and the leader promotes it once it has caught up. If it
-//! replaces another member, that member is removed in the same joint change.
+//! A new member starts as a learner, and the leader promotes it once it has caught up. If the
+//! learner replaces an existing member, the existing member is removed in the same joint change.
 //!
 //! A membership takes effect as soon as it is appended to the log, and only one change can be in
 //! progress at a time.
@@ -158,8 +158,8 @@ impl Membership {
         member.ok_or(ChangeError::Unknown(id))
     }
 
-    /// Returns the changes that promote `learner` and remove the member that it replaces. Any other
-    /// learner that was to replace the same member remains a learner.
+    /// Returns the changes that promote `learner` and remove the member that it replaces. If other
+    /// learners were added to replace the same member, they are not promoted.
     pub fn promotion(&self, learner: ReplicaId) -> Vec<Change> {
         let replaced = self.member(learner).and_then(|member| member.replaces);
         let waits = |other: &&Member| {
@@ -182,7 +182,8 @@ impl Membership {
         let ids: Vec<ReplicaId> = self.members.iter().map(|member| member.id).collect();
         for member in &mut self.members {
             member.role = member.next_role;
-            // A new member may later reuse the id of the removed one.
+            // Clear references to removed members, because a new member may later reuse the same
+            // id.
             member.replaces.take_if(|replaced| !ids.contains(replaced));
         }
         self
@@ -205,9 +206,9 @@ impl Membership {
 
 impl Leader {
     // ANCHOR: may_change_membership
-    /// Returns whether both the previous change and an entry from the leader's own term are
-    /// committed. For the second condition, see Ongaro, "bug in single-server membership changes",
-    /// raft-dev, 2015.
+    /// Returns whether the previous membership change and at least one entry from the leader's own
+    /// term are committed. For the second condition, see Ongaro, "bug in single-server membership
+    /// changes", raft-dev, 2015.
     fn may_change_membership(&self, common: &Common) -> bool {
         common.committed >= self.term_start.max(common.log.membership_index())
     }
@@ -247,8 +248,9 @@ impl Leader {
         // leader.
         let is_in_contact = |id: ReplicaId| self.has_caught_up(common, id, 0);
         let has_answered = |id: ReplicaId| self.has_caught_up(common, id, 1);
-        // A new voter must have the entry that made it a member. Otherwise, it would never start an
-        // election, even if it is the only eligible replica.
+        // A new voter must have replicated the entry that added it to the cluster. Without that
+        // entry, the voter would never start an election, even if no other replica were eligible to
+        // lead.
         let wanted = self.last_at_heartbeat.max(common.log.membership_index());
         let has_caught_up = |id: ReplicaId| self.has_caught_up(common, id, wanted);
         let mut new_voters = after.voters().filter(|id| !before.is_voter(*id));
@@ -260,7 +262,7 @@ impl Leader {
             let absent = after.voters().filter(|id| !is_in_contact(*id));
             Err(ChangeError::NoQuorum(absent.collect()))
         } else if !after.has_quorum(has_answered) {
-            // This leader was just elected and has not received their replies yet.
+            // This leader was just elected and has not received replies from the voters yet.
             Err(ChangeError::InProgress)
         } else if !self.has_possible_successor(common, &after) {
             Err(ChangeError::NoEligibleLeader)
@@ -283,7 +285,8 @@ impl Leader {
                 .directory_id_of(member.id)
                 .is_some_and(|directory_id| !member.may_be(directory_id));
             if let Some(progress) = self.progress.get_mut(&member.id).filter(|_| is_other) {
-                // A new data directory does not inherit the progress of the old one.
+                // Reset the replication progress, because it refers to the member's old data
+                // directory.
                 *progress = Progress::new(last, progress.last_contact);
             }
         }
@@ -303,9 +306,9 @@ impl Leader {
     }
 
     // ANCHOR: continue_change
-    /// Leaves the joint configuration once it is committed. This is postponed during a leadership
-    /// transfer, because the target would lack the new entry and could not get the votes of the
-    /// replicas that have it.
+    /// Leaves the joint configuration once it is committed. This step is postponed during a
+    /// leadership transfer, because the transfer target would lack the new membership entry, and
+    /// replicas that have the entry would not vote for the target.
     pub(crate) fn continue_change(&mut self, common: &mut Common) {
         if self.transfer.is_some() || !self.may_change_membership(common) {
             return;
@@ -318,8 +321,8 @@ impl Leader {
     }
     // ANCHOR_END: continue_change
 
-    /// Binds members to their data directories once these are known, and promotes a learner that
-    /// has caught up. Runs at every heartbeat, so rejected changes are retried.
+    /// Binds each member to its data directory once the directory id is known, and promotes a
+    /// learner that has caught up. Runs at every heartbeat, so rejected changes are retried.
     pub(crate) fn bind_and_promote_members(&mut self, common: &mut Common) {
         let bindings = self.bindings(common);
         // A rejected promotion must not block other promotions or the bindings.
@@ -336,8 +339,8 @@ impl Leader {
         unbound.filter_map(|member| bind(member.id)).collect()
     }
 
-    /// Returns the changes for each pending learner that has caught up with the log as of the last
-    /// heartbeat.
+    /// Returns the promotion changes for each learner that is awaiting promotion and has replicated
+    /// all entries that the leader had at the last heartbeat.
     fn promotions(&self, common: &Common) -> Vec<Vec<Change>> {
         let membership = common.log.membership();
         let waiting = membership.members.iter().filter(|member| {

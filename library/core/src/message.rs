@@ -24,8 +24,9 @@ pub struct Message {
     pub to: ReplicaId,
     /// The id of the sender's data directory.
     pub from_directory_id: u64,
-    /// The version of the sender's latest membership, if the sender joined or was re-admitted and
-    /// that membership binds it to this data directory. Otherwise zero.
+    /// The version of the sender's latest membership, if that membership binds the sender to its
+    /// current data directory and the sender either joined a running cluster or was re-admitted.
+    /// Zero in all other cases.
     pub bound_in: u64,
     /// The id of the recipient's data directory, if the sender knows it.
     pub to_directory_id: Option<u64>,
@@ -87,17 +88,19 @@ pub enum Body {
     Query(u64, Bytes),
     /// The reply to the [`Body::Query`] with this number.
     Answer(u64, Bytes),
-    /// A leadership transfer to the recipient, which starts an election immediately (thesis §3.10).
+    /// Transfers leadership to the recipient, which starts an election immediately (thesis §3.10).
     TimeoutNow,
-    /// The committed membership with this version has removed the recipient.
+    /// Notifies the recipient that it was removed from the cluster. The value is the version of the
+    /// committed membership that excludes the recipient.
     Removed(u64),
-    /// The committed membership with this version binds the recipient's id to another data
-    /// directory.
+    /// Notifies the recipient that its id is bound to another data directory. The value is the
+    /// version of the committed membership that contains the binding.
     Replaced(u64),
-    /// The sender has seen this incarnation number of the recipient, and ignores lower ones.
+    /// Reports the highest incarnation number that the sender has seen from the recipient. The
+    /// sender ignores messages with a lower incarnation number.
     LaterIncarnation(u64),
-    /// A request for re-admission: the sender has lost its data and wants its new data directory to
-    /// replace the old one.
+    /// A request for re-admission. The sender has lost its data and requests that its id be bound
+    /// to its new data directory instead of the old one.
     Renew {
         /// The id of the old data directory.
         of: u64,
@@ -149,7 +152,7 @@ pub struct RequestVoteReply {
 pub struct Stamp {
     /// The request number, which increases with each request from the sender.
     pub number: u64,
-    /// When the request was sent, on the leader's monotonic clock.
+    /// The time at which the request was sent, on the leader's monotonic clock.
     pub sent: u64,
     /// The latest round of read confirmation at the time of the request.
     pub round: u64,
@@ -164,20 +167,21 @@ pub struct AppendEntries {
     pub prev: Position,
     /// The leader's commit index.
     pub committed: u64,
-    /// The index up to which a witness can drop its entries, because full replicas have them. Zero
-    /// for other recipients.
+    /// The index up to which a witness can discard its entries, because they are stored on full
+    /// replicas. Zero if the recipient is not a witness.
     pub compact_to: u64,
     /// Consecutive entries. If empty, `prev` is the last entry sent so far.
     pub entries: Arc<[Entry]>,
-    /// The leader's entry timestamp at the time of sending. The next leader continues from this
-    /// value.
+    /// The timestamp that the leader would assign to a new entry when it sent this request. The
+    /// next leader's entry timestamps continue from this value.
     pub time: u64,
-    /// The highest index from this term that the follower has acknowledged, including before
-    /// restarts.
+    /// The highest index of an entry from this term that the follower has acknowledged, even if the
+    /// follower has restarted since.
     pub acknowledged: Option<u64>,
 }
 
-/// A heartbeat without a consistency check, which can therefore overtake entries in flight.
+/// A heartbeat from the leader. It involves no log consistency check, so it can overtake entries
+/// that are in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Heartbeat {
     /// Identifies the request.
@@ -213,8 +217,8 @@ pub enum AppendOutcome {
     Rejected {
         /// The index of the missing `prev`.
         prev: u64,
-        /// The follower's last entry at or below `prev` whose term is at most that of `prev`. The
-        /// logs cannot match beyond it.
+        /// The follower's last entry whose index and term are both no higher than those of `prev`.
+        /// The two logs cannot match beyond this entry.
         hint: Position,
     },
     /// The request was a heartbeat, so the reply carries no information about the log.
@@ -226,8 +230,8 @@ pub enum AppendOutcome {
 /// Every chunk repeats the snapshot's metadata, so chunks are self-contained.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct InstallSnapshot {
-    /// Identifies the request. Unique per sender, except that a probe for a chunk reuses that
-    /// chunk's number.
+    /// Identifies the request. The number is unique per sender, except that a probe reuses the
+    /// number of the chunk whose delivery it checks.
     pub number: u64,
     /// The snapshot's metadata.
     pub base: SnapshotMeta,
@@ -244,8 +248,8 @@ pub struct InstallSnapshot {
 
 /// Identifies the bytes of a snapshot.
 ///
-/// Chunks are combined only if they have the same content, but they may come from different
-/// senders.
+/// A follower combines chunks into one snapshot only if their `Content` values are equal. The
+/// chunks may come from different senders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Content {
     /// A snapshot that is generated as it is sent. The number is unique per sender, and only that

@@ -10,11 +10,12 @@ use crate::{Message, ReplicaId, codec_struct};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Outbox {
-    /// Held-back messages, each with the number of the write that it waits for. Invariant: ordered
-    /// by write number.
+    /// Messages that cannot be sent until a write is durable, each with the number of that write.
+    /// Invariant: ordered by write number.
     waiting: Vec<(u64, Box<Message>)>,
-    /// The most recent request number. It starts at the incarnation number, which leaves room for a
-    /// billion requests per second between restarts, so numbers are never reused.
+    /// The most recent request number. The counter starts at the incarnation number, which is
+    /// normally the startup time in nanoseconds. Numbers are therefore never reused after a
+    /// restart, unless the replica sent more than a billion requests per second.
     pub(crate) last_number: u64,
 }
 
@@ -69,7 +70,7 @@ impl Common {
     // ANCHOR_END: send_once_durable
 
     /// Sends the messages that were waiting for `write`. Messages from earlier terms are dropped,
-    /// because they may no longer be true.
+    /// because their contents may be out of date.
     pub(crate) fn send_waiting(&mut self, write: u64) {
         let (waiting, term) = (&mut self.outbox.waiting, self.term);
         let count = waiting.partition_point(|(needed, _)| *needed <= write);

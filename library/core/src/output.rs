@@ -26,9 +26,9 @@ pub struct Outputs {
     /// A reply to send to the leader only after `write` is durable. Like any message, it may be
     /// lost.
     pub acknowledgement: Option<Box<Message>>,
-    /// A snapshot to restore the state machine from, before applying anything in `apply`. It is the
-    /// snapshot from the last [`Input::SnapshotStored`](crate::Input::SnapshotStored). Report
-    /// completion with [`Input::Applied`](crate::Input::Applied).
+    /// A snapshot from which to restore the state machine before applying the entries in `apply`.
+    /// This is the snapshot from the last [`Input::SnapshotStored`](crate::Input::SnapshotStored).
+    /// Report completion with [`Input::Applied`](crate::Input::Applied).
     pub install: Option<SnapshotMeta>,
     /// Committed, locally durable entries to apply in order. Report completion with
     /// [`Input::Applied`](crate::Input::Applied).
@@ -37,12 +37,12 @@ pub struct Outputs {
     pub rejected: Vec<(u64, Rejection)>,
     /// Read indexes, by ticket. A read can be served once the state machine has applied its index.
     pub reads: Vec<(u64, Result<u64, Rejection>)>,
-    /// Queries for the leader's state machine, ordered by the index that it must apply first.
-    /// Respond to each with [`Input::Answer`](crate::Input::Answer).
+    /// Queries for the leader's state machine, ordered by the index that must be applied before
+    /// each query is answered. Respond to each query with [`Input::Answer`](crate::Input::Answer).
     pub queries: Vec<LeaderQuery>,
     /// Responses from the leader's state machine, by query number.
     pub answers: Vec<(u64, Bytes)>,
-    /// Entries to read from storage for lagging followers. Respond to each with
+    /// Requests to read entries from storage for lagging followers. Respond to each request with
     /// [`Input::Fetched`](crate::Input::Fetched).
     pub fetch: Vec<Fetch>,
     /// Snapshot chunks for this follower, each with its sender. Store and acknowledge them, and
@@ -65,8 +65,8 @@ pub struct Write {
     /// New snapshot metadata. If the log contains the snapshot's last entry, the entries after it
     /// are retained. Otherwise, the entire log is discarded.
     pub base: Option<Box<SnapshotMeta>>,
-    /// Consecutive new entries. They replace all existing entries at or after the first one's
-    /// index.
+    /// Consecutive new entries. They replace all existing entries at or after the index of the
+    /// first new entry.
     pub entries: Arc<[Entry]>,
 }
 
@@ -123,15 +123,17 @@ pub enum Rejection {
     Busy,
     /// The leader's disk is full, and no other voter can take over.
     DiskFull,
-    /// The membership has this version, which differs from the one that the proposal requires.
+    /// The proposal requires a different membership version. The value is the current version.
     OtherVersion(u64),
     /// The membership change was rejected.
     Change(ChangeError),
-    /// The proposal's predecessor is not in the log. The value is the last appended number with the
-    /// same prefix, or zero. The proposals in between will never be appended either.
+    /// The proposal's predecessor is not in the log. The value is the number of the last appended
+    /// proposal with the same prefix, or zero if there is none. Proposals numbered between that
+    /// value and the rejected proposal will never be appended either.
     Gap(u64),
-    /// Another process has used the same prefix in this term, so no proposal from this process with
-    /// that prefix has been or will be appended. Retry with a new prefix.
+    /// Another process has already used the same proposal number prefix in this term. The leader
+    /// has not appended, and will not append, any proposal with that prefix from this process.
+    /// Retry with a new prefix.
     PrefixInUse,
     /// This replica is a witness and has no state machine. Use another replica.
     Witness,
@@ -177,7 +179,7 @@ pub enum ChangeError {
 pub enum State {
     /// Following a leader, or waiting for one.
     Follower,
-    /// Running a pre-vote to check whether it could win an election.
+    /// Running a pre-vote to check whether this replica could win an election.
     PreCandidate,
     /// Requesting votes.
     Candidate,
@@ -189,7 +191,7 @@ pub enum State {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum RaftEvent {
-    /// The term, its leader or this replica's state changed.
+    /// The current term, the leader or this replica's server state changed.
     Leadership {
         /// The term.
         term: u64,
@@ -207,23 +209,23 @@ pub enum RaftEvent {
     /// This replica was removed from the cluster, and its peers no longer respond to it.
     Removed,
     /// The committed membership with this version binds this replica's id to another data
-    /// directory, which means that its disk was wiped or replaced. The replica does not vote or
-    /// start elections until it is re-admitted or added again.
+    /// directory, which means that the replica's disk was wiped or replaced. The replica does not
+    /// vote or start elections until it is re-admitted or added again.
     Replaced(u64),
     /// The leader's entry at this position conflicts with a locally committed entry. The replica
     /// must stop, because it may hold the last copy of committed entries. The divergence has
     /// already been persisted.
     Diverged(Position),
-    /// A peer has seen a higher incarnation number for this replica, so the replica has raised its
-    /// own. Either its clock went backward, or a second process is running on a copy of its data
-    /// directory.
+    /// A peer reported a higher incarnation number for this replica, so the replica has increased
+    /// its incarnation number. Either the system clock went backward, or a second process is
+    /// running on a copy of the data directory.
     StaleStart,
-    /// The leader has found where this follower's log matches its own, for the first time since the
-    /// follower started or the leader was elected.
+    /// The leader has found the point up to which this follower's log matches its own. Emitted once
+    /// after the follower starts or the leader is elected.
     Matches(ReplicaId),
-    /// The given member, which may be this replica, has lost acknowledged entries up to this
-    /// position. The leader sends them again. Until then, the member does not vote for candidates
-    /// that lack them.
+    /// The given member, which may be this replica, has lost entries that it had acknowledged, up
+    /// to this position. The leader resends the entries. Until they are restored, the member does
+    /// not vote for candidates that lack them.
     LostEntries(ReplicaId, Position),
     /// The membership and [`Config::witness`](crate::Config::witness) disagree on whether this
     /// replica is a witness. The replica must stop.
@@ -236,8 +238,8 @@ pub enum RaftEvent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Campaign {
-    /// No message from a leader arrived for this duration. Contains the previous leader, if one was
-    /// known.
+    /// No message from a leader arrived for the given duration. The first field is the previous
+    /// leader, if any.
     Silence(Option<ReplicaId>, Duration),
     /// The given leader is transferring leadership to this replica.
     Transfer(ReplicaId),
@@ -291,7 +293,7 @@ pub enum IgnoreReason {
     /// The message was sent before the sender's last restart, or by a second process running on a
     /// copy of its data directory.
     StaleIncarnation,
-    /// The term is implausibly far above this replica's. The replica has raised its own term by a
-    /// bounded step.
+    /// The message's term is implausibly far above this replica's term. The replica has increased
+    /// its term by a limited amount instead of adopting the message's term.
     DistantTerm,
 }

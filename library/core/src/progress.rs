@@ -20,8 +20,8 @@ pub(crate) struct Progress {
     /// The highest index known to be replicated and durable on the follower. It decreases only if
     /// the follower restarts.
     pub(crate) match_index: u64,
-    /// The highest index from this term that the follower has acknowledged. It is retained when the
-    /// follower restarts.
+    /// The highest index of an entry from this term that the follower has acknowledged. The value
+    /// is retained when the follower restarts.
     pub(crate) acknowledged: Option<u64>,
     /// The index of the next entry to send. Invariant: `match_index < next_index`.
     pub(crate) next_index: u64,
@@ -34,16 +34,16 @@ pub(crate) struct Progress {
     pub(crate) last_contact: u64,
     /// The send time of the most recent request whose reply advanced `match_index`.
     pub(crate) advanced_at: Option<u64>,
-    /// When `match_index` last advanced or the follower reconnected.
+    /// The time at which `match_index` last advanced or the follower reconnected.
     pub(crate) progress_at: u64,
     /// Whether the follower is eligible to lead, according to its latest reply.
     pub(crate) is_eligible_to_lead: bool,
     /// The latest round of read confirmation that the follower has acknowledged.
     pub(crate) read_round: u64,
-    /// When the follower's lease promise expires, on the leader's clock.
+    /// The time at which the follower's lease promise expires, on the leader's clock.
     pub(crate) lease_until: u64,
-    /// The index whose commit is announced to the follower immediately: that of its latest
-    /// forwarded proposal, or the first of this term.
+    /// The leader notifies the follower as soon as this index is committed. It is the index of the
+    /// follower's latest forwarded proposal, or of the first entry of this term.
     pub(crate) awaited_commit: u64,
     /// The last commit index sent to the follower.
     pub(crate) sent_committed: u64,
@@ -65,8 +65,8 @@ codec_struct! {
 /// The replication mode for a follower.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) enum ProgressState {
-    /// The point where the logs match is unknown. The leader sends one message and moves to
-    /// `Paused`.
+    /// The leader has not yet found the last entry that both logs have in common. It sends one
+    /// message and moves to `Paused`.
     #[default]
     Probe,
     /// The leader waits for a reply.
@@ -149,9 +149,9 @@ impl Progress {
 
     /// Returns whether a rejection carries new information.
     ///
-    /// When messages are reordered, the follower rejects several of them, and only the first
-    /// rejection starts a probe. Otherwise, the leader would resend the same entries after each
-    /// rejection, and those messages could be rejected in turn.
+    /// When messages are reordered, the follower rejects several of them. Only the first rejection
+    /// starts a probe. If every rejection did, the leader would resend the same entries repeatedly,
+    /// and the resent messages could be rejected as well.
     pub(crate) fn is_new_rejection(&self, request: u64, prev: u64) -> bool {
         let needs_snapshot = matches!(self.state, ProgressState::Snapshot(_));
         request > self.last_request_at_change && prev > self.match_index && !needs_snapshot
@@ -184,7 +184,7 @@ impl Progress {
     }
 
     /// Returns whether the follower has replied within the last election timeout. A new leader
-    /// initially assumes that it has.
+    /// initially treats every follower as being in contact.
     pub(crate) fn is_in_contact(&self, common: &Common) -> bool {
         let silence = common.now.monotonic.saturating_sub(self.last_contact);
         silence < common.config.timing.election_nanos()

@@ -2,8 +2,8 @@
 //! machine.
 //!
 //! A query is handled like a linearizable read: it waits for a heartbeat round that starts after
-//! the query arrived. A deposed leader therefore cannot make a promise that its successor is
-//! unaware of. Queries may be lost, in which case the caller retries.
+//! the query arrived. This prevents a deposed leader from answering queries after its successor has
+//! taken over. Queries may be lost, in which case the caller retries.
 
 use bytes::Bytes;
 
@@ -12,7 +12,8 @@ use crate::message::Body;
 use crate::raft::{Common, Raft, ServerState};
 use crate::reads::Reader;
 
-/// A query for the leader's state machine. A quorum has confirmed the leadership since it arrived.
+/// A query for the leader's state machine. After the query arrived, a quorum confirmed that this
+/// replica is still the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaderQuery {
     /// The replica that sent the query.
@@ -56,8 +57,8 @@ impl Common {
         }
     }
 
-    /// Queues a query on the leader for the next heartbeat round. A witness has no state machine,
-    /// so it leaves the query to its successor.
+    /// Queues a query on the leader for the next heartbeat round. A witness drops the query because
+    /// it has no state machine, and the sender retries with the next leader.
     pub(crate) fn queue_query(&mut self, from: ReplicaId, number: u64, query: Bytes) {
         if !self.config.witness {
             self.reads.add(Reader::LeaderQuery {

@@ -15,9 +15,10 @@ impl Membership {
         self.reached_by(majority, |_| true, value)
     }
 
-    /// Returns the highest value reached by enough full replicas that every majority contains one
-    /// of them, or by all full replicas if there are too few. In a joint configuration, this
-    /// applies to both the old and the new voters.
+    /// Returns the highest value reached by a set of full replicas that is large enough to overlap
+    /// every majority. If there are too few full replicas for that, returns the highest value that
+    /// all of them have reached. In a joint configuration, the condition must hold for both the old
+    /// and the new voters.
     pub(crate) fn reached_by_enough_full_replicas(&self, value: impl Fn(ReplicaId) -> u64) -> u64 {
         let enough = |full: usize, voters: usize| voters.div_ceil(2).min(full).max(1);
         self.reached_by(enough, |member| !member.witness, value)

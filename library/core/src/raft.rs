@@ -99,13 +99,13 @@ pub(crate) struct Common {
     pub(crate) leaderless_terms: u32,
     pub(crate) follower: FollowerState,
     pub(crate) reads: Reads,
-    /// On a follower, when the last message from the leader arrived. On the leader, the send time
-    /// of the latest requests that a quorum has acknowledged.
+    /// On a follower, the arrival time of the last message from the leader. On the leader, the send
+    /// time of the latest requests that a quorum has acknowledged.
     pub(crate) last_contact: u64,
-    /// When the lease promise expires. Until then, this replica votes only for the target of a
-    /// leadership transfer.
+    /// The time at which this replica's lease promise expires. Until then, it votes only for the
+    /// target of a leadership transfer.
     pub(crate) promised_until: u64,
-    /// When the election timer expires. It never expires on the leader.
+    /// The election timer, which never expires on the leader.
     pub(crate) election_timer: Timer,
     /// When the next heartbeat is due.
     pub(crate) heartbeat_timer: Timer,
@@ -315,8 +315,8 @@ impl Raft {
             Ok(false) => {}
         }
         match message.body {
-            // These are handled in any term. Because of leader stickiness, a candidate's higher
-            // term is not always adopted.
+            // These messages are handled regardless of their term. Because of leader stickiness, a
+            // candidate's higher term is not always adopted.
             Body::RequestVote(request) => {
                 self.common.tell_if_removed(from, message.from_directory_id);
                 self.handle_request_vote(from, term, request);
@@ -336,8 +336,8 @@ impl Raft {
         }
     }
 
-    /// Reports an ignored message and, where possible, starts to resolve the identity mismatch that
-    /// caused it.
+    /// Emits an event for an ignored message. If the message was ignored because of an identity
+    /// mismatch, also starts resolving the mismatch where possible.
     fn ignore(&mut self, message: &Message, reason: IgnoreReason) {
         let (common, from) = (&mut self.common, message.from);
         common.out.events.push(RaftEvent::Ignored(from, reason));
@@ -356,13 +356,13 @@ impl Raft {
         }
     }
 
-    /// Adopts a message's term if it is higher, and returns whether the message should be
-    /// processed.
+    /// Adopts a message's term if it is higher than the current term, and returns whether the
+    /// message should be processed.
     ///
     /// One message raises the term by at most [`TERM_STEP_MAX`], because a single forged message
-    /// could otherwise exhaust all terms and prevent any further election. A replica that is far
-    /// behind catches up over the next heartbeats. A new replica adopts the term of its first
-    /// leader directly.
+    /// could otherwise exhaust all terms and prevent any further election. A replica whose term is
+    /// further behind catches up over several heartbeats. A new replica adopts the term of its
+    /// first leader directly.
     pub(crate) fn adopt_term(&mut self, from: ReplicaId, term: u64, is_from_leader: bool) -> bool {
         if term > self.common.term {
             self.if_leader(|leader, common| {
@@ -421,7 +421,8 @@ impl Raft {
     /// Follows `leader` and resets the election timer.
     fn follow_leader(&mut self, leader: ReplicaId) {
         self.become_follower(self.common.term, Some(leader));
-        // The leader has either bound this replica's id to this data directory or not bound it yet.
+        // The leader's message was accepted, so the leader has either bound this replica's id to
+        // this data directory or has not bound the id yet.
         self.common.end_bootstrap();
         self.common.last_contact = self.common.now.monotonic;
         self.common.leaderless_terms = 0;

@@ -36,8 +36,9 @@ codec_enum! {
     Reader as "reader" { Local { ticket } = 0, Follower { id, number } = 1, LeaderQuery { from, number, query } = 2 }
 }
 
-/// The reads that are waiting for a read index. On the leader, a round is a heartbeat round. On a
-/// follower, it is one request to the leader.
+/// The reads that are waiting for a read index. Reads are processed in rounds. On the leader, a
+/// round consists of one heartbeat to each follower. On a follower, it consists of one request to
+/// the leader.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Reads {
     /// Reads that are waiting for the next round.
@@ -120,8 +121,8 @@ impl Leader {
 
     /// Returns whether the lease promises of a quorum are still valid (thesis §6.4.1).
     ///
-    /// TimeoutNow ends the lease for the rest of the term, because the promises do not apply to the
-    /// target of a transfer.
+    /// Sending TimeoutNow invalidates the lease for the rest of the term, because followers may
+    /// vote for the target of a leadership transfer despite their promises.
     fn has_lease(&self, common: &Common) -> bool {
         common.config.leases.is_some()
             && self.last_transferee.is_none()
@@ -144,8 +145,8 @@ impl Common {
         let rejection = if self.config.witness {
             Rejection::Witness
         } else if self.reads.waiting.len() >= WAITING_MAX {
-            // Without a limit, reads would pile up while this replica can receive from the leader
-            // but not send to it.
+            // Without a limit, pending reads would accumulate if this replica could receive
+            // messages from the leader but not send any.
             Rejection::Busy
         } else {
             return self.reads.waiting.push(Reader::Local { ticket });

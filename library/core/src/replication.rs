@@ -17,7 +17,7 @@ impl Leader {
     pub(crate) fn replicate(&mut self, common: &mut Common) {
         for (&peer, progress) in &mut self.progress {
             progress.replicate(common, peer);
-            // The commit index normally travels with the next entries. Send it immediately if the
+            // The commit index is normally sent with the next entries. Send it immediately if the
             // follower's own proposal or the first entry of this term has been committed.
             if progress.sent_committed < progress.awaited_commit.min(common.committed) {
                 progress.send_append_entries(common, peer, Arc::default());
@@ -88,7 +88,8 @@ impl Leader {
         let Some(progress) = self.progress.get_mut(&from) else {
             return;
         };
-        // Measure contact from when the request was sent, because the reply may have been delayed.
+        // Use the send time of the request as the time of contact, because the reply may have been
+        // delayed.
         let sent = reply.stamp.sent.min(common.now.monotonic);
         if sent >= progress.last_contact + common.config.timing.election_nanos() {
             // The follower has just reconnected, so give it time to make progress.
@@ -133,8 +134,8 @@ impl Leader {
         };
         let last = common.log.last().index;
         if index > last {
-            // The follower has committed entries that the leader lacks. A probe with the leader's
-            // last entry lets it detect this (see `divergence.rs`).
+            // The follower has committed entries that the leader lacks. Probe with the leader's
+            // last entry, so that the follower detects the divergence (see `divergence.rs`).
             return progress.become_probe(last + 1);
         }
         if index > progress.match_index {
@@ -144,8 +145,8 @@ impl Leader {
             common.out.events.extend(event);
         }
         progress.update_match_index(index, common.log.base().index);
-        // Only entries from this term are committed by counting replicas, so acknowledgments of
-        // earlier entries are not binding.
+        // Only entries from this term are committed by counting replicas, so the leader does not
+        // rely on acknowledgments of entries from earlier terms.
         let of_this_term = Some(index).filter(|index| *index >= self.term_start);
         progress.acknowledged = progress.acknowledged.max(of_this_term);
         if index > common.committed {
@@ -179,7 +180,7 @@ impl Leader {
     }
 
     /// Resets the progress of a restarted follower, which may have lost entries that were not
-    /// durable. It should still have all entries that it acknowledged.
+    /// durable. The follower is expected to still have all entries that it acknowledged.
     pub(crate) fn handle_restart(&mut self, common: &mut Common, peer: ReplicaId) {
         if let Some(progress) = self.progress.get_mut(&peer) {
             progress.restart(common.log.last().index);
@@ -187,7 +188,7 @@ impl Leader {
     }
 
     /// Returns the highest value that a quorum has reached. `own` is the leader's value, and `of`
-    /// returns a follower's.
+    /// returns the value for a follower.
     pub(crate) fn reached_by_quorum(
         &self,
         common: &Common,
@@ -217,7 +218,7 @@ impl Leader {
 
 impl Progress {
     /// Returns the last entry that a restarted follower had acknowledged in this term, if `hint`
-    /// shows that the follower has lost it.
+    /// shows that the entry is no longer in the follower's log.
     fn lost_up_to(&self, term: u64, hint: Position) -> Option<Position> {
         let before_restart = self.acknowledged.filter(|index| *index > self.match_index);
         let acknowledged = before_restart.map(|index| Position::new(index, term));
@@ -244,8 +245,8 @@ impl Progress {
         self.update_sent(last, bytes);
     }
 
-    /// Sends an AppendEntries. If it is empty, the reply shows whether the follower has received
-    /// everything up to `prev`, the last entry sent.
+    /// Sends an AppendEntries request. If the request has no entries, its reply shows whether the
+    /// follower has received everything up to `prev`, the last entry sent.
     fn send_append_entries(&mut self, common: &mut Common, to: ReplicaId, entries: Arc<[Entry]>) {
         let append = AppendEntries {
             stamp: common.next_stamp(),

@@ -1,10 +1,10 @@
-//! Snapshots, with which a follower catches up when the entries that it needs have been compacted
-//! (Raft §7 and Figure 13).
+//! Snapshot transfer, which brings a follower up to date when the entries that it needs have been
+//! compacted (Raft §7 and Figure 13).
 //!
 //! The core does not store or send snapshot data. The leader reports which followers need a
-//! snapshot ([`Raft::followers`]), and the caller sends it. The follower checks that each chunk
-//! belongs to an installable snapshot, and installs that snapshot atomically once the caller has
-//! stored all chunks.
+//! snapshot ([`Raft::followers`]), and the caller sends the data. The follower checks that each
+//! chunk belongs to an installable snapshot, and installs that snapshot atomically once the caller
+//! has stored all chunks.
 
 use alloc::boxed::Box;
 use core::iter;
@@ -15,7 +15,7 @@ use crate::raft::{Common, Raft, ServerState};
 use crate::{Message, Position, ReplicaId, SnapshotMeta};
 
 impl Raft {
-    /// Wraps a snapshot chunk, or the reply to one, in a message.
+    /// Wraps a snapshot chunk or a chunk reply in a message.
     pub fn snapshot_message(&self, to: ReplicaId, body: Body) -> Box<Message> {
         self.common.message(self.common.term, to, body)
     }
@@ -36,8 +36,8 @@ impl Raft {
             return;
         }
         if self.common.log.contains(base.position) {
-            // A delayed message has delivered the entries in the meantime. Keep them, because a
-            // majority may depend on this copy.
+            // A delayed message has delivered the entries in the meantime. Keep them, because this
+            // replica may be part of the majority that committed them.
             self.common.verify(base.position.index);
         } else {
             self.common.install_snapshot(base);
@@ -66,7 +66,8 @@ impl Raft {
             self.diverge(at);
             return false;
         }
-        // A newer snapshot would overwrite the file of one that is still being installed.
+        // Accepting a newer snapshot would overwrite the file of a snapshot that is still being
+        // installed.
         let is_installing = common.log.applied < common.log.base().index;
         index > common.committed && !is_installing
     }
@@ -79,8 +80,8 @@ impl Common {
     fn install_snapshot(&mut self, base: SnapshotMeta) {
         let index = base.position.index;
         self.committed = index;
-        // The leader has all committed entries, so the logs match up to here. `acknowledge` replies
-        // once the metadata is synced.
+        // The leader has all committed entries, so the logs match up to the snapshot index.
+        // `acknowledge` sends the reply once the snapshot metadata is synced.
         self.follower.verified = self.follower.verified.max(index);
         // A member may have been removed and added again with another data directory in the
         // meantime.

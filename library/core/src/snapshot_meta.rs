@@ -13,9 +13,9 @@ pub struct SnapshotMeta {
     pub position: Position,
     /// The membership in effect at that entry.
     pub membership: Membership,
-    /// The first position of each of the most recent terms up to `position`, at most
-    /// [`TERMS_MAX`](Self::TERMS_MAX). Replicas use them to detect that their committed entries
-    /// have diverged.
+    /// The position of the first entry in each recent term, up to `position`. At most
+    /// [`TERMS_MAX`](Self::TERMS_MAX) terms are kept. Replicas use these positions to detect that
+    /// their committed entries have diverged.
     pub terms: Vec<Position>,
 }
 

@@ -13,11 +13,12 @@ impl Common {
     /// Picks a random election timeout between the configured value and twice that value (Raft
     /// §5.2).
     ///
-    /// If several terms pass without a leader, voting probably takes longer than the timeout, so
-    /// that candidates interrupt each other. The timeout then doubles with each term.
+    /// If several terms pass without a leader, elections are probably taking longer than the
+    /// timeout, and candidates are interrupting each other. The timeout then doubles with each
+    /// term.
     ///
-    /// A replica that is not eligible to lead waits one timeout longer, so that eligible replicas
-    /// go first.
+    /// A replica that is not eligible to lead waits for one additional timeout, so that eligible
+    /// replicas start their elections first.
     pub(crate) fn reset_election_timer(&mut self) {
         let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
         let timeout = self.config.timing.election_nanos() << doublings;
@@ -37,7 +38,8 @@ impl Common {
         self.heartbeat_timer.start_no_later_than(next);
     }
 
-    /// Sets this replica's own timeouts, which apply until the membership specifies others.
+    /// Sets this replica's local timeouts, which apply unless the membership specifies cluster-wide
+    /// timeouts.
     pub(crate) fn set_own_timing(&mut self, timing: Timing) {
         if timing.check().is_ok() {
             self.own_timing = timing;
@@ -45,7 +47,8 @@ impl Common {
         }
     }
 
-    /// Applies the timeouts from the membership, or this replica's own if the membership has none.
+    /// Applies the cluster-wide timeouts from the membership, or this replica's local timeouts if
+    /// the membership has none.
     pub(crate) fn follow_cluster_timing(&mut self) {
         let cluster_timing = self.log.membership().timing;
         if mem::replace(&mut self.cluster_timing, cluster_timing) != cluster_timing {
@@ -55,8 +58,8 @@ impl Common {
 
     /// Changes the timeouts and restarts the timers.
     ///
-    /// A shorter timeout does not make the leader step down immediately, because the followers'
-    /// last replies were paced by the old one.
+    /// Shortening the election timeout does not make the leader step down immediately, because the
+    /// followers were still replying at the old heartbeat interval.
     fn set_timing(&mut self, timing: Timing) {
         let by_old_timing = self.last_contact + self.config.timing.election_nanos();
         let by_new_timing = self.now.monotonic + timing.election_nanos();

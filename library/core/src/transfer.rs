@@ -49,8 +49,8 @@ impl Leader {
     }
 
     /// Transfers leadership if this replica is not eligible to lead and an eligible voter has the
-    /// entire log. The log does not have to be fully committed, because the voters needed for that
-    /// may be down.
+    /// entire log. The log does not have to be fully committed, because the voters needed to commit
+    /// it may be down.
     pub(crate) fn transfer_if_ineligible(&mut self, common: &mut Common) {
         if self.transfer.is_some() || common.is_eligible_to_lead() {
             return;
@@ -122,8 +122,9 @@ impl Leader {
 }
 
 impl Common {
-    /// Returns the minimum delay after an election or a priority transfer before the next priority
-    /// transfer. The delay is needed because the preferred voter may have just failed as leader.
+    /// Returns how long a leader waits, after its election or a previous attempt, before it
+    /// transfers leadership to a voter with a higher priority. The delay is needed because that
+    /// voter may be the previous leader, which has just failed.
     pub(crate) fn priority_transfer_interval(&self) -> u64 {
         10 * self.config.timing.election_nanos()
     }

@@ -79,8 +79,9 @@ impl fmt::Debug for Position {
 /// The kind of a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EntryKind {
-    /// An empty entry. A leader starts its term with one, so that earlier entries can be committed
-    /// (Raft §8). A follower proposes one to find out whether its last proposal was lost.
+    /// An empty entry. A leader appends a no-op at the start of its term, so that earlier entries
+    /// can be committed (Raft §8). A follower proposes a no-op to determine whether its last
+    /// proposal was lost.
     Noop,
     /// A command for the state machine.
     Command,
@@ -109,9 +110,9 @@ pub struct Entry {
     pub proposal: u64,
     /// The kind of the payload.
     pub kind: EntryKind,
-    /// The leader's time when it appended the entry, in nanoseconds since the Unix epoch.
-    /// Timestamps never decrease within a log, except that the first entry after a snapshot may be
-    /// earlier than the entries in the snapshot.
+    /// The time at which the leader appended the entry, in nanoseconds since the Unix epoch.
+    /// Timestamps never decrease within a log, except that the first entry after a snapshot may
+    /// have an earlier timestamp than the entries in the snapshot.
     pub time: u64,
     /// The CRC-32C of the payload, computed by the proposing replica.
     pub checksum: u32,
@@ -120,8 +121,8 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Returns the size that this entry counts toward all limits: its payload plus a fixed
-    /// overhead.
+    /// Returns the size of this entry for the purpose of size limits: the payload length plus a
+    /// fixed overhead.
     pub fn bytes(&self) -> usize {
         self.payload.len() + Self::OVERHEAD_BYTES
     }
@@ -142,8 +143,8 @@ pub struct HardState {
     /// restarts.
     pub committed: u64,
     /// The lowest membership version that binds this replica's id to another data directory. If
-    /// set, the replica does not vote or start elections until a later membership binds it to this
-    /// directory. The value is retained afterward.
+    /// set, the replica does not vote or start elections until a later membership binds its id to
+    /// the current data directory. The value is not cleared when that happens.
     pub replaced_in: Option<u64>,
     /// A position at which a leader's entry conflicted with a locally committed entry. If set, the
     /// replica must not run, because it may hold the last copy of committed entries.
@@ -185,8 +186,8 @@ pub struct Member {
     /// priority.
     pub priority: u32,
     /// Whether the member is a witness: a replica without a state machine that keeps entries only
-    /// until full replicas have them. It counts like any other voter, but leads only until it can
-    /// transfer leadership. This field never changes.
+    /// until full replicas have them. A witness counts toward majorities like any other voter, but
+    /// leads only until it can transfer leadership. This field never changes.
     pub witness: bool,
 }
 
@@ -237,7 +238,8 @@ pub struct Identity {
     /// The id of the data directory, a random nonzero number chosen when the directory is created.
     pub directory_id: u64,
     /// The incarnation number. The storage provides a counter that starts at 1 and increases with
-    /// each restart, and [`number_start`](Self::number_start) derives the final value from it.
+    /// each restart, and [`number_start`](Self::number_start) derives the final value from that
+    /// counter.
     pub incarnation: u64,
     /// The members that the cluster was bootstrapped with.
     pub initial_members: Vec<Member>,

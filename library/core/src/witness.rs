@@ -1,11 +1,11 @@
 //! Witnesses: voters without a state machine.
 //!
 //! A witness keeps committed entries until they are durable on enough full replicas that every
-//! majority contains one. It then discards them without taking a snapshot, so it stores little more
-//! than its vote and the most recent entries.
+//! majority includes at least one of those replicas. The witness then discards the entries without
+//! taking a snapshot, so it stores little more than its vote and the most recent entries.
 //!
-//! A witness is elected only if it alone has the most up-to-date log. It then brings the others up
-//! to date and transfers leadership to a full replica (see `transfer.rs`).
+//! A witness is elected only if no other replica has an equally up-to-date log. It then brings the
+//! other replicas up to date and transfers leadership to a full replica (see `transfer.rs`).
 
 use alloc::vec::Vec;
 
@@ -27,12 +27,13 @@ impl Membership {
 }
 
 impl Leader {
-    /// Returns whether enough full replicas would have all entries after a change. This matters
-    /// only if there are voting witnesses, which may have dropped entries that other replicas lack.
+    /// Returns whether enough full replicas would have all entries after a membership change. This
+    /// matters only if there are voting witnesses, which may have discarded entries that other
+    /// replicas lack.
     ///
-    /// Two full voters must have all entries, or one if it is the only full voter. One is also
-    /// enough if fewer than two have them before the change, so that a failed replica can still be
-    /// removed.
+    /// Normally, two full voters must have all entries. A single full voter is sufficient if the
+    /// new membership has only one, or if fewer than two had all entries before the change. The
+    /// second exception allows a failed replica to be removed.
     pub(crate) fn has_possible_successor(&self, common: &Common, next: &Membership) -> bool {
         let dropped = self.progress.values().map(|peer| peer.compact_to).max();
         let wanted = self.last_at_heartbeat.max(dropped.unwrap_or(0));
@@ -51,11 +52,11 @@ impl Leader {
         after.len() == next.voters().count() || count_ready(&after) >= needed
     }
 
-    /// Computes the index up to which each witness may drop its entries. The next AppendEntries
-    /// carries it.
+    /// Computes the index up to which each witness may discard its entries. The index is sent with
+    /// the next AppendEntries request.
     ///
     /// The index does not depend on the witness's acknowledgments, because a witness with a full
-    /// disk cannot persist a new term and so acknowledges nothing to a new leader.
+    /// disk cannot persist a new term and therefore cannot acknowledge any entries to a new leader.
     pub(crate) fn compact_witnesses(&mut self, common: &Common) {
         let members = common.log.membership();
         let durable = self.member_value(common, common.log.durable(), |peer| peer.match_index);
@@ -87,8 +88,8 @@ impl Common {
     /// witness, because the cluster would then rely on entries or state that the replica does not
     /// keep.
     ///
-    /// Only a member bound to this data directory is checked. Any other may be an earlier replica
-    /// with the same id.
+    /// The check applies only if the member is bound to this data directory. Otherwise, the
+    /// membership may describe an earlier replica with the same id.
     pub(crate) fn check_witness(&mut self, membership: &Membership) {
         let own = membership.member(self.config.id);
         if own.is_some_and(|member| {
@@ -99,9 +100,10 @@ impl Common {
         }
     }
 
-    /// Performs the same check for a member that is not bound yet, once the log has reached the
-    /// leader's commit index. Any earlier replica with this id has been removed by then, and a
-    /// misconfigured new replica stops before it is promoted.
+    /// Checks the witness setting of a member that is not bound to a data directory yet. The check
+    /// runs once the log has reached the leader's commit index, because any earlier replica with
+    /// this id has been removed by then. A misconfigured new replica therefore stops before it is
+    /// promoted.
     pub(crate) fn check_unbound_witness(&mut self, leader_committed: u64) {
         let own = self.log.membership().member(self.config.id);
         let differs = own.is_some_and(|member| {

@@ -1,5 +1,5 @@
-//! Tests with messages that no correct replica sends. They must never cause a panic, and clearly
-//! invalid ones must have no effect.
+//! Tests with messages that a correct replica would never send. Such messages must not cause a
+//! panic, and clearly invalid messages must have no effect.
 
 mod peer;
 
@@ -96,7 +96,7 @@ impl TestReplica {
         self.step(Input::Message(message(from, term, body).into()));
     }
 
-    /// Returns a replica that follows 2 in term 5 and has entries 1@5 to 3@5.
+    /// Returns a replica that follows replica 2 in term 5 and has entries 1@5 to 3@5.
     fn following() -> Self {
         let mut replica = Self::new();
         let entries = (1..=3).map(|index| entry(index, 5)).collect();
@@ -106,7 +106,7 @@ impl TestReplica {
         replica
     }
 
-    /// Returns a replica that was elected with the vote of 2.
+    /// Returns a leader that was elected with the vote of replica 2.
     fn leading() -> Self {
         let mut replica = Self::new();
         for _ in 0..10 * SECOND / 100_000_000 {
@@ -200,8 +200,8 @@ fn malformed_entries_are_not_appended() {
     }
 }
 
-/// The second leader's request removes entries that the first leader had verified, so they must no
-/// longer count as verified.
+/// The second leader's request removes entries that were verified against the first leader's log.
+/// The removed entries must no longer count as verified.
 #[test]
 fn two_leaders_in_one_term_commit_only_existing_entries() {
     let mut replica = TestReplica::following();
@@ -214,7 +214,8 @@ fn two_leaders_in_one_term_commit_only_existing_entries() {
     replica.raft.check_invariants();
 }
 
-/// These entries are not appended, so they must not count as verified.
+/// Entries that conflict with committed entries are not appended, so they must not count as
+/// verified.
 #[test]
 fn entries_conflicting_with_committed_ones_are_not_verified() {
     let mut replica = TestReplica::following();
@@ -283,8 +284,8 @@ fn invalid_snapshot_is_not_stored() {
     assert_eq!(stored(10, 5), 1, "the snapshot is valid");
 }
 
-/// The maximum version would prevent any further change, and the maximum timeouts would put
-/// centuries between heartbeats.
+/// A membership with the maximum version would prevent any further change, and one with the maximum
+/// timeouts would effectively disable heartbeats.
 #[test]
 fn invalid_membership_is_not_appended() {
     let possible = Membership::initial((1..=3).map(|id| Member::voter(id, "")));

@@ -168,8 +168,8 @@ fn converge(mut first: Raft, mut second: Raft, mut messages: Vec<Message>, now: 
     rounds
 }
 
-/// Returns the terms of a log with `runs` terms of `length` entries each, using every other term
-/// starting at `first`.
+/// Returns the entry terms of a log that spans `runs` terms with `length` entries per term. The
+/// terms are `first`, `first + 2`, and so on.
 fn runs(first: u64, runs: u64, length: u64) -> Vec<u64> {
     (0..runs * length)
         .map(|place| first + 2 * (place / length))
@@ -545,7 +545,8 @@ fn p57_wall_clock_jumps_affect_only_timestamps() {
     assert_eq!(jumping_decisions, steady_decisions);
 }
 
-/// A follower's messages may be lost even though the leader's messages arrive.
+/// Reads must not accumulate on a follower that receives the leader's messages but whose own
+/// messages are lost.
 #[test]
 fn pending_reads_are_bounded() {
     let mut raft = replica(1, &[1], at(1));

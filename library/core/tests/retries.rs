@@ -93,7 +93,8 @@ fn failed_fetch_is_not_retried_immediately() {
     assert!(raft.outputs(now).fetch.is_empty());
 }
 
-/// The pending read from disk may never complete.
+/// The leader must not keep waiting for a disk read that is no longer needed, because the read may
+/// never complete.
 #[test]
 fn leader_abandons_fetch_once_follower_has_the_entries() {
     let (mut raft, now) = leader(0);

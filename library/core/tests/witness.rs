@@ -17,7 +17,7 @@ const NOW: Now = Now {
     wall: 0,
 };
 
-/// Returns replica 1 of three, which follows 2 and has entries 1@5 to 3@5.
+/// Returns replica 1 of a three-replica cluster. It follows replica 2 and has entries 1@5 to 3@5.
 fn replica(witness: bool) -> Raft {
     let member = |id| {
         if id == 1 && witness {

@@ -1,11 +1,11 @@
-//! Updates the membership when a member is reachable at a different address than the recorded one.
+//! Updates the membership when a member is reachable at an address other than its recorded address.
 //!
 //! The network uses a new address as soon as the member responds there, but the change is only
-//! recorded after ten election timeouts. This delay keeps a copy of a data directory from
-//! displacing the original while the original restarts.
+//! recorded after ten election timeouts. Without this delay, a process started from a copy of a
+//! member's data directory could replace that member while the member restarts.
 //!
 //! The leader records the addresses of its followers. A follower records the leader's address,
-//! because the leader cannot observe its own.
+//! because the leader cannot determine the address at which its peers reach it.
 
 use std::collections::BTreeMap;
 
@@ -94,9 +94,9 @@ impl AddressChanges {
         })
     }
 
-    /// Extends `moving` with the members whose recorded addresses they take over, because members
-    /// that swap addresses must be updated together. Omits any member that takes the address of a
-    /// member that has not moved.
+    /// Adds to `moving` every member whose recorded address is now used by a member in `moving`,
+    /// because members that swap addresses must be updated together. Omits a member if its new
+    /// address still belongs to a member that has not moved.
     fn with_displaced(&self, members: &Membership, mut moving: Vec<ReplicaId>) -> Vec<ReplicaId> {
         let has_moved = |id: ReplicaId| self.moved(members).any(|(other, _)| other == id);
         let mut at = 0;
@@ -118,8 +118,7 @@ impl AddressChanges {
         }
     }
 
-    /// Returns the other member, if any, whose recorded address is the one at which `id` was
-    /// reached.
+    /// Returns the other member, if any, whose recorded address equals the new address of `id`.
     fn displaced(&self, members: &Membership, id: ReplicaId) -> Option<ReplicaId> {
         let address = &self.found[&id].address;
         let mut others = members.members.iter().filter(|member| member.id != id);
@@ -173,8 +172,8 @@ mod tests {
         assert_eq!(proposed(&found, 9), []);
     }
 
-    /// A copy of a data directory runs at another address while the original restarts. The first
-    /// contact with the copy must not count.
+    /// A process started from a copy of a member's data directory runs at another address while the
+    /// member restarts. The first contact with that process must not count toward the delay.
     #[test]
     fn original_that_returns_in_time_keeps_its_address() {
         let back = [(0, 2, "copy:1"), (9, 2, "")];

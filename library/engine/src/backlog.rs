@@ -1,7 +1,7 @@
 //! Estimates how long a new proposal would wait for the local state machine.
 //!
-//! The time per entry is measured only while the state machine is saturated. At low load, it is
-//! dominated by the fixed cost of a batch, which does not predict how fast a burst is applied.
+//! The time per entry is measured only while the state machine is saturated. At low load, that time
+//! is dominated by the fixed cost of a batch, and so does not predict how fast a burst is applied.
 
 use std::time::Duration;
 
@@ -15,13 +15,15 @@ const WINDOW: u64 = 75_000_000;
 /// The estimate is the median of this many samples, so that one slow command or a pause of the
 /// process does not affect it.
 const SAMPLES: usize = 7;
-/// An entry that arrives this many nanoseconds after it was appended is part of a catch-up.
+/// The age, in nanoseconds, at which a received entry is attributed to catch-up instead of the
+/// current load.
 const CATCH_UP_AGE: u64 = 1_000_000_000;
 
 /// The apply rate and the progress of the local state machine. All times are in nanoseconds.
 #[derive(Default)]
 pub(crate) struct Backlog {
-    /// Recent times per entry, oldest first. They start at zero, which admits every proposal.
+    /// Recent samples of the time per entry, oldest first. The samples are initially zero, so that
+    /// no proposal is rejected before the first measurements.
     samples: [u64; SAMPLES],
     time_per_entry: u64,
     window_start: u64,
@@ -72,15 +74,18 @@ impl Backlog {
         self.start_window(now);
     }
 
-    /// Returns the number of entries that take one [`APPLY_SLICE`], or `None` without an estimate.
+    /// Returns how many entries can be applied in one [`APPLY_SLICE`], or `None` if there is no
+    /// estimate yet.
     pub(crate) fn entries_per_slice(&self) -> Option<u64> {
         (APPLY_SLICE.as_nanos() as u64).checked_div(self.time_per_entry)
     }
 
-    /// Estimates the wait of a request that follows the entries `applied + 1..=last`.
+    /// Estimates how long a request waits if the entries `applied + 1..=last` must be applied
+    /// first.
     ///
-    /// Entries from the current load count twice. Sustained overload keeps the backlog at the
-    /// limit, so without this margin every dip in the rate would make requests time out.
+    /// Entries that are not part of a catch-up are counted twice, as a safety margin. Sustained
+    /// overload keeps the backlog at its limit, so without this margin requests would time out
+    /// whenever the apply rate drops briefly.
     pub(crate) fn wait(&self, applied: u64, last: u64) -> Duration {
         let all = last.saturating_sub(applied);
         let recent = last.saturating_sub(applied.max(self.catch_up_end));

@@ -17,9 +17,10 @@ pub struct EngineConfig {
     /// The number of entries that are retained for lagging followers when the state machine is
     /// durable.
     pub tail_entries: u64,
-    /// The maximum size of those retained entries, in bytes.
+    /// The maximum total size of the entries that are retained for lagging followers, in bytes.
     pub tail_bytes: u64,
-    /// Whether these entries are also retained before the snapshots of an in-memory state machine.
+    /// Whether entries are also retained for lagging followers when an in-memory state machine
+    /// takes a snapshot.
     pub keeps_tail_before_snapshots: bool,
     /// The maximum size of the entries retained for a follower that is catching up, in bytes. The
     /// size of the follower's snapshot is added to this limit.

@@ -14,8 +14,9 @@ pub struct Context {
     pub term: u64,
     /// The time at which the leader appended the entry. Use it instead of the system clock.
     ///
-    /// It never decreases along the log, even across leaders. It advances like a monotonic clock,
-    /// and follows a jump of the leader's wall clock at a tenth of the elapsed time.
+    /// Entry timestamps never decrease, even across leader changes, and advance at the rate of a
+    /// monotonic clock. If the leader's wall clock jumps, they converge on it gradually, by at most
+    /// 100 ms per second.
     pub time: SystemTime,
     /// The [version](crate::StateMachine::VERSION) of the state machine that is in effect in the
     /// cluster at this entry.

@@ -11,11 +11,11 @@ use little_raft_core::{Codec, Input, Now, Outputs, Raft};
 /// The minimum size of a recording file. Each file starts with a copy of the core's state, so that
 /// older files can be deleted.
 const CHUNK_BYTES: usize = 8 << 20;
-/// The pause in recording after a chunk was lost, in nanoseconds. It limits the cost of copying the
-/// state.
+/// How long recording pauses after a chunk was lost, in nanoseconds. The pause limits how often the
+/// core's state is copied to start a new recording.
 const GAP: u64 = 1_000_000_000;
-/// The approximate interval at which chunks are emitted, in nanoseconds. A killed process loses the
-/// current chunk.
+/// The approximate interval at which chunks are emitted, in nanoseconds. If the process is killed,
+/// the current chunk is lost.
 const DELAY: u64 = 20_000_000;
 
 /// A chunk of the flight recording.
@@ -89,7 +89,8 @@ impl RecordedRaft {
         };
         recorder.chunk_bytes += recording.bytes.len();
         (recorder.begins_chunk, recorder.due_at) = (false, now.monotonic + DELAY);
-        // Keep copies of a large state from dominating the recording.
+        // Each file starts with a copy of the state, so use larger files for a large state.
+        // Otherwise those copies would make up most of the recording.
         if recorder.chunk_bytes >= recorder.state_bytes + CHUNK_BYTES.max(recorder.state_bytes) {
             self.record(now);
         }

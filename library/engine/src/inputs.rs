@@ -46,7 +46,7 @@ pub enum EngineInput<M: RawStateMachine> {
     Found(ReplicaId, String),
     /// Another replica has rejected this one.
     Rejected(Rejected),
-    /// A command about skipping an entry, which this replica proposes.
+    /// A request to propose a command that skips an entry.
     Skip(SkipCommand),
     /// An input that only concerns the Raft core, such as a message, a completed sync or entries
     /// for a follower.

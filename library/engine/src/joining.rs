@@ -11,7 +11,7 @@ use crate::identity::canonical_address;
 /// response.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns whether a join was rejected only because the id is already in the membership. An
+/// Returns whether a join request was rejected only because the id is already in the membership. An
 /// operator may have added that member in advance for the joining replica.
 pub fn may_be_expected(rejected: &MembersError) -> bool {
     matches!(rejected, MembersError::Rejected(ChangeError::Known(_)))
@@ -20,9 +20,10 @@ pub fn may_be_expected(rejected: &MembersError) -> bool {
 /// Checks whether a joining replica may take the place of the member with the same id. Returns
 /// `None` if `members` is out of date and has no such member.
 ///
-/// The joining replica has an empty data directory, and a wiped disk is a new identity, so the
-/// member must not be bound to a directory yet. The exception is a replica at the member's own
-/// address: it has lost its directory, and counts once the leader has re-admitted it.
+/// The joining replica has an empty data directory, which gives it a new identity, so the member
+/// must not be bound to a directory yet. The exception is a replica that joins from the member's
+/// own address. Such a replica has lost its data directory, and counts toward a quorum only after
+/// the leader has re-admitted it.
 pub fn check_expected(members: &[Member], newcomer: &Member) -> Option<Result<(), String>> {
     let id = newcomer.id;
     let member = members.iter().find(|member| member.id == id)?;
@@ -39,7 +40,7 @@ pub fn check_expected(members: &[Member], newcomer: &Member) -> Option<Result<()
             "full replica"
         };
         Err(format!(
-            "member {id} was added as a {kind}; start it as one"
+            "member {id} was added as a {kind}; start it as a {kind}"
         ))
     } else {
         Ok(())

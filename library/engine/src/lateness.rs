@@ -28,8 +28,9 @@ pub fn step_all<M: RawStateMachine>(
 /// Detects that the Raft thread was delayed, for example because the process was paused or the host
 /// was overloaded.
 ///
-/// The leader's heartbeats may then still be in a socket buffer. A follower that is late by more
-/// than a heartbeat interval therefore postpones its election by one heartbeat interval, once.
+/// After such a delay, the leader's heartbeats may still be in a socket buffer. If a follower's
+/// timer fires more than a heartbeat interval late, the follower therefore postpones its election
+/// once, by one heartbeat interval.
 #[derive(Default)]
 pub struct Lateness {
     /// The monotonic time until which timers are postponed.

@@ -9,7 +9,7 @@
 //! [`LogWriter`], an [`Applier`] and [`FileWorker`], returns their results as further inputs, and
 //! calls [`Engine::wake`] at [`Engine::deadline`].
 //!
-//! To read the source, start with `engine.rs`. `requests` tracks pending requests, `machine`
+//! To read the source, start with `engine/mod.rs`. `requests` tracks pending requests, `machine`
 //! applies entries, `snapshots` transfers snapshots, `startup` restores the stored state, and
 //! `telemetry` produces events.
 

@@ -17,8 +17,8 @@ pub struct LogWork {
 /// Appends writes to the storage.
 pub struct LogWriter {
     storage: Box<dyn Storage>,
-    /// The writes that are not durable yet, in order. Only their latest acknowledgement is kept,
-    /// because Raft tolerates lost messages.
+    /// The writes that are not durable yet, in order. Only the acknowledgement of the latest write
+    /// is kept, because Raft tolerates lost messages.
     unwritten: Vec<Write>,
     acknowledgement: Option<Box<Message>>,
     low: bool,
@@ -32,7 +32,7 @@ pub struct LogOutcome {
     /// The acknowledgement to send immediately, without waiting for the Raft core to process the
     /// sync.
     pub acknowledgement: Option<Box<Message>>,
-    /// Whether disk space is available, if that has changed.
+    /// Whether disk space is available, or `None` if that has not changed.
     pub has_disk_space: Option<bool>,
     /// Whether the storage is full or nearly full, so that the writer should run again later even
     /// without new writes.
@@ -42,8 +42,8 @@ pub struct LogOutcome {
 impl LogOutcome {
     /// Passes the outcome to the Raft core as inputs.
     pub fn for_each_input(&self, mut step: impl FnMut(Input)) {
-        // Report disk space first, so that if this write filled the disk, any proposal made after
-        // its response is rejected.
+        // Report disk space first. If this write filled the disk, a proposal made after the write
+        // has been answered is then rejected.
         if let Some(has_disk_space) = self.has_disk_space {
             step(Input::HasDiskSpace(has_disk_space));
         }
@@ -64,8 +64,8 @@ impl LogWriter {
         }
     }
 
-    /// Persists the writes, after any that are left from an earlier call. The outcome covers only
-    /// this append.
+    /// Persists the given writes, after any writes that an earlier call could not persist. The
+    /// outcome describes only this call.
     ///
     /// # Errors
     ///
@@ -160,7 +160,8 @@ mod tests {
         }
     }
 
-    /// Unlike a failed write, a write that did not fit left nothing on disk and is safe to retry.
+    /// Unlike a failed write, a write that was rejected for lack of space leaves nothing on disk,
+    /// so it is safe to retry.
     #[test]
     fn writes_to_a_full_disk_are_retried_in_order() {
         let disk = FillableStorage::default();

@@ -1,4 +1,4 @@
-//! An in-memory storage, which outlives the replica like a disk.
+//! An in-memory storage. Like a disk, it retains its data when the replica is restarted.
 
 use std::io::{self, Cursor, Write as IoWrite};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +13,7 @@ use crate::storage::{
 /// A [`Storage`] that keeps everything in memory.
 ///
 /// Clones share their data, so a replica can be restarted on a clone. The data is lost when the
-/// last clone is dropped, so nothing survives the process, not even votes or acknowledged writes.
+/// last clone is dropped or the process exits, including votes and acknowledged writes.
 #[derive(Clone, Default)]
 pub struct MemoryStorage {
     disk: Arc<Mutex<Disk>>,

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 /// The result of an operation in progress. Await it on any executor, or block with
 /// [`wait`](Self::wait).
 ///
-/// The operation runs whether or not it is polled, and dropping a `Pending` does not cancel it. It
-/// always resolves, even if the replica stops or panics.
+/// The operation runs whether or not the `Pending` is polled, and dropping the `Pending` does not
+/// cancel the operation. A `Pending` always resolves, even if the replica stops or panics.
 #[must_use = "dropping this discards the result, but does not cancel the operation"]
 pub struct Pending<T, E> {
     slot: Arc<Slot<Result<T, E>>>,
@@ -142,8 +142,8 @@ pub trait Abandoned {
 
 /// The sending half of a [`Pending`].
 ///
-/// Each is answered exactly once: sending consumes it, and dropping it sends
-/// [`Abandoned::abandoned`].
+/// Each `Pending` receives exactly one result. Sending a result consumes the `Answer`, and dropping
+/// the `Answer` sends [`Abandoned::abandoned`].
 pub struct Answer<T, E: Abandoned> {
     slot: Option<Arc<Slot<Result<T, E>>>>,
 }
@@ -247,7 +247,8 @@ enum SlotState<V> {
     Open(Wakeup, Option<V>),
     Done(V),
     Taken,
-    /// Timed out. The answer is still to come, and will be dropped.
+    /// The operation has timed out. Its result has not arrived yet, and will be dropped when it
+    /// does.
     Expired(Option<V>),
 }
 

@@ -57,7 +57,7 @@ impl ProposeOptions {
         self
     }
 
-    /// Appends the command only in this term, so that it is rejected after a change of leader.
+    /// Restricts the command to the given term, so that it is rejected after a leader change.
     pub fn in_term(mut self, term: u64) -> Self {
         self.term = Some(term);
         self

@@ -12,8 +12,8 @@ use crate::encoding::Encoding;
 
 /// A state machine that controls the encoding of its commands and snapshots.
 ///
-/// Every [`StateMachine`](crate::StateMachine) implements this trait, and documents the methods
-/// that both have in more detail.
+/// Every [`StateMachine`](crate::StateMachine) implements this trait. The methods that the two
+/// traits share are documented in more detail there.
 ///
 /// ```
 /// use std::io::{self, Read};
@@ -89,8 +89,8 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// Replaces the state with the output of [`Snapshot::write_to`], possibly from another replica.
     ///
     /// # Errors
-    /// A full disk is retried, and any other error stops the replica. A durable state machine must
-    /// then keep its old state, or fail to open at the next start.
+    /// If the disk is full, the call is retried. Any other error stops the replica, and a durable
+    /// state machine must then either keep its old state or fail to open at the next startup.
     fn restore(&mut self, snapshot: &mut dyn io::Read) -> io::Result<()>;
 
     /// Returns the lowest [version](Self::VERSION) that can apply `command`.
@@ -122,38 +122,41 @@ pub trait RawStateMachine: Sized + Send + 'static {
     }
 }
 
-/// A state machine that stores its state on disk, and resumes from there after a restart.
+/// A state machine that stores its state on disk, and resumes from that state after a restart.
 ///
-/// The library takes no periodic snapshots of it. It keeps the log from the
-/// [`durable`](Self::durable) position on, and requests a snapshot only for a lagging replica.
+/// The library takes no periodic snapshots of such a state machine. It retains the log after the
+/// [`durable`](Self::durable) position, and requests a snapshot only for a lagging replica.
 /// `library/examples/durable.rs` is a complete example.
 pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// Atomically stores everything that was applied or restored, together with `position` and
-    /// `library`. It is called after each batch, before the responses are released.
+    /// `library`. This method is called after each batch, before the responses are released.
     ///
-    /// It need not sync. A crash may lose the most recent commits, but never part of one.
+    /// The data does not have to be synced. A crash may lose the most recent commits, but must
+    /// never leave a partial commit.
     ///
     /// # Errors
     /// [`io::ErrorKind::StorageFull`] and [`io::ErrorKind::QuotaExceeded`] pause applying, so the
-    /// call must be safe to repeat after them. [`io::ErrorKind::InvalidData`] starts a repair. Any
-    /// other error stops the replica, because a failed fsync must not be retried.
+    /// call must be safe to repeat after these errors. [`io::ErrorKind::InvalidData`] starts a
+    /// repair. Any other error stops the replica, because a failed fsync must not be retried.
     fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()>;
 
     /// Returns the arguments of the last [`commit`](Self::commit) that would survive a power
-    /// failure, or their defaults if there is none.
+    /// failure, or default values if there is no such commit.
     ///
-    /// The writes of a killed process may only be in the page cache, so sync the files and their
-    /// directory when you open them.
+    /// After a process is killed, its writes may exist only in the page cache, so sync the files
+    /// and their directory when you open them.
     fn durable(&self) -> (Position, LibraryState);
 
-    /// Returns a [`Stager`], which lets a large snapshot be written to disk only once. Without it,
-    /// the library saves an incoming snapshot and then [restores](RawStateMachine::restore) it.
+    /// Returns a [`Stager`], which lets a large snapshot be written to disk only once. Without a
+    /// stager, the library first saves an incoming snapshot and then
+    /// [restores](RawStateMachine::restore) it.
     fn stager(&self) -> Option<Arc<dyn Stager>> {
         None
     }
 
-    /// Returns a snapshot for one recipient, which may omit files that the recipient already has.
-    /// The recipient's [`Stager`] must reject the snapshot if it has lost them in the meantime.
+    /// Returns a snapshot for one recipient. The snapshot may omit files that the recipient already
+    /// has. If the recipient has lost those files in the meantime, its [`Stager`] must reject the
+    /// snapshot.
     ///
     /// # Errors
     /// The replica reports the error and continues.
@@ -172,8 +175,8 @@ pub enum InMemory {}
 #[derive(Debug)]
 pub enum Durable {}
 
-/// Gives the engine one interface to all kinds of state machine. The defaults are those of a state
-/// machine in memory.
+/// A common interface through which the engine uses all kinds of state machine. The default
+/// implementations are for an in-memory state machine.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a valid `Kind` for `{M}`",
     note = "use `InMemory`, or use `Durable` and implement `DurableStateMachine` for `{M}`"
@@ -240,12 +243,12 @@ impl<M: DurableStateMachine> Kind<M> for Durable {
 pub trait Snapshot: Send + 'static {
     /// Writes the whole state in the format that [`RawStateMachine::restore`] reads.
     ///
-    /// It is called again to resume an interrupted transfer, which restarts from the beginning if
-    /// the bytes differ.
+    /// This method is called again to resume an interrupted transfer. If the second call writes
+    /// different bytes, the transfer restarts from the beginning.
     ///
     /// # Errors
-    /// Any error, including those of `out`, abandons the snapshot. Writes to `out` fail when the
-    /// replica stops, so return their errors promptly.
+    /// Any error, including an error from `out`, abandons the snapshot. Writes to `out` fail when
+    /// the replica stops, so return write errors promptly.
     fn write_to(&mut self, out: &mut dyn io::Write) -> io::Result<()>;
 }
 
@@ -255,18 +258,21 @@ impl Snapshot for Vec<u8> {
     }
 }
 
-/// Writes an incoming snapshot directly in a durable state machine's own format, next to its
+/// Writes an incoming snapshot directly in a durable state machine's own format, next to the
 /// current state.
 ///
-/// Unlike a saved snapshot, a staged one is sent again from the beginning if the replica restarts.
+/// Unlike the transfer of a saved snapshot, the transfer of a staged snapshot starts over if the
+/// replica restarts.
 pub trait Stager: Send + Sync + 'static {
-    /// Durably stores the snapshot at `position`, and returns a short name for it. It runs on its
-    /// own thread, for one snapshot at a time, and must not change the current state.
+    /// Durably stores the snapshot at `position`, and returns a short name for the stored data.
+    /// This method runs on its own thread, for one snapshot at a time, and must not change the
+    /// current state.
     ///
     /// [`RawStateMachine::restore`] later receives that name instead of the snapshot, possibly
-    /// after a restart. If the data is missing or corrupt by then, it must change nothing and fail
-    /// with [`io::ErrorKind::NotFound`]. The replica may also catch up in another way, so delete
-    /// the data once the state is [committed](DurableStateMachine::commit) at `position` or later.
+    /// after a restart. If the data is missing or corrupt by then, `restore` must change nothing
+    /// and fail with [`io::ErrorKind::NotFound`]. The replica may also catch up without restoring
+    /// this snapshot, so delete the data once the state is [committed](DurableStateMachine::commit)
+    /// at `position` or later.
     ///
     /// # Errors
     /// Delete any partial data. The replica continues, and the snapshot is sent again.

@@ -60,7 +60,8 @@ impl Session {
         self.id
     }
 
-    /// Returns the key for a new command. Use it for every attempt of that command, and no other.
+    /// Returns the key for a new command. Use the same key for every attempt of that command, and
+    /// never for a different command.
     pub fn once(&mut self) -> Once {
         let number = self.next;
         self.next += 1;

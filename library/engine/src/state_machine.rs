@@ -17,9 +17,9 @@ const STATE_DEPTH_MAX: usize = 256;
 
 /// The state to replicate, and the commands that change it (Raft §2).
 ///
-/// The state lives in memory. The library logs every command, takes snapshots by cloning the state
-/// and serializing the clone in the background, and rebuilds the state from both after a restart.
-/// Only [`apply`](Self::apply) is required:
+/// The state is kept in memory. The library logs every command, and takes snapshots by cloning the
+/// state and serializing the clone in the background. After a restart, it rebuilds the state from
+/// the latest snapshot and the log. Only [`apply`](Self::apply) is required:
 ///
 /// ```
 /// use little_raft::{Context, StateMachine};
@@ -39,11 +39,11 @@ const STATE_DEPTH_MAX: usize = 256;
 /// }
 /// ```
 ///
-/// Commands, responses and the state are encoded as MessagePack with field names. A command that
-/// cannot be decoded again is rejected when it is proposed. MessagePack cannot distinguish
-/// `Some(None)` or `Some(())` from `None`, so these values fail to encode. So does nesting beyond
-/// 128 levels, or 256 in the state. To use another encoding or to keep the state on disk, implement
-/// [`RawStateMachine`](raw::RawStateMachine) instead.
+/// Commands, responses and the state are encoded as MessagePack with field names. A command whose
+/// encoding cannot be decoded is rejected when it is proposed. MessagePack cannot distinguish
+/// `Some(None)` or `Some(())` from `None`, so these values fail to encode. Encoding also fails if a
+/// value is nested more than 128 levels deep, or 256 levels for the state. To use another encoding
+/// or to keep the state on disk, implement [`RawStateMachine`](raw::RawStateMachine) instead.
 pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;
@@ -53,20 +53,23 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// The highest version of the state machine that this binary supports.
     ///
     /// Increase it with every change that an older binary would handle differently: a new command
-    /// variant or field, or new behavior. Until the cluster version reaches it, the new binary must
-    /// behave like the old one, so assign new commands a [`min_version`](Self::min_version) and
-    /// make new behavior depend on [`Context::version`]. `testing::upgrade` checks this.
+    /// variant or field, or new behavior. Until the cluster has reached the new version, the new
+    /// binary must behave like the old one, so assign new commands a
+    /// [`min_version`](Self::min_version) and make new behavior depend on [`Context::version`].
+    /// `testing::upgrade` checks this.
     ///
-    /// A new cluster starts at the version of its first leader. The version increases once all
-    /// members except witnesses are running a binary that supports it, and it never decreases.
-    /// Replicas can be rolled back until then. Afterwards, an older binary refuses to start, or
-    /// stops as soon as it learns the version.
+    /// A new cluster starts at the version of its first leader. The cluster version never
+    /// decreases, and increases once all members except witnesses are running a binary that
+    /// supports a higher version. Until then, replicas can be rolled back to the older binary.
+    /// Afterwards, an older binary refuses to start, or stops as soon as it reaches the version
+    /// change.
     const VERSION: u32 = 0;
 
-    /// Whether each snapshot is decoded before it replaces the log.
+    /// Whether to verify that each snapshot can be decoded before the log is compacted.
     ///
     /// If decoding fails, the replica keeps its log and reports the error. The check temporarily
-    /// holds the encoded state and a decoded copy in memory, so a large state may opt out.
+    /// holds the encoded state and a decoded copy in memory, so consider disabling it if the state
+    /// is large.
     const VERIFY_SNAPSHOTS: bool = true;
 
     /// Applies a committed command, and returns the response for the caller that proposed it.
@@ -211,8 +214,8 @@ impl<M: StateMachine> Snapshot for ClonedState<M> {
         serialize(&self.0, &mut tee, STATE_DEPTH_MAX)?;
         let Tee { out, copy } = tee.into_inner().map_err(io::IntoInnerError::into_error)?;
         let Some(bytes) = copy else { return Ok(()) };
-        // The log is deleted in favor of this snapshot, so check that it is usable. After an error,
-        // the snapshot lacks its checksum and is discarded.
+        // The log is compacted once this snapshot is saved, so check that the snapshot can be
+        // decoded. If the check fails, no checksum is written and the snapshot is discarded.
         let input = BufReader::new(WhileWritable(&bytes[..], out));
         let decoded = deserialize::<M>(input, STATE_DEPTH_MAX);
         decoded.map(drop).map_err(|error| {
@@ -241,7 +244,8 @@ impl Write for Tee<'_> {
     }
 }
 
-/// A reader that fails once the writer does, which is how a stopping replica cancels a snapshot.
+/// A reader that fails as soon as the writer fails. This lets a stopping replica cancel the
+/// verification of a snapshot.
 struct WhileWritable<'a>(&'a [u8], &'a mut dyn Write);
 
 impl Read for WhileWritable<'_> {

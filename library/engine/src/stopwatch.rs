@@ -20,8 +20,9 @@ impl Stopwatch {
         Self { start, stages }
     }
 
-    /// Returns the stages of the latest attempt so far, each with its start relative to the
-    /// proposal. `None` is the round trip to the leader, until the entry is in the local log.
+    /// Returns the stages that the latest attempt has entered so far, each with its start time
+    /// relative to the proposal. The stage `None` represents the round trip to the leader, which
+    /// ends when the entry is in the local log.
     pub fn stages(&self) -> Vec<(Option<Stage>, Duration)> {
         self.lock().clone()
     }

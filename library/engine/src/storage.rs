@@ -18,26 +18,27 @@ pub use little_raft_core::{Entry, EntryKind, HardState, Identity, Restored, Snap
 /// Only the log writer thread calls these methods. Other threads concurrently read entries through
 /// [`reader`](Self::reader) and access snapshots through [`snapshots`](Self::snapshots).
 pub trait Storage: Send + 'static {
-    /// Opens or creates the storage. It is called once, before any other method except
+    /// Opens or creates the storage. This method is called once, before any other method except
     /// [`identity`](Self::identity).
     ///
-    /// A new storage records `bootstrap` as its identity, and an existing one keeps its own. In
-    /// both cases, it durably increments [`Identity::incarnation`], which is 0 in `bootstrap`.
+    /// A new storage records `bootstrap` as its identity, and an existing storage keeps its stored
+    /// identity. In both cases, the storage durably increments [`Identity::incarnation`], which is
+    /// 0 in `bootstrap`.
     ///
-    /// A new storage returns `Restored::default()`. If [`tail`](Restored::tail) is the whole log,
-    /// an existing one only needs to add the hard state and the base. A replica refuses to start if
-    /// the returned state is inconsistent.
+    /// A new storage returns `Restored::default()`. If an existing storage returns the whole log in
+    /// [`tail`](Restored::tail), the only other fields it must set are the hard state and the base.
+    /// A replica refuses to start if the returned state is inconsistent.
     ///
     /// # Errors
     ///
     /// Fails if the storage is corrupt, is in use, or belongs to another cluster or replica.
     fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError>;
 
-    /// Returns the stored identity, or `None` if the storage has never been opened. It may be
-    /// called before [`open`](Self::open).
+    /// Returns the stored identity, or `None` if the storage has never been opened. This method may
+    /// be called before [`open`](Self::open).
     ///
-    /// Only a replica that joins an existing cluster needs this. On its first startup, it gets its
-    /// identity from the cluster's members instead.
+    /// It is only needed for a replica that joins an existing cluster. If there is no stored
+    /// identity, that replica obtains its identity from the cluster's members.
     ///
     /// # Errors
     ///
@@ -103,8 +104,8 @@ pub trait LogReader: Send + Sync + 'static {
     fn entries(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError>;
 
     /// Returns the free space on the log's disk in bytes, or `None` if it is unknown. At most half
-    /// of it is used to retain entries for followers. This is called after each batch of commands,
-    /// so it must be fast.
+    /// of the free space is used to retain entries for followers. This method is called after each
+    /// batch of commands, so it must be fast.
     fn free_bytes(&self) -> Option<u64> {
         None
     }
@@ -122,9 +123,9 @@ pub trait SnapshotFiles: Send + Sync + 'static {
     /// Starts or resumes receiving a snapshot. `content` consists of letters, digits and dashes,
     /// and distinguishes snapshots with the same base.
     ///
-    /// Received data should outlive its sink until a different snapshot is received, so that a
-    /// transfer can resume. It does not have to be durable, because the whole snapshot is verified
-    /// before it is finished.
+    /// Received data should be kept after the sink is dropped, until a different snapshot is
+    /// received, so that a transfer can resume. The data does not have to be durable, because the
+    /// whole snapshot is verified before it is finished.
     ///
     /// # Errors
     ///
@@ -134,8 +135,8 @@ pub trait SnapshotFiles: Send + Sync + 'static {
         self.create(base).map(PartialSnapshot::begin)
     }
 
-    /// Opens the snapshot at `position`. The stream must report corruption no later than when it is
-    /// read to the end.
+    /// Opens the snapshot at `position`. If the snapshot is corrupt, the stream must return an
+    /// error by the time it has been read to the end.
     ///
     /// # Errors
     ///
@@ -183,8 +184,8 @@ pub trait SnapshotStream: Read + Seek + Send {}
 
 impl<S: Read + Seek + Send> SnapshotStream for S {}
 
-/// A snapshot being written. Dropping it before it is finished deletes its data, unless it is being
-/// [received](SnapshotFiles::receive).
+/// A snapshot being written. Dropping an unfinished sink deletes its data, unless the sink was
+/// created by [`receive`](SnapshotFiles::receive).
 pub trait SnapshotSink: io::Write + Send {
     /// Atomically makes the snapshot durable and visible. Only the newest of the earlier snapshots
     /// is kept.

@@ -17,8 +17,9 @@ pub fn now() -> Now {
     }
 }
 
-/// Returns monotonic time in nanoseconds. Unlike `Instant`, it advances while the host is
-/// suspended, because leases expire on the other replicas during that time.
+/// Returns monotonic time in nanoseconds. Unlike `Instant`, this clock advances while the host is
+/// suspended. This is necessary because leases continue to expire on the other replicas during a
+/// suspension.
 #[cfg(target_os = "linux")]
 pub(crate) fn monotonic() -> u64 {
     let since_boot = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);

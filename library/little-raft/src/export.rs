@@ -1,4 +1,5 @@
-//! Exports snapshots and entries, from which the archive can compute any later state.
+//! Exports snapshots and log entries, from which the archive can reconstruct the state at any later
+//! index.
 
 use std::io;
 

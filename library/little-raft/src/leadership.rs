@@ -33,7 +33,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// Returns the stop reason if the replica stops first. There is no timeout.
+    /// Returns the stop reason if the replica stops before it becomes the leader. There is no
+    /// timeout.
     pub fn leadership(&self) -> Pending<Leadership<M>, StopReason> {
         let replica = self.clone();
         self.runtime().status.when(move |status: &Status| {

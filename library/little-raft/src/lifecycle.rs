@@ -1,4 +1,5 @@
-//! The state that a replica's handles share with its supervisor (`builder/supervisor.rs`).
+//! The state that is shared between a replica's handles and its supervisor
+//! (`builder/supervisor.rs`).
 
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -10,9 +11,10 @@ use little_raft_engine::raw::RawStateMachine;
 use crate::heal::Interrupt;
 use crate::runtime::Runtime;
 
-/// A replica's current runtime, which a repair replaces, and its final stop.
+/// The current runtime of a replica, and the state of its shutdown. A repair replaces the runtime.
 pub(crate) struct Lifecycle<M: RawStateMachine> {
-    /// The initial runtime. Most replicas are never repaired, so it is accessible without a lock.
+    /// The initial runtime. It is stored separately so that it can be accessed without a lock,
+    /// because most replicas are never repaired.
     first: Arc<Runtime<M>>,
     latest: OnceLock<Mutex<Arc<Runtime<M>>>>,
     /// Set when a stop is requested.
@@ -31,7 +33,8 @@ impl<M: RawStateMachine> Lifecycle<M> {
         }
     }
 
-    /// Returns the current runtime. During a repair, this is the runtime that has ended.
+    /// Returns the current runtime. During a repair, this is the old runtime, which has already
+    /// stopped.
     pub(crate) fn runtime(&self) -> Cow<'_, Arc<Runtime<M>>> {
         match self.latest.get() {
             None => Cow::Borrowed(&self.first),
@@ -45,9 +48,10 @@ impl<M: RawStateMachine> Lifecycle<M> {
         next.status.continue_revisions(&previous.status);
         *lock(self.latest.get_or_init(|| Mutex::new(next.clone()))) = next.clone();
         previous.status.forward_to(&next.status);
-        // Otherwise the first status would keep all later ones alive.
+        // Forward the first status directly to the newest one. Otherwise, the chain of successors
+        // would keep the status of every intermediate runtime alive.
         self.first.status.forward_to(&next.status);
-        // A concurrent `stop` may have reached only the previous runtime.
+        // A concurrent call to `stop` may have stopped only the previous runtime.
         if self.interrupt.is_set() {
             next.stop();
         }

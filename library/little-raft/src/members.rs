@@ -68,10 +68,11 @@ impl MemberChange {
         self.join(id, address, Role::Voter, true)
     }
 
-    /// Replaces `old` with `new`, which starts as a learner. Once it has caught up, it is promoted
-    /// and `old` is removed in one step.
+    /// Replaces `old` with `new`, which starts as a learner. Once `new` has caught up, it is
+    /// promoted and `old` is removed in a single step.
     ///
-    /// The replacement continues even if the change times out. To cancel it, remove `new`.
+    /// The replacement continues even if the change times out. To cancel the replacement, remove
+    /// `new`.
     pub fn replace(
         self,
         old: impl Into<ReplicaId>,
@@ -84,8 +85,8 @@ impl MemberChange {
         }))
     }
 
-    /// Removes a member, which then stops. A leader transfers leadership once its removal is
-    /// committed.
+    /// Removes a member. The removed replica then stops. If it is the leader, it transfers
+    /// leadership once the removal is committed.
     pub fn remove(self, id: impl Into<ReplicaId>) -> Self {
         self.with(Change::Remove(id.into()))
     }
@@ -154,8 +155,8 @@ impl MemberChange {
         self
     }
 
-    /// Resolves as soon as the change is committed, without waiting for new voters to catch up. Use
-    /// it if you start the new replicas afterwards.
+    /// Makes the request resolve as soon as the change is committed, without waiting for new voters
+    /// to catch up. Use this if you start the new replicas only after the change.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
@@ -172,8 +173,8 @@ impl MemberChange {
         self
     }
 
-    /// Returns the change for a join request. It completes once it is committed, because the new
-    /// replica only starts afterwards.
+    /// Returns the membership change for a join request. The change completes as soon as it is
+    /// committed, because the new replica cannot catch up before it has started.
     pub(crate) fn to_join(newcomer: Member) -> Self {
         let change = Self::new().with(Change::Add(newcomer));
         change

@@ -26,8 +26,9 @@ pub struct Options {
     /// The number of applied entries that the log retains for lagging replicas and subscribers,
     /// subject to [`retained_bytes`](Self::retained_bytes).
     ///
-    /// If neither is set, the log of an in-memory state machine is retained back to the previous
-    /// snapshot, and the log of a durable one retains 10,000 entries or 64 MiB, whichever is less.
+    /// If neither option is set, a replica with an in-memory state machine retains the log back to
+    /// the previous snapshot. A replica with a durable state machine retains 10,000 entries or 64
+    /// MiB, whichever is less.
     pub retained_entries: Option<u64>,
     /// The total size of the applied entries that the log retains, in bytes, subject to
     /// [`retained_entries`](Self::retained_entries).
@@ -126,14 +127,15 @@ pub struct BootstrapOptions {
     /// replicas.
     pub witnesses: Vec<ReplicaId>,
     /// Whether a new cluster waits for all initial members, instead of starting with a majority
-    /// after ten seconds. Set it if a host can lose both its data directory and the member file
-    /// next to it, so that two such hosts cannot bootstrap a second cluster.
+    /// after ten seconds. Enable this if a host can lose both its data directory and the member
+    /// file next to that directory. Otherwise, two hosts that have lost both could bootstrap a
+    /// second cluster.
     pub wait_for_all: bool,
     /// The id of the cluster to join, from [`Status::cluster_id`](crate::status::Status). If it is
     /// set, the replica does not join any other cluster.
     pub cluster_id: Option<u64>,
     /// How long a [joining](crate::Builder::join) replica retries. Defaults to 30 s. Each address
-    /// is tried at least once, and a round of attempts is never cut short.
+    /// is tried at least once, and a round of attempts that has started is always completed.
     pub join_timeout: Duration,
     /// Whether to join a running cluster without requesting to be added. Add the replica with
     /// [`change_members`](crate::Replica::change_members), before or after it starts.
@@ -167,8 +169,9 @@ pub struct HealingOptions {
     /// The maximum number of repairs within 24 hours, after which the replica stops instead.
     /// Defaults to 3. Repeated repairs are delayed by up to a minute.
     pub repairs_per_day: u32,
-    /// The interval between background scans of the log and the snapshots, which read at 10 MB/s
-    /// and detect corruption early. Defaults to a week, and `Duration::MAX` disables them.
+    /// The interval between background scans of the log and the snapshots. A scan reads at 10 MB/s,
+    /// and detects corruption before the data is needed. Defaults to a week, and `Duration::MAX`
+    /// disables scanning.
     pub scrub_interval: Duration,
 }
 

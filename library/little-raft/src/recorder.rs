@@ -15,8 +15,8 @@ use little_raft_engine::RecordingChunk;
 
 /// The recorder's subdirectory in the data directory.
 const DIR_NAME: &str = "record";
-/// The header of an uncompressed file. It includes the version, because only the version that wrote
-/// a recording can replay it.
+/// The header of an uncompressed file. It includes the library version, because a recording can
+/// only be replayed by the version that wrote it.
 const HEAD: &str = concat!("a record of little-raft ", env!("CARGO_PKG_VERSION"), "\n");
 /// The header of a completed file. The rest of the file is compressed with DEFLATE, which works
 /// well because heartbeats are repetitive.
@@ -118,14 +118,15 @@ impl RecordFiles {
         let new = self.dir.join(PACKING);
         let file = self.disk.create(&new)?;
         file.write_at(&[PACKED.as_bytes(), &packed].concat(), 0)?;
-        // Sync before replacing the original, which is already on disk. This is the only sync, and
-        // it happens once every few megabytes.
+        // Sync the compressed file before it replaces the original, which is already on disk. This
+        // is the recorder's only sync, and it happens once every few megabytes.
         file.sync_data()?;
         self.disk.rename(&new, path)
     }
 }
 
-/// Returns the contents of a file after its header, or `None` if another version wrote it.
+/// Returns the contents of a file without its header, or `None` if the file was written by a
+/// different library version.
 fn content(file: &dyn DiskFile) -> io::Result<Option<Bytes>> {
     let mut bytes = vec![0; file.length()? as usize];
     let length = file.read_at(&mut bytes, 0)?;

@@ -24,7 +24,8 @@ use little_raft_engine::{
     ChangeRequest, EngineInput, SessionCommand, Submission, TransferRequest, Waiter,
 };
 
-/// The size limit of a leader query, which travels with heartbeats and must not delay them.
+/// The size limit of a leader query. Queries are sent on the same path as heartbeats, so a large
+/// query would delay the heartbeats.
 const QUERY_BYTES_MAX: usize = 16 << 10;
 
 /// A handle to a running replica of the state machine `M`.
@@ -549,8 +550,8 @@ impl<M: RawStateMachine> Replica<M> {
         self.runtime().report_corruption(find);
     }
 
-    /// Returns whether requests are currently rejected because of a repair. Each change increments
-    /// [`Status::revision`].
+    /// Returns whether requests are currently rejected because of a repair. [`Status::revision`] is
+    /// incremented whenever this value changes.
     #[cfg(feature = "internals")]
     pub fn is_repairing(&self) -> bool {
         self.runtime().status.is_repairing()

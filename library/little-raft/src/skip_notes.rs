@@ -1,9 +1,9 @@
-//! Notes about poison entries, at which the state machine has failed.
+//! Skip notes, which track poison entries (entries that the state machine has failed to apply).
 //!
 //! A note is an empty file in the `skips` subdirectory of the data directory, such as
-//! `17@3-09c1f4e2.failed`. Its state changes by an atomic rename, so an operator and a running
-//! replica need no lock: if one agrees to skip the entry while the other retries it, only one of
-//! them succeeds.
+//! `17@3-09c1f4e2.failed`. A note changes state through an atomic rename, so no lock is needed. If
+//! an operator agrees to skip an entry just as the replica decides to retry it, only one of the two
+//! operations succeeds.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,7 +16,8 @@ use little_raft_engine::error::EntryId;
 /// The state of an entry at which the state machine has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipNote {
-    /// The last attempt has failed. The replica removes this note before it tries again.
+    /// The last attempt to apply the entry failed. The replica removes this note before it retries
+    /// the entry.
     Failed,
     /// An operator has agreed to skip the entry. This replica never applies it.
     Agreed,

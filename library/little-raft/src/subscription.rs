@@ -61,11 +61,12 @@ pub struct LogItem<C> {
     /// The command.
     pub command: C,
     /// The session key, if the command was proposed in a session. A [`Client`](crate::Client)
-    /// always uses one.
+    /// always uses a session.
     ///
-    /// Retries are delivered too, but the state machine applies only the first item with a given
-    /// `session` and `number`. An attempt in an expired session is not applied. It is not delivered
-    /// either, unless it precedes the snapshot or durable state that this replica started from.
+    /// Retries of a command are delivered too, but the state machine applies only the first item
+    /// with a given `session` and `number`. A command from an expired session is not applied. Such
+    /// a command is delivered only if it precedes the snapshot or durable state that this replica
+    /// started from.
     pub once: Option<Once>,
 }
 
@@ -94,7 +95,7 @@ enum Step {
     Reading(Pending<Batch, ReadError>),
 }
 
-/// The number of entries that were read, and the deliverable ones among them.
+/// The number of entries that were read, and the subset of those entries to deliver.
 struct Batch(u64, Vec<Entry>);
 
 fn without_rejected<M: RawStateMachine>(applier: &Applier<M>, mut entries: Vec<Entry>) -> Batch {
@@ -167,8 +168,8 @@ impl<M: RawStateMachine> Subscription<M> {
                     (self.next, self.buffer) = (next + count, entries.into());
                     Step::Idle
                 }
-                // A replica has no leader during a repair, and its applied index may be lower
-                // afterward.
+                // Wait until the repair has finished. The replica has no leader during a repair,
+                // and its applied index may be lower afterward than it was before.
                 Err(ReadError::Repairing) => {
                     let status = &self.replica.runtime().status;
                     Step::Waiting(status.when(move |status| {

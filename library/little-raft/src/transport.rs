@@ -1,4 +1,4 @@
-//! The transport trait, and the inbox through which a transport delivers to its replica.
+//! The transport trait, and the inbox through which a transport delivers messages to its replica.
 
 use std::fmt;
 use std::io;
@@ -25,16 +25,17 @@ pub trait Cluster: Send + Sync + 'static {
     /// An error prevents the replica from starting.
     fn start(&mut self, inbox: Inbox) -> io::Result<()>;
 
-    /// Sends a message to a replica. Several threads may call it concurrently.
+    /// Sends a message to a replica. Several threads may call this method concurrently.
     ///
-    /// It must not block, and may drop the message, in which case [`Inbox::unreachable`] speeds up
-    /// retransmission. [`Message::class`] indicates which messages may overtake others.
+    /// This method must not block, but it may drop the message. Call [`Inbox::unreachable`] after
+    /// dropping a message to speed up retransmission. [`Message::class`] indicates which messages
+    /// may overtake others.
     fn send(&self, to: ReplicaId, message: Box<Message>);
 
-    /// Called with the complete list of members whenever it changes.
+    /// Called with the complete list of members whenever the membership changes.
     ///
-    /// Keep the address of a removed member until another member needs it, because the member may
-    /// still have to be notified of its removal.
+    /// Keep the address of a removed member until the address is assigned to another member,
+    /// because the removed member may still have to be notified of its removal.
     fn members_changed(&self, members: &[Member]) {
         let _ = members;
     }
@@ -113,8 +114,8 @@ impl Inbox {
         self.target.unreachable(peer);
     }
 
-    /// Reports that the peer `by` has rejected this replica. While the replica has no leader, its
-    /// status and errors include the reason.
+    /// Reports that the peer `by` has rejected a connection from this replica. While this replica
+    /// has no leader, its status and errors include the reason.
     pub fn rejected(&self, by: ReplicaId, reason: impl Into<Arc<str>>) {
         let reason = reason.into();
         self.target.rejected(Rejected { by, reason });

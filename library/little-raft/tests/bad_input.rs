@@ -1,5 +1,5 @@
-//! Common operator mistakes in a running cluster. Each returns an actionable error and changes
-//! nothing.
+//! Tests for common operator mistakes in a running cluster. Each mistake must produce an actionable
+//! error and leave the cluster unchanged.
 #![cfg(feature = "tls")]
 #![allow(missing_docs)]
 

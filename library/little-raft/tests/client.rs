@@ -74,7 +74,8 @@ impl TestCluster {
     }
 }
 
-/// The client starts with only one address, and that replica can fail too.
+/// The client is configured with only one address, and must keep working after the replica at that
+/// address fails.
 #[test]
 fn client_commands_apply_once_across_failovers() {
     let mut cluster = TestCluster::new("outside", 3);
@@ -106,8 +107,8 @@ fn client_commands_apply_once_across_failovers() {
     assert_eq!(commands.len(), 401, "a command was applied twice");
 }
 
-/// The first replica cannot report the outcome because its state machine hangs, but the others have
-/// applied the command.
+/// The first replica cannot report the outcome because its state machine hangs, but the other
+/// replicas have applied the command.
 #[test]
 fn command_with_lost_outcome_is_not_applied_again() {
     let mut cluster = TestCluster::new("outside-lost", 3);
@@ -259,7 +260,8 @@ fn witness_redirects_clients() {
     assert_eq!(counted, 1);
 }
 
-/// The client's idle connection is closed, so a request on it would have an unknown outcome.
+/// The replica closes the client's idle connection when it stops. If the client reused that
+/// connection, the request would have an unknown outcome.
 #[test]
 fn request_to_a_stopped_replica_is_definitely_not_executed() {
     let mut cluster = TestCluster::new("stopped-replica", 1);

@@ -157,7 +157,7 @@ fn transport_that_alters_messages_is_detected() {
 #[derive(Debug)]
 struct Nondeterministic(u64);
 
-/// The number is not part of the state.
+/// All instances compare equal, because the instance number is not part of the replicated state.
 impl PartialEq for Nondeterministic {
     fn eq(&self, _: &Self) -> bool {
         true

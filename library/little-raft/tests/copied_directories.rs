@@ -1,5 +1,5 @@
-//! Replicas that run on a copy of a data directory. This is unsupported, but it must be detected
-//! and must not stop the cluster.
+//! Tests for replicas that run on a copy of a data directory. Copying a data directory is
+//! unsupported, but the copy must be detected and must not stop the cluster.
 #![allow(missing_docs)]
 
 mod common;
@@ -29,8 +29,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// A leader with two followers. The directory `copy` is a copy of the first follower's directory
-/// from before its latest start.
+/// A leader with two followers. The directory `copy` is a copy of the first follower's data
+/// directory, taken before that follower last restarted.
 struct Three {
     leader: Replica<Journal>,
     follower: Replica<Journal>,
@@ -70,7 +70,7 @@ impl Three {
         }
     }
 
-    /// Returns a builder for a replica that uses the copy.
+    /// Returns a builder for a replica that uses the copied data directory.
     fn copy(&self) -> Builder<Journal> {
         let id = self.follower.id().0;
         builder(id, &self.members[..3], &self.dir.0.join("copy"))
@@ -97,13 +97,15 @@ fn p69_member_restored_from_copy_catches_up() {
 #[test]
 fn p69_running_copy_does_not_displace_original() {
     let three = Three::new("beside");
-    // Without this follower, the leader needs the original for a quorum.
+    // With the other follower stopped, the leader needs the original replica (not its copy) to form
+    // a quorum.
     stop([three.other.clone()]);
-    // The other replicas do not know this address.
+    // The copy listens on an address that is not in the membership.
     let address = &three.members[3].1;
     let start = || three.copy().listen(address).start(Journal::default);
     for _ in 0..4 {
-        // Each start increases the incarnation number, which eventually exceeds the original's.
+        // Each start increases the copy's incarnation number, until it exceeds that of the original
+        // replica.
         let copy = start().expect("replica should start");
         until("the copy starts campaigning", || {
             (copy.status().state != State::Follower).then_some(())

@@ -109,7 +109,8 @@ fn inconsistent_storage_is_rejected_with_field_name() {
     assert_eq!(outcome(replica.propose("more".into())), Ok(6));
 }
 
-/// A storage that always returns the same snapshot store, so that references to it can be counted.
+/// A storage that always returns the same snapshot store, so that the test can count the references
+/// to that store.
 struct Counted(MemoryStorage, Arc<dyn SnapshotFiles>);
 
 impl Storage for Counted {
@@ -130,7 +131,8 @@ impl Storage for Counted {
     }
 }
 
-/// This matters because a database can typically be opened only once at a time.
+/// The storage must be released on stop, because a database-backed storage typically cannot be
+/// opened twice at the same time.
 #[test]
 fn stopped_replica_releases_its_storage() {
     let _watchdog = Watchdog::new();

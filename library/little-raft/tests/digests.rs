@@ -1,4 +1,5 @@
-//! Digest comparison. A replica whose state diverges from that of a majority stops.
+//! Tests for digest comparison. A replica must stop if its state diverges from the state of a
+//! majority.
 #![allow(missing_docs)]
 
 mod common;
@@ -19,7 +20,8 @@ use little_raft::storage::{
 };
 use little_raft::{Context, Replica};
 
-/// A state machine that sums the lengths of its commands, in memory that a test can corrupt.
+/// A state machine that sums the lengths of its commands. The sum is shared with the test, which
+/// can corrupt it.
 struct Sum(Arc<AtomicU64>);
 
 impl RawStateMachine for Sum {
@@ -109,7 +111,8 @@ impl TestCluster {
         })
     }
 
-    /// Proposes an empty command, because unchanged states are not compared again.
+    /// Proposes an empty command to trigger a comparison, because digests are compared only after
+    /// new commands have been applied.
     fn write_nothing(&self, at: usize) {
         outcome(self.replicas[at].propose("".into())).expect("a majority should be up");
     }
@@ -149,7 +152,8 @@ fn assert_flipped_bit_stops_replica(is_the_leaders: bool) {
     });
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert!(reason.to_string().contains("diverged from the majority"));
-    // A leader transfers leadership before it stops, unless an election has intervened.
+    // A diverged leader transfers leadership before it stops. Skip this check if an election has
+    // happened in the meantime.
     if is_the_leaders && cluster.replicas[damaged].status().term == term {
         let has_handed_over = || cluster.transfers.load(Ordering::SeqCst) > 0;
         until("a successor", || has_handed_over().then_some(()));
@@ -177,7 +181,8 @@ fn p58_flipped_bit_stops_leader() {
     assert_flipped_bit_stops_replica(true);
 }
 
-/// Members may have been restored from different backups while there was no leader.
+/// A new leader compares digests immediately, because members may have been restored from different
+/// backups while there was no leader.
 #[test]
 fn p58_new_leader_compares_digests_immediately() {
     let cluster = TestCluster::with(3, Duration::from_secs(3600), |storage| storage);
@@ -193,8 +198,8 @@ fn p58_new_leader_compares_digests_immediately() {
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
 }
 
-/// With two replicas, there is no majority to decide which one is correct. Both continue, but
-/// neither reports a matching digest.
+/// If the two replicas of a cluster diverge, there is no majority to decide which state is correct.
+/// Both replicas keep running, but neither reports a matching digest.
 #[test]
 fn p58_two_diverged_replicas_report_no_match() {
     let cluster = TestCluster::new(2);
@@ -205,7 +210,8 @@ fn p58_two_diverged_replicas_report_no_match() {
     let compare_some = || {
         let last = replica.status().last;
         cluster.write_nothing(leader);
-        // Wait for that command and for two comparisons between two replicas.
+        // Wait until the command has been applied and the two replicas have compared their digests
+        // twice.
         until("the digests are compared", || {
             (replica.status().applied >= last + 7).then_some(())
         });

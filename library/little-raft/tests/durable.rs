@@ -79,7 +79,8 @@ fn restart_restores_snapshot_and_replays_log() {
     assert_eq!(restored, Ok((110, 1)));
 }
 
-/// Returns the snapshots of replica 1 in `dir`, oldest first. Their names are their positions.
+/// Returns the snapshot files of replica 1 in `dir`, oldest first. Each file is named after the
+/// position of its snapshot.
 fn snapshots(dir: &Path) -> Vec<PathBuf> {
     let files = std::fs::read_dir(dir.join("1/snapshots")).expect("directory should be readable");
     let files = files.map(|file| file.expect("directory should be readable").path());
@@ -109,7 +110,7 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
     };
     let replica = start().expect("replica should start");
     let mut count = 0;
-    // After the third snapshot, the log has been compacted up to an earlier one.
+    // By the third snapshot, the log has been compacted up to one of the earlier snapshots.
     until("three snapshots", || {
         count += 1;
         assert_eq!(
@@ -155,8 +156,8 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
     assert_eq!(commands(&replica), expected);
     stop([replica]);
 
-    // The snapshot at the start of the log may already be deleted. The error then names the other
-    // snapshots.
+    // The snapshot at the start of the log may already have been deleted, in which case the error
+    // lists only the remaining snapshots.
     let mut all = snapshots(&dir.0);
     let newest = all.pop().expect("a snapshot should exist");
     all.iter()
@@ -168,8 +169,8 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
     assert!(text.contains(newest.to_str().expect("ASCII")), "{text}");
 }
 
-/// A replica discards a log that contradicts its snapshot, so a snapshot from another cluster would
-/// replace all its data.
+/// A snapshot from another cluster must be rejected. A replica discards a log that conflicts with
+/// its snapshot, so accepting the snapshot would replace all of the replica's data.
 #[test]
 fn foreign_snapshot_is_rejected_without_data_loss() {
     let _watchdog = Watchdog::new();
@@ -218,7 +219,8 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let dir = Dir::new("panic");
     let members = members(1);
     let replica = start(1, &members, &dir.0);
-    // Binding the directory adds an entry, which would otherwise land between the commands.
+    // Wait for the entry that binds the data directory, which could otherwise be appended between
+    // the test's commands.
     until("the data directory is bound", || {
         replica.status().members[0].directory_id.map(drop)
     });
@@ -232,7 +234,7 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let text = format!("the state machine panicked at entry 5@1:{checksum:08x}: injected panic");
     assert_eq!(reason.to_string(), text);
     stop([replica]);
-    // The command is in the log, so the same state machine panics again.
+    // The command is still in the log, so the state machine panics again after a restart.
     let replica = start(1, &members, &dir.0);
     let reason = until("the replica stops again", || replica.status().stopped);
     assert_eq!(reason.to_string(), text);

@@ -48,7 +48,8 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
     });
     let log = logs[leader.0 as usize - 1].reader();
     let mut total = 0;
-    // The leader retains the log for the third replica for one election timeout.
+    // The leader postpones compaction for one election timeout, in case the third replica still
+    // needs the entries.
     until("the log is compacted", || {
         for _ in 0..1_000 {
             total += 1;
@@ -147,8 +148,8 @@ fn durable_state_machine_restarts_after_compaction() {
     assert!(log.snapshots.is_empty());
 }
 
-/// By default, the log retains 10,000 entries, which may take more space than everything else on
-/// the disk.
+/// The size limit matters because the 10,000 entries that the log retains by default may take more
+/// space than everything else on the disk.
 #[test]
 fn durable_state_machine_respects_retained_bytes() {
     let _watchdog = Watchdog::new();
@@ -215,7 +216,8 @@ impl Stager for UnusedStager {
     }
 }
 
-/// The state machine and the log install a snapshot concurrently, and either may finish first.
+/// Installing a snapshot in the state machine and resetting the log happen concurrently, and either
+/// may finish first.
 #[test]
 fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption() {
     let (storage, disk) = (MemoryStorage::new(), Disk::default());

@@ -1,4 +1,5 @@
-//! Commands, responses and states either survive encoding unchanged, or are rejected.
+//! Checks that commands, responses and states are either unchanged by an encoding round trip, or
+//! rejected.
 #![allow(missing_docs)]
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
@@ -58,7 +59,7 @@ fn for_all<T: for<'a> Arbitrary<'a>>(test: fn(T)) {
     const CASE_BYTES: u32 = 1_000 * VALUE_BYTES as u32;
     let property = arbtest::arbtest(|input| {
         for bytes in input.bytes(input.len())?.chunks(VALUE_BYTES) {
-            // Some bytes do not form a value, such as a zero for `NonZeroU32`.
+            // Skip byte sequences that are not a valid value, such as zero for `NonZeroU32`.
             Unstructured::new(bytes)
                 .arbitrary()
                 .into_iter()
@@ -237,7 +238,8 @@ enum Chain {
     Link(Box<Chain>),
 }
 
-/// A chain that serde buffers, which takes more stack per level.
+/// An internally tagged recursive type. Serde buffers such types, which uses more stack per nesting
+/// level.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type")]
 enum TaggedChain {

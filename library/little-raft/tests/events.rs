@@ -1,4 +1,4 @@
-//! The events that an observer receives, and the causes that they report.
+//! Tests for the events that an observer receives, including the cause that each event reports.
 #![allow(missing_docs)]
 
 mod common;
@@ -101,8 +101,8 @@ fn election_events_report_their_causes() {
         (by != next && leader.0 == next) && *time >= timing().election
     });
 
-    // The old leader can now send but not receive, so it requests votes from replicas that have a
-    // leader.
+    // The old leader can now send messages but not receive them, so it requests votes from replicas
+    // that already have a leader.
     cluster.hub.heal();
     for other in (1..=3).filter(|id| *id != next) {
         cluster.hub.cut(other, next);
@@ -291,7 +291,7 @@ fn disk_full_and_disk_free_are_reported() {
     outcome(waits).expect("proposal should succeed once there is space");
 }
 
-/// The recordings are read while the replicas are running, and after one has restarted.
+/// The recordings are read while the replicas are running, and after one replica has restarted.
 #[test]
 fn flight_recordings_merge_into_one_timeline() {
     let _watchdog = Watchdog::new();

@@ -22,7 +22,7 @@ use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::request::{Once, ProposeOptions};
 use little_raft::{Context, Replica};
 
-/// The state machine that wrote the data directory fixture. It must not change either.
+/// The state machine that wrote the data directory fixture. Like the fixture, it must never change.
 #[derive(Default)]
 struct Journal(Vec<String>);
 
@@ -131,7 +131,8 @@ fn message_fixtures_round_trip() {
         kinds.insert(bytes[ENVELOPE_BYTES]);
         envelope = bytes.slice(..ENVELOPE_BYTES);
     }
-    // All other kinds must be unknown or newer, so that every kind of that version has an example.
+    // Every other message kind must be either unknown or listed in `NEWER_KINDS`. This ensures that
+    // the fixture has an example of every kind that existed when it was written.
     for kind in (0..=u8::MAX).filter(|kind| !kinds.contains(kind) && !NEWER_KINDS.contains(kind)) {
         let message = Message::from_bytes([&envelope[..], &[kind]].concat().into());
         let is_unknown =
@@ -140,10 +141,11 @@ fn message_fixtures_round_trip() {
     }
 }
 
-/// The kinds of messages that were added later.
+/// The message kinds that were added after the fixtures were written.
 const NEWER_KINDS: [u8; 0] = [];
 
-/// The size of a message before its kind: the version, seven numbers and an optional number.
+/// The size of the header that precedes a message's kind. The header consists of the format
+/// version, seven integers and one optional integer.
 const ENVELOPE_BYTES: usize = 1 + 7 * 8 + 9;
 
 /// Returns the values in a message, in order. Field names are omitted, because they may change.
@@ -156,8 +158,8 @@ fn values_of(message: &Message) -> String {
     words.filter(is_value).collect::<Vec<_>>().join(" ")
 }
 
-/// Writes the files that `text` describes. Each file starts with a line that contains its name,
-/// followed by its bytes as hex digits or as counts of zeros.
+/// Writes the files that `text` describes. Each description starts with a line that contains the
+/// file name, followed by the contents as hex digits, with runs of zeros given by their length.
 fn write_files(text: &str, dir: &Path) {
     for file in text.split("file ").skip(1) {
         let (name, lines) = file

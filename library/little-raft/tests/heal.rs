@@ -276,7 +276,8 @@ fn scrub_detects_corrupt_log() {
     let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
     let mut cluster = TestCluster::with("heal-rot", 3, often);
     cluster.propose(3, "the third");
-    // The cluster now needs this member, so it keeps running.
+    // With replica 2 stopped, the cluster needs the corrupt member for a quorum, so that member
+    // keeps running.
     cluster.stop(2);
     cluster.damage(3);
     until("a warning", || {
@@ -320,7 +321,8 @@ fn diverged_state_is_discarded_only_for_same_version() {
     );
 }
 
-/// Based on its settings alone, the member would immediately bootstrap a new cluster.
+/// The wiped member must rejoin the existing cluster, although its settings alone would make it
+/// bootstrap a new cluster immediately.
 #[test]
 fn wiped_sole_initial_member_does_not_bootstrap_again() {
     let mut cluster = TestCluster::new("heal-founder");
@@ -359,7 +361,8 @@ fn wiped_sole_initial_member_does_not_bootstrap_again() {
     cluster.stop(1);
     cluster.start(1);
 
-    // A member that has joined is also repaired with its original settings.
+    // A member that joined the cluster later is also repaired when it restarts with its original
+    // settings.
     cluster.stop(3);
     fs::remove_dir_all(cluster.data(3)).expect("delete should succeed");
     cluster.replicas[2] = join(&cluster, 3);
@@ -405,8 +408,8 @@ fn last_copy_is_not_discarded_for_second_cluster() {
     assert!(cluster.data(3).join("manifest").exists());
 }
 
-/// The other logs still start at index 1, so no snapshot overwrites the state machine's earlier
-/// state.
+/// The other members' logs still start at index 1, so the repaired member receives no snapshot that
+/// would overwrite any leftover state.
 #[test]
 fn repair_leaves_no_state_from_older_snapshot() {
     let mut cluster = TestCluster::new("heal-snapshot");
@@ -425,8 +428,8 @@ fn repair_leaves_no_state_from_older_snapshot() {
     assert_eq!(cluster.commands(3), cluster.commands(1));
 }
 
-/// Only the corrupt member has the newest entry, so the cluster has no leader until that member
-/// returns with its log and its vote.
+/// Only the corrupt member has the newest entry, so the cluster cannot elect a leader until that
+/// member restarts with its log and its vote intact.
 #[test]
 fn snapshot_repair_keeps_vote_and_needs_no_majority() {
     let mut cluster = TestCluster::new("heal-state");
@@ -516,8 +519,8 @@ fn log_with_entries_lost_by_cluster_is_kept_without_state() {
     for id in [1, 2] {
         copy(cluster.data(id), cluster.data(id).with_extension("copy"));
     }
-    // Entries with the same term look alike in both histories, so give the lost history a much
-    // later term.
+    // Entries with the same index and term cannot be told apart between the two histories, so give
+    // the lost history a much higher term.
     for _ in 0..5 {
         (1..=3).for_each(|id| cluster.start(id));
         cluster.propose(3, "of the lost history");
@@ -554,7 +557,7 @@ fn zeroed_log_tail_is_detected_after_a_clean_stop() {
     assert!(is_damage(cluster.try_to_start(1)));
 }
 
-/// The copy simulates a crash while the log is under load.
+/// Copying the data directory of a running replica simulates a crash under write load.
 #[test]
 fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
     let cluster = TestCluster::with("heal-zeroed-busy", 1, |_| {});
@@ -624,7 +627,7 @@ fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
     };
     storage.open(&bootstrap).expect("opens");
     fs::remove_dir_all(&dir.0).expect("deletes");
-    // A write with a base triggers maintenance, which fails to create the next segment.
+    // A write that compacts the log triggers maintenance, which fails to create the next segment.
     let writes = [Write {
         number: 1,
         hard_state: Default::default(),
@@ -643,7 +646,8 @@ fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
 #[test]
 fn unreadable_member_file_is_not_treated_as_missing() {
     let dir = Dir::new("heal-unreadable");
-    // Reading a directory fails for every user, including root.
+    // Replace the member file with a directory, because reading a directory as a file fails for
+    // every user, including root.
     fs::create_dir_all(dir.0.join("data.member")).expect("creates");
     let found = Healing::new(dir.0.join("data")).former_member();
     assert!(

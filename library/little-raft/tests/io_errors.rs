@@ -1,4 +1,5 @@
-//! I/O errors from a durable state machine pause applying, and never cause an entry to be skipped.
+//! Checks that an I/O error from a durable state machine pauses the apply thread, and never causes
+//! an entry to be skipped.
 #![allow(missing_docs)]
 
 mod common;

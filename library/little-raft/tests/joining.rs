@@ -36,7 +36,7 @@ fn address_of(id: u64, by: &Replica<Journal>) -> Option<String> {
     member.map(|member| member.address.clone())
 }
 
-/// Waits until the membership on `by` contains these addresses.
+/// Waits until the membership reported by the replica `by` contains these addresses.
 fn until_recorded(by: &Replica<Journal>, moved: &[(u64, &str)]) {
     until("the new addresses are recorded", || {
         let is_so = |(id, address): &(u64, &str)| address_of(*id, by).as_deref() == Some(*address);
@@ -87,8 +87,8 @@ fn previously_added_member_can_join() {
         .pop()
         .expect("member list should not be empty");
     let first = bootstrap(1, &initial_members, &dir);
-    // The leader's status may show a change later than a follower's, so query each replica about
-    // its own directory.
+    // A membership change may appear in a follower's status before it appears in the leader's, so
+    // ask each replica whether its own data directory is bound.
     let version_when_bound = |replica: &Replica<Journal>| {
         until("the data directory is bound", || {
             let status = replica.status();
@@ -132,7 +132,8 @@ fn majority_restarts_at_new_addresses() {
     }
 }
 
-/// The leader joined while the member was down, so neither has the other's current address.
+/// The leader joined the cluster while the member was down, and the member has since moved, so
+/// neither replica has the other's current address.
 #[test]
 fn moved_member_finds_leader_that_joined_later() {
     let _watchdog = Watchdog::new();
@@ -158,8 +159,9 @@ fn moved_member_finds_leader_that_joined_later() {
     });
 }
 
-/// No third replica can supply the addresses. Recording them one at a time would fail, because each
-/// replica has the other's old address.
+/// There is no third replica that could supply the new addresses. Both must be recorded in a single
+/// membership change, because each replica now uses the address that is still recorded for the
+/// other.
 #[test]
 fn two_replicas_swap_addresses() {
     let _watchdog = Watchdog::new();

@@ -62,7 +62,8 @@ fn cut_off(test_cluster: &TestCluster, change: MemberChange) -> Lost {
     settled(test_cluster);
     let old = test_cluster.leader();
     test_cluster.hub.isolate(old);
-    // The commands before the change make the old log longer than the new one.
+    // Propose commands before the change, so that the old leader's log is longer than the new
+    // leader's.
     let lost: Vec<_> = (0..10)
         .map(|_| test_cluster.at(old).propose("lost".into()))
         .collect();
@@ -101,8 +102,8 @@ fn p54_change_covered_by_snapshot_has_unknown_outcome() {
     assert_eq!(test_cluster.at(new).status().members.len(), 3);
 }
 
-/// If another entry was committed in place of the change, or the new leader's log is shorter, the
-/// change was definitely not applied and is proposed again.
+/// If another entry was committed at the index of the change, or the new leader's log ends before
+/// that index, the change was definitely not applied and is proposed again.
 #[test]
 fn p54_change_replaced_by_new_leader_is_retried() {
     let test_cluster = TestCluster::new(3);
@@ -166,8 +167,8 @@ fn add_reports_member_that_never_starts() {
     }
 }
 
-/// The leader supplies the ids, as the core's scenario `p35_change_without_quorum_is_rejected`
-/// shows.
+/// The ids in the error are supplied by the leader, which is tested by the core's scenario
+/// `p35_change_without_quorum_is_rejected`.
 #[test]
 fn no_quorum_error_names_unreachable_members() {
     let error = ChangeError::NoQuorum(vec![ReplicaId(3), ReplicaId(5)]);

@@ -107,15 +107,15 @@ fn all_members_are_replaced_under_load() {
         there.dedup();
         assert_eq!(there.len(), count, "a command was applied twice");
     }
-    // The replicas have stored their identity and their cluster, so they can restart without any
-    // initial member.
+    // Each replica has stored its identity and its cluster id, so the replicas can restart even
+    // though no initial member remains.
     common::stop(cluster);
     let cluster: Vec<_> = ids.iter().map(|id| join(*id, &members, &dir.0)).collect();
     assert_eq!(voters(&cluster[0]), ids);
     outcome(cluster[0].propose("on".into())).expect("cluster should accept writes");
 }
 
-/// Proposes commands until `stop` is set. Returns the acknowledged ones.
+/// Proposes commands until `stop` is set, and returns the commands that were acknowledged.
 fn propose_until(stop: &AtomicBool, replica: &Replica<Journal>) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for number in 1.. {

@@ -257,7 +257,8 @@ fn snapshot_transfer_respects_rate_limit() {
     let leader = cluster.leader();
     let log = cluster.storages[leader as usize - 1].reader();
     let mut count = 0;
-    // The leader retains the log for the lagging replica for one election timeout.
+    // The leader postpones compaction for one election timeout, in case the lagging replica still
+    // needs the entries.
     until("the log is compacted past the lagging replica", || {
         count += 1;
         let command = format!("{count:0>4000}");

@@ -34,7 +34,7 @@ fn command_is_retried_until_outcome_is_known() {
         });
         let proposed: Vec<_> = proposed.collect();
         cluster.hub.isolate(leader);
-        // Commands on the partitioned replica resume once it reconnects.
+        // Commands that were proposed on the partitioned replica are retried once it reconnects.
         let elected = move |status: &Status| status.leader.is_some_and(|id| id.0 != leader);
         let other = cluster.at(1 + leader % 3);
         outcome(other.status_when(elected)).expect("the others should elect a leader");

@@ -147,7 +147,8 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
     outcome(replica.status_when(|status| status.stopped.is_some())).expect("replica should stop");
     let before = machine.applied.load(SeqCst);
     assert_eq!(outcome(stopped), Ok(()));
-    // Measure the state machine's own time, which a loaded host does not inflate.
+    // Derive the delay from the number of applied commands instead of the wall clock, so that load
+    // on the host does not inflate it.
     let delay = machine.cost * (machine.applied.load(SeqCst) - before) as u32;
     assert!(delay < Duration::from_secs(1), "{delay:?}");
     assert!(backlog.iter().all(little_raft::Pending::is_ready));
@@ -250,7 +251,8 @@ fn stop_cancels_sending_a_snapshot() {
     stop(replicas);
 }
 
-/// One thread evaluates its condition while the replica stops, as a preempted thread might.
+/// One thread is still evaluating its condition while the replica stops, which can happen if the
+/// thread is preempted.
 #[test]
 fn concurrent_waiters_receive_the_final_status() {
     let replica = single(&Slow::default());

@@ -40,7 +40,8 @@ fn p39_read_waits_until_local_replica_has_applied() {
         (bound && status.applied == leaders.last).then_some(())
     };
     until("the leader's internal entries are applied", has_all);
-    // Once a state machine has been detected as slow, it does not delay the other replicas.
+    // Once a replica's state machine has been detected as slow, it no longer delays the other
+    // replicas.
     assert_eq!(
         outcome(test_cluster.at(leader).propose("slow".into())),
         Ok(1)
@@ -104,7 +105,8 @@ fn any_replica_can_query_the_leader() {
     assert!(!answer.ends_with(format!("in term {term}").as_bytes()));
 }
 
-/// A follower normally learns the commit index from the next heartbeat, but this read requests it.
+/// A follower normally learns the commit index from the next heartbeat, but `read_at_least` makes
+/// the follower request the commit index immediately.
 #[test]
 fn read_at_least_does_not_wait_for_heartbeat() {
     let test_cluster = TestCluster::new(3);

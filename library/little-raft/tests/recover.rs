@@ -76,8 +76,8 @@ impl Handler for Refusals {
     }
 }
 
-/// Returns the response of `survivor` to a handshake from replica 2, which has returned with its
-/// old data.
+/// Returns the response of `survivor` to a handshake from replica 2, which has restarted with its
+/// data from the old cluster.
 fn handshake_as_old_member(cluster: u64, survivor: &str) -> String {
     let hello = Hello {
         cluster,
@@ -102,8 +102,8 @@ fn handshake_as_old_member(cluster: u64, survivor: &str) -> String {
     said
 }
 
-/// Two of three replicas are lost, and the third continues alone. The lost replicas return without
-/// affecting it, and a new replica joins.
+/// Two of three replicas are lost, and the third is recovered as a single-member cluster. The lost
+/// replicas later restart without affecting the recovered cluster, and a new replica joins it.
 #[test]
 fn p59_survivor_continues_alone_and_rejects_old_members() {
     let _watchdog = Watchdog::new();
@@ -156,7 +156,7 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
     outcome(first.propose("alone".into())).expect("proposal should succeed");
     acknowledged.push("alone".into());
 
-    // The old members return and form a majority of the old cluster. The two clusters run
+    // The old members restart and form a majority of the old cluster. The two clusters run
     // independently.
     let term = first.status().term;
     let back = [journal(2, old, &at), journal(3, old, &at)];
@@ -178,7 +178,7 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
     assert_eq!(first.status().stopped, None);
     stop(back);
 
-    // A new member can join as usual, and so can an old one whose directory was wiped.
+    // A new member can join as usual, and so can an old member whose data directory was wiped.
     let mut known = vec![old[0].clone(), everybody[3].clone()];
     let mut joined = Vec::new();
     for id in [4, 2] {
@@ -220,8 +220,8 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
     assert_eq!(voters(&first), [1, 2, 4]);
 }
 
-/// The lost replicas may have had the entry, so recovery treats it as committed. The inspection
-/// reports it in advance.
+/// An uncommitted entry may have been committed by the lost replicas, so recovery treats it as
+/// committed. The inspection reports such entries before the recovery.
 #[test]
 fn recovery_commits_uncommitted_entries() {
     let _watchdog = Watchdog::new();
@@ -267,8 +267,8 @@ fn open(at: &Dir, id: u64) -> (WalStorage, Opened) {
     (storage, opened)
 }
 
-/// Copies the newest snapshot of replica `from` to replica `to`, as if the transfer were the last
-/// message received. Returns its position.
+/// Copies the newest snapshot of replica `from` to replica `to`, as if `to` had stopped immediately
+/// after receiving it. Returns the position of the snapshot.
 fn receive(at: &Dir, from: u64, to: u64) -> Position {
     let (sender, opened) = open(at, from);
     let (receiver, _) = open(at, to);
@@ -286,7 +286,8 @@ fn receive(at: &Dir, from: u64, to: u64) -> Position {
     base.position
 }
 
-/// A crash can happen after a received snapshot is durable, but before the log is reset to it.
+/// A replica can crash after it has durably stored a received snapshot, but before it has reset its
+/// log to that snapshot.
 #[test]
 fn recovery_uses_received_snapshot_ahead_of_log() {
     let _watchdog = Watchdog::new();
@@ -314,8 +315,8 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
     );
     let received = dir(&at, 3).join(name);
 
-    // A corrupt snapshot causes an error, because it shows that there was more data than the log
-    // contains.
+    // A corrupt snapshot causes an error, because its existence shows that the replica had newer
+    // data than its log contains.
     let sound = fs::read(&received).expect("file should be readable");
     fs::write(&received, &sound[..sound.len() - 1]).expect("write should succeed");
     let error = inspect_cluster(dir(&at, 3)).expect_err("inspection should fail");
@@ -355,8 +356,8 @@ fn durable_state_machine_resumes_with_new_membership() {
     let (count, position, _) = disks[2].at();
     assert!(count > 0 && position.index > 0);
 
-    // A state machine position that the log cannot continue from is rejected before anything is
-    // changed.
+    // If the log cannot continue from the state machine's position, recovery fails without changing
+    // anything.
     let survivor = inspect_cluster(dir(&at, 3)).expect("inspection should succeed");
     let beyond = Position::new(survivor.last.index + 5, survivor.last.term);
     let error = recover_cluster(dir(&at, 3), &accept().machine_at(beyond));

@@ -1,4 +1,4 @@
-//! A replica that its peers reject reports which peer did so, and why.
+//! Checks that a replica whose connections are rejected reports which peer rejected them, and why.
 #![allow(missing_docs)]
 
 mod common;

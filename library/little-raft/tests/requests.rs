@@ -124,7 +124,8 @@ fn replica_and_witness_join_over_a_custom_transport() {
         .start_witness();
     let witness = witness.expect("replica should join");
     await_vote(&witness);
-    // This replica takes its own address from `members`, and a witness handles its request.
+    // This replica takes its own address from `members`, and its join request is handled by a
+    // witness.
     let third = builder(3, &hub).members([(3, "three")]).join(["two"]);
     let third = third.start(Counter::default).expect("replica should join");
     await_vote(&third);
@@ -260,7 +261,8 @@ fn waiting_replica_does_not_request_to_be_added() {
     );
 }
 
-/// The single-threaded executor starts the replica only after the client's calls have returned.
+/// The executor is single-threaded and starts the replica only after the client's methods have
+/// returned, so a blocking method would hang the test.
 #[tokio::test]
 async fn client_does_not_block_an_executor() {
     let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
@@ -305,7 +307,8 @@ fn error_kind_decides_whether_the_outcome_is_unknown() {
             }
         });
         let client = Client::<Counter>::with_cluster(["one"], link);
-        // This also selects the replica, so that no probe runs under the short timeout.
+        // This request also makes the client select a replica, so that the client does not have to
+        // probe under the short timeout below.
         outcome(client.members()).expect("replica should respond");
         let client = client.timeout(Duration::from_millis(300));
         outcome(client.query_leader("query")).expect_err("query should fail")
@@ -395,7 +398,8 @@ fn conformance_check_covers_requests() {
     assert!(denies_delivery.is_err_and(|requirement| requirement.contains("not delivered")));
 }
 
-/// The old replica would decode the command without the new field.
+/// The command must be rejected, because a replica that runs the old version would silently drop
+/// the new field when decoding it.
 #[test]
 fn client_command_that_needs_a_newer_version_is_rejected() {
     #[derive(Serialize, Deserialize)]
@@ -442,8 +446,8 @@ fn client_command_that_needs_a_newer_version_is_rejected() {
     assert_eq!(outcome(replica.read(|state| state.0)), Ok(1));
 }
 
-/// Decoding and re-encoding a hash map changes its order, and therefore the checksum of the
-/// command.
+/// Decoding and re-encoding a hash map can change the order of its entries, and therefore the
+/// checksum by which a retried command is recognized.
 #[test]
 fn client_retry_of_a_hash_map_is_recognized() {
     #[derive(Clone, Default, Serialize, Deserialize)]

@@ -86,7 +86,8 @@ enum Defect {
     SerializePanics,
 }
 
-/// A state machine that counts its commands. The last command selects a defect for its snapshots.
+/// A state machine that counts its commands. The most recent command determines which defect its
+/// snapshots have.
 #[derive(Default, Serialize, Deserialize)]
 struct Fragile<const VERIFY: bool> {
     count: u64,

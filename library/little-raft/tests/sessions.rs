@@ -1,4 +1,5 @@
-//! Sessions, which make retries exactly-once, and proposal timeouts.
+//! Tests for proposal timeouts and for sessions, which ensure that a retried command is applied
+//! exactly once.
 #![allow(missing_docs)]
 
 mod common;
@@ -75,7 +76,8 @@ fn p56_snapshot_transfers_sessions() {
     let first = response(cluster.at(leader).propose_with("once".into(), under(once)));
     assert_eq!(first, Ok(1));
     let log = cluster.storages[leader as usize - 1].reader();
-    // The leader retains the log for the stopped replica for one election timeout.
+    // The leader postpones compaction for one election timeout, in case the stopped replica still
+    // needs the entries.
     until("the log is compacted", || {
         for _ in 0..100 {
             outcome(cluster.at(leader).propose("more".into())).expect("proposal should succeed");
@@ -89,7 +91,7 @@ fn p56_snapshot_transfers_sessions() {
         Ok(1),
         "the replica should have caught up from a snapshot"
     );
-    // The restored replica responds from the session in the snapshot.
+    // The restored replica returns the response that is cached in the snapshot's session table.
     let answered = response(
         cluster
             .at(follower)
@@ -169,7 +171,8 @@ fn p56_commands_apply_once_across_failovers() {
     });
 }
 
-/// Proposes commands until the test ends, retrying each until it succeeds. Returns the commands.
+/// Proposes commands until the test ends, retrying each command until it succeeds. Returns the
+/// proposed commands.
 fn client(replica: &Replica<Journal>, id: u64, is_over: &AtomicBool) -> Vec<String> {
     let mut session = loop {
         if let Ok(session) = outcome(replica.register_session()) {
@@ -180,7 +183,7 @@ fn client(replica: &Replica<Journal>, id: u64, is_over: &AtomicBool) -> Vec<Stri
     while !is_over.load(Ordering::SeqCst) {
         let (once, command) = (session.once(), format!("{id}: {}", proposed.len()));
         let begun = Instant::now();
-        // The short timeout ends an attempt whose leader is partitioned.
+        // Use a short timeout, so that an attempt fails quickly if the leader is partitioned.
         let options = under(once).within(Duration::from_millis(50));
         while let Err(error) = outcome(replica.propose_with(command.clone().into(), options)) {
             let may_go_on = error.is_unknown() || error == ProposeError::NoLeader;

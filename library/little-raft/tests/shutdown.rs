@@ -14,7 +14,7 @@ use little_raft::cluster::{Inbox, Message, ReplicaId};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Cluster, Replica};
 
-/// A stopping replica still serves pending reads, and one of them may call `stop` again.
+/// A stopping replica still serves pending reads, and a read closure may call `stop` again.
 #[test]
 fn read_can_stop_replica_that_is_already_stopping() {
     let cluster = TestCluster::new(1);

@@ -1,4 +1,4 @@
-//! Skipping a poison entry, at which the state machines panic.
+//! Tests for skipping a poison entry, which is an entry that makes the state machine panic.
 
 mod common;
 
@@ -77,15 +77,15 @@ impl TestCluster {
         three
     }
 
-    /// Proposes the command `panic`, and waits until all these replicas have stopped at it.
+    /// Proposes the command `panic`, and waits until it has stopped all the given replicas.
     fn poison(&self, replicas: Vec<Replica<Journal>>) -> EntryId {
         drop(replicas[0].propose_with("panic".into(), ProposeOptions::new().within(TIMEOUT)));
         self.all_fail(replicas)
     }
 
-    /// Restarts stopped replicas, as a service manager would, until each has failed at the entry.
-    /// This is necessary because a replica may stop before the others learn that the entry is
-    /// committed.
+    /// Restarts stopped replicas, as a service manager would, until every replica has failed to
+    /// apply the entry. Restarts are necessary because a replica may stop before the other replicas
+    /// learn that the entry is committed.
     fn all_fail(&self, mut replicas: Vec<Replica<Journal>>) -> EntryId {
         let mut entries = vec![None; replicas.len()];
         until("all replicas have failed", || {
@@ -115,7 +115,8 @@ fn mended() -> Journal {
     }
 }
 
-/// Waits until the replica has stopped at a command and released its directory.
+/// Waits until the replica has stopped because of a failed command and has released its data
+/// directory.
 fn failure<M: RawStateMachine>(replica: &Replica<M>) -> EntryId {
     until("the replica stops", || replica.status().stopped);
     match outcome(replica.stop()) {
@@ -181,8 +182,9 @@ fn stopped_replica_follows_majority_decision() {
         cluster.start(id)
     });
     assert_eq!(commands(&one), ["before"]);
-    // This replica's binary could now apply the entry. The long election timeout gives it time to
-    // receive the skip decision.
+    // This replica restarts with a fixed state machine that could apply the entry. The long
+    // election timeout gives the replica time to receive the skip decision before it retries the
+    // entry.
     let election = Duration::from_secs(5);
     let three = cluster.builder(3).timing(Timing {
         election,
@@ -289,7 +291,7 @@ fn session_retry_of_skipped_command_fails_without_panic() {
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
     cluster.skip(1, failure(&replica));
-    // The second start reads the skip from a snapshot.
+    // On the second start, the replica reads the skip decision from a snapshot.
     for _ in 0..2 {
         let replica = cluster.start(1);
         assert_eq!(propose(&replica, "panic", bad), Err(ProposeError::Skipped));

@@ -15,7 +15,7 @@ use little_raft::status::State;
 
 const BYTES_PER_SECOND: u32 = 10_000_000 / 8;
 const ENTRY_BYTES: usize = 256 << 10;
-/// Twice the amount of data that may be in flight.
+/// The amount of data to transfer, in MiB. It is twice the limit on data in flight.
 const MIB: usize = 8;
 
 /// `LITTLE_RAFT_LINK_MIB` sets the amount of data.
@@ -89,7 +89,7 @@ fn relay(dialer: &TcpStream, private: &str, link: &Link) {
     });
 }
 
-/// The time when the link will have transferred all data so far.
+/// The time at which the link will have transferred all the data that has been queued so far.
 struct Link(Mutex<Instant>);
 
 impl Link {

@@ -51,8 +51,8 @@ fn streamed_snapshot_transfer_resumes() {
         cluster.start(id, machine)
     };
     let pair = [start(1), start(2)];
-    // The replica checks a durable state machine's position every 1,000 entries, to compact the
-    // log.
+    // The replica checks a durable state machine's position every 1,000 entries, to determine how
+    // far the log can be compacted.
     let mut total = 0;
     for _ in 0..2_500 {
         total += 1;

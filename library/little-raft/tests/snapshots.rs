@@ -1,4 +1,4 @@
-//! When snapshots are taken, how they interact with commands, and how much of the log is retained.
+//! Tests for snapshot triggers, the interaction between snapshots and commands, and log retention.
 #![allow(missing_docs)]
 
 mod common;
@@ -112,7 +112,7 @@ fn snapshot_is_triggered_by_log_size() {
         .expect("replica should start");
     for count in 1..=10 {
         assert_eq!(outcome(replica.propose(vec![0; 10_000].into())), Ok(count));
-        // The read is served after the snapshot that the command may cause.
+        // If the command triggers a snapshot, the snapshot is taken before this read is served.
         assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(count));
         let taken = machine.snapshots.load(Ordering::SeqCst);
         assert_eq!(taken, count / 10, "after {count} commands of 10,000 bytes");
@@ -155,7 +155,8 @@ fn snapshot_threshold_grows_with_state_size() {
     for _ in 0..30 {
         outcome(replica.propose(vec![0; 10_000].into())).expect("proposal should succeed");
     }
-    // The first snapshot is due after 20 kB, and each later one after 100 kB.
+    // The first snapshot is due after 20 kB of commands, and each later snapshot after another 100
+    // kB.
     let taken = taken.load(Ordering::SeqCst);
     assert!((2..=4).contains(&taken), "{taken} snapshots");
 }
@@ -216,8 +217,8 @@ fn log_retained_for_lagging_follower_is_bounded() {
     laggard.hangs.store(false, Ordering::SeqCst);
 }
 
-/// Otherwise, the log would be compacted past each snapshot before its transfer completes, and the
-/// follower would never catch up.
+/// The leader must retain the log while it sends a snapshot. Otherwise, the log would be compacted
+/// past each snapshot before the transfer completes, and the follower would never catch up.
 #[test]
 fn follower_needs_only_one_snapshot_under_write_load() {
     let cluster = TestCluster::new("catching-up");

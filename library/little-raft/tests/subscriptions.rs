@@ -74,7 +74,8 @@ fn canceled_recv_loses_no_command() {
     }
 }
 
-/// Takes a snapshot after each of 30 commands, and returns the index of the tenth from the end.
+/// Proposes 30 commands, taking a snapshot after each command. Returns the index of the tenth
+/// command from the end.
 fn write_and_compact(cluster: &TestCluster) -> u64 {
     let replica = cluster.at(1);
     for _ in 0..30 {
@@ -127,7 +128,9 @@ fn stop_ends_a_waiting_subscription() {
     );
 }
 
-/// A client retries such a command in a new session, so its key would not identify the duplicate.
+/// A client retries a command from an expired session in a new session. If both attempts were
+/// delivered, a subscriber could not recognize them as duplicates, because their session keys
+/// differ.
 #[test]
 fn attempt_in_an_expired_session_is_not_delivered() {
     let cluster = TestCluster::new(1);

@@ -1,4 +1,4 @@
-//! The supervisor repairs a running replica, and its handle stays valid.
+//! Checks that the supervisor repairs a running replica, and that the replica's handle stays valid.
 #![allow(missing_docs)]
 
 mod common;
@@ -166,7 +166,7 @@ impl DurableStateMachine for Tally {
 
 type Adjust = Box<dyn Fn(u64, Builder<Tally>) -> Builder<Tally>>;
 
-/// Three replicas. The tests inject faults into the third, and `probe` belongs to it.
+/// A cluster of three replicas. The tests use `probe` to inject faults into the third replica.
 struct Three {
     replicas: Vec<Replica<Tally>>,
     probe: Arc<Probe>,
@@ -229,7 +229,7 @@ impl Three {
     }
 
     /// Waits until the third replica is a voter, has its member file, and has the same state as the
-    /// first.
+    /// first replica.
     fn await_intact(&self) {
         let count = |replica: &Replica<Tally>| outcome(replica.read(|tally| tally.count)).ok();
         until("an intact replica", || {

@@ -141,7 +141,8 @@ fn reads_beyond_limit_are_rejected() {
     assert_reads_are_limited(|replica| replica.read(|journal| journal.commands.len()));
 }
 
-/// The state machine is stuck in a command, so no read is served.
+/// Asserts that the number of queued reads is limited. The state machine is blocked while applying
+/// a command, so no read is served.
 fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, ReadError>) {
     let test_cluster = TestCluster::new(0);
     let machine = Journal::default();
@@ -184,7 +185,7 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
 }
 
 /// No client waits for the entries that a follower applies. The core must still be notified that
-/// they are applied, or it stops releasing entries.
+/// they have been applied, or it stops passing committed entries to the apply thread.
 #[test]
 fn continuous_stale_reads_do_not_starve_apply() {
     let test_cluster = TestCluster::new(3);
@@ -303,12 +304,13 @@ fn p54_entry_replaced_by_new_leader_is_proposed_again() {
     assert_eq!(commands.expect("read should succeed"), ["kept", "lost"]);
 }
 
-/// A follower had stored the entry, but its reply was lost.
+/// A follower stores the entry, but its acknowledgment to the old leader is lost.
 #[test]
 fn p54_entry_committed_by_new_leader_gets_response() {
     let test_cluster = TestCluster::new(3);
     let old = test_cluster.leader();
-    // The leader must remain in office until a follower has the next entry.
+    // Use a long election timeout, so that the leader does not step down before a follower has
+    // received the next entry.
     let patient = Timing {
         election: Duration::from_secs(2),
         ..timing()
@@ -339,7 +341,8 @@ fn another_leader(test_cluster: &TestCluster, old: u64) -> u64 {
     })
 }
 
-/// The new leader's log is shorter than the lost entries, and no new proposal fills it.
+/// The lost entries have indices beyond the end of the new leader's log, and no new proposal
+/// extends the log to those indices.
 #[test]
 fn entries_beyond_new_leaders_log_are_proposed_again() {
     let test_cluster = TestCluster::new(3);
@@ -521,7 +524,8 @@ fn no_lock_is_held_while_sending() {
     assert_eq!(outcome(replica.stop()), Ok(()));
 }
 
-/// A transport that records its messages, and panics instead once `armed` is set.
+/// A transport that records the messages it is asked to send. Once `armed` is set, it panics
+/// instead.
 struct Panicking {
     inbox: Arc<Mutex<Option<Inbox>>>,
     armed: Arc<AtomicBool>,
@@ -562,8 +566,8 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
         .start(Journal::default)
         .expect("replica should start");
     let parked = replica.propose("waits for a leader".into());
-    // The replica sends a pre-vote request to replica 2. The test reflects it as a request from
-    // replica 2, so the replica must respond.
+    // The replica sends a pre-vote request to replica 2. The test sends that request back as if it
+    // came from replica 2, which forces the replica to respond.
     let mut asked = messages
         .recv_timeout(common::TIMEOUT)
         .expect("replica should campaign");
@@ -665,7 +669,8 @@ fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
     }
     let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     let stuck = &switches[follower as usize - 1];
-    // Wait for the leader's internal entries first, which do not reach the state machine.
+    // First wait until the leader has appended its internal entries, which are not passed to the
+    // state machine.
     until("the data directories are bound", || {
         let status = test_cluster.at(follower).status();
         let bound = status

@@ -22,8 +22,8 @@ use little_raft_tools::replay::Replay;
 use little_raft_tools::restore::{Restoration, restore_cluster};
 use serde::{Deserialize, Serialize};
 
-/// Version `V` of a state machine that stores its commands. A command is its own minimum version,
-/// and the response is the cluster version.
+/// Version `V` of a state machine that stores its commands. Each command is an integer that also
+/// serves as the command's minimum version. The response is the cluster version.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct App<const V: u32>(Vec<u32>);
 
@@ -420,7 +420,8 @@ fn undecodable_command_pauses_only_the_old_replica() {
     let two = cluster.start::<Careless<true>>(2);
     common::until("a command is committed", || {
         match outcome(two.propose(NumberOrText::Number(1))) {
-            // If the paused replica is elected, it rejects proposals until it finds a successor.
+            // If the paused replica is elected, it rejects proposals until it has transferred
+            // leadership.
             Err(ProposeError::DiskFull) => None,
             result => Some(result),
         }

@@ -195,8 +195,8 @@ fn in_memory<M: RawStateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
     builder.storage(MemoryStorage::new()).cluster(hub.link(id))
 }
 
-/// The surviving replica receives from the witness the committed entries that only the witness and
-/// the failed leader had.
+/// Some committed entries are stored only on the witness and the failed leader. The surviving full
+/// replica must receive them from the witness.
 #[test]
 fn witness_supplies_entries_that_only_it_has() {
     let mut three = Three::new();
@@ -380,8 +380,8 @@ fn replica_added_with_wrong_kind_stops() {
     }
 }
 
-/// The witness was stopped while catching up, so its log ends before the removal of the full
-/// replica that previously had its id.
+/// The witness reuses the id of a removed full replica. It was stopped while catching up, so its
+/// log ends before that removal and still lists the id as a full replica.
 #[test]
 fn witness_starts_with_membership_of_former_replica() {
     let dir = Dir::new("former-replica");

@@ -19,7 +19,7 @@ pub enum RecoverError {
         /// The directory that was searched.
         dir: PathBuf,
     },
-    /// The replica is not part of the latest membership that it has stored.
+    /// The replica is not a member according to the latest membership in its own log.
     #[error(
         "replica {replica} in {} is not a member according to its own log; recover from a replica \
          that is a member",
@@ -44,8 +44,8 @@ pub enum RecoverError {
     },
     /// The replica is the only voter, so it cannot have lost its quorum.
     #[error(
-        "replica {replica} in {} is already the only voter; there is nothing to recover, start it \
-         normally",
+        "replica {replica} in {} is already the only voter; there is nothing to recover, so start \
+         it normally",
         dir.display()
     )]
     Alone {

@@ -1,10 +1,10 @@
-//! Quorum-loss recovery: continues a cluster from one surviving replica after a majority is
-//! permanently lost.
+//! Quorum-loss recovery, which creates a new cluster from one surviving replica after a majority of
+//! the members is permanently lost.
 //!
-//! The lost majority may have committed entries that the survivor never received, so this is
+//! The lost majority may have committed entries that the survivor never received, so recovery is
 //! outside Raft's guarantees and requires an operator's decision. The recovered cluster gets a new
-//! id. If an old member returns, both the handshake and the core reject it, so it cannot vote, lead
-//! or follow in the new cluster.
+//! id. If a member of the old cluster restarts, both the handshake and the core reject its
+//! messages, so it cannot participate in the new cluster.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,8 @@ impl Recovery {
     }
 
     /// Sets the [durable position](little_raft::raw::DurableStateMachine::durable) of a durable
-    /// state machine. The recovery is rejected if the replica could not start from there.
+    /// state machine. The recovery is rejected if the replica could not start with its state
+    /// machine at that position.
     pub fn machine_at(mut self, position: Position) -> Self {
         self.machine_at = Some(position);
         self
@@ -65,10 +66,10 @@ impl Recovery {
     }
 }
 
-/// The state of a stopped replica, for choosing among several survivors.
+/// The state of a stopped replica, which is used to choose among several survivors.
 ///
-/// Choose the one with the greatest [`last`](Self::last). Positions are ordered by term, then by
-/// index.
+/// Choose the survivor with the greatest [`last`](Self::last) position. Positions are ordered by
+/// term, then by index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Survivor {
@@ -118,15 +119,16 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> 
 }
 
 /// Recovers a cluster that has permanently lost its majority, by making the stopped replica in
-/// `dir` the only voter of a new cluster. Once it is running, add members as usual.
+/// `dir` the only voter of a new cluster. Once the replica is running, add members as usual.
 ///
-/// Every entry in its log becomes committed. As a result, acknowledged writes that only the lost
-/// members had are lost, and previously uncommitted entries may be applied. The old members are
-/// rejected because the cluster id changes, so add them again with empty data directories.
+/// Every entry in the replica's log becomes committed. Acknowledged writes that were stored only on
+/// the lost members are lost, and previously uncommitted entries may be applied. Because the
+/// cluster id changes, the old members can rejoin only if they are added again with empty data
+/// directories.
 ///
-/// The operation is crash-safe and idempotent. A crash leaves either the old or the new cluster,
-/// and calling the function again completes the recovery. It has no effect on a recovered directory
-/// that has no other voter.
+/// The operation is crash-safe and idempotent. After a crash, the directory belongs to either the
+/// old or the new cluster, and calling the function again completes the recovery. The function has
+/// no effect if the directory has already been recovered and the replica is still the only voter.
 ///
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../little-raft/doc/three.rs"));
@@ -224,8 +226,8 @@ struct LockedDirectory {
     dir: PathBuf,
     log: little_raft_wal::OfflineWal,
     restored: Restored,
-    /// A received snapshot that is ahead of the log because of a crash. The replica would start
-    /// from it.
+    /// A received snapshot that is ahead of the log, because the replica crashed before installing
+    /// it. The replica would install this snapshot at its next startup.
     ahead: Option<SnapshotMeta>,
     survivor: Survivor,
 }
@@ -322,11 +324,13 @@ impl LockedDirectory {
         })
     }
 
-    /// Runs the checks of a startup before anything is modified.
+    /// Checks that the state machine's position is consistent with the log, as startup would. This
+    /// runs before anything is modified.
     fn check_machine(&self, recovery: &Recovery) -> Result<(), RecoverError> {
         let begins_at = self.restored.base.position;
         let is_in_log = |at: Position| has(&self.restored, at) || self.survivor.last == at;
-        // Startup only replaces the state with a newer snapshot.
+        // At startup, the state machine's state is replaced only by a snapshot that is newer than
+        // that state.
         let is_replaced = |at: Position| {
             let snapshot = self.survivor.snapshot;
             snapshot.is_some_and(|snapshot| {
@@ -349,8 +353,8 @@ impl LockedDirectory {
             members: vec![own.clone()],
             timing: self.survivor.membership.timing,
         };
-        // The id is random, so that two survivors that are both recovered by mistake do not form
-        // one cluster.
+        // The id is random, so that if two survivors are both recovered by mistake, they do not
+        // form a single cluster.
         let drawn = recovery.cluster_id.unwrap_or(self.around.random);
         let is_other = drawn != self.survivor.cluster;
         let cluster = if is_other { drawn } else { !drawn };
@@ -403,14 +407,14 @@ fn has(log: &Restored, at: Position) -> bool {
     log.term_at(at.index) == Some(at.term)
 }
 
-/// Returns whether a snapshot at `at` is ahead of the log or conflicts with it. This happens if it
-/// was fully received but the log was not reset yet.
+/// Returns whether a snapshot at `at` is ahead of the log or conflicts with the log. This happens
+/// if the snapshot was fully received but the log has not been reset yet.
 fn is_ahead(log: &Restored, at: Position) -> bool {
     at.index >= log.base.position.index && !has(log, at)
 }
 
-/// Returns the newest intact snapshot. Corrupt snapshots are skipped as at startup, unless one is
-/// ahead of the log, in which case the replica has lost data.
+/// Returns the newest intact snapshot. Corrupt snapshots are skipped, as they are at startup. A
+/// corrupt snapshot that is ahead of the log is an error, because the replica has then lost data.
 fn newest_snapshot(
     snapshots: &SnapshotStore,
     log: &Restored,

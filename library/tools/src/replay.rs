@@ -52,7 +52,7 @@ impl<M: RawStateMachine> Replay<M> {
     pub fn apply(&mut self, entry: &Entry) -> io::Result<()> {
         let (at, next) = (self.position(), entry.position);
         if Some(next.index) != at.index.checked_add(1) {
-            let text = format!("the entry at {next} does not follow the one at {at}");
+            let text = format!("the entry at {next} does not follow the entry at {at}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         let applied = match entry.kind {

@@ -1,9 +1,9 @@
 //! Bootstraps a new cluster from a backup.
 //!
 //! Each member's data directory is created independently. The cluster id is derived from the token,
-//! the members and the name of the backup, so that all members compute the same id and it differs
-//! from that of any earlier cluster. The log starts at a synthetic snapshot index, so members that
-//! join later always receive a snapshot.
+//! the members and the name of the backup. All members therefore compute the same id, which differs
+//! from the id of any earlier cluster. The log starts at a synthetic snapshot index, so members
+//! that join later always receive a snapshot.
 
 use little_raft_engine::library_state;
 use std::fmt;
@@ -83,8 +83,9 @@ impl Restoration {
     }
 
     /// Sets the id of the new cluster, instead of deriving it from the token, members and backup.
-    /// Choose it at random, and use the same id on all members. With an explicit id, nothing
-    /// verifies that they have the same backup and members.
+    /// Choose the id at random, and use the same id on all members. If the id is set explicitly,
+    /// the library cannot verify that all members were restored from the same backup and with the
+    /// same member list.
     pub fn cluster_id(mut self, id: u64) -> Self {
         self.cluster_id = Some(id);
         self
@@ -92,9 +93,9 @@ impl Restoration {
 
     /// Sets the cluster version at which the backup was taken. Use the same value on all members.
     ///
-    /// Without it, the cluster starts at the version of its first leader, or at 0 if there is a
-    /// [first command](Self::first_command). [`Replay::restore_cluster`] keeps the replay's
-    /// version.
+    /// By default, the cluster starts at the version of its first leader, or at 0 if there is a
+    /// [first command](Self::first_command). [`Replay::restore_cluster`] keeps the cluster version
+    /// of the replayed state.
     pub fn cluster_version(mut self, version: u32) -> Self {
         self.versions = Versions::starting_at(version);
         self
@@ -105,7 +106,8 @@ impl Restoration {
         self.replica
     }
 
-    /// Returns whether that replica is one of the members. If it is not, the restore fails.
+    /// Returns whether the replica being restored is one of the members. If it is not, the restore
+    /// fails.
     pub fn is_member(&self) -> bool {
         self.members.iter().any(|member| member.id == self.replica)
     }
@@ -237,7 +239,8 @@ impl<M: RawStateMachine> Replay<M> {
             begin: Position::new(at.index + 1, at.term + 1),
             ..restoration.clone()
         };
-        // The sessions belong to clients of the old cluster. Only time and version are kept.
+        // The sessions belong to clients of the old cluster, so only the time and the cluster
+        // version are kept.
         let mut sessions = Sessions::default();
         sessions.advance_time(self.time());
         sessions.versions = Versions::starting_at(self.cluster_version());

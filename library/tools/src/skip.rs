@@ -1,19 +1,20 @@
-//! Skips a poison entry, which makes the state machines panic.
+//! Skips a poison entry, which is an entry that makes the state machine panic.
 //!
 //! A replica whose state machine panics stops with
-//! [`StopReason::Command`](little_raft::error::StopReason::Command). So does every other replica
-//! that reaches the entry, on every restart. If no fixed binary is available, call [`skip_entry`]
-//! for each stopped replica and restart it. The cluster then continues without that entry, and
-//! keeps all others.
+//! [`StopReason::Command`](little_raft::error::StopReason::Command). Every other replica that
+//! reaches the entry also stops, and restarting does not help. If no fixed binary is available,
+//! call [`skip_entry`] for each stopped replica and restart the replica. The cluster then continues
+//! without that entry, and keeps all other entries.
 //!
-//! - A replica only agrees to a skip if its last attempt to apply the entry panicked, and it never
-//!   tries the entry again. An [I/O error](little_raft::raw::RawStateMachine::apply) does not
-//!   count.
+//! - A replica agrees to skip an entry only if its last attempt to apply the entry panicked. After
+//!   agreeing, it never tries to apply the entry again. An [I/O
+//!   error](little_raft::raw::RawStateMachine::apply) does not count as a panic.
 //! - The skip takes effect once a majority of the voters that have a state machine agree. Until
-//!   then, they apply nothing.
-//! - It then applies to all replicas. A replica without the entry receives a snapshot instead. A
-//!   replica with the entry may stop at it once more, and skips it after the next restart.
-//! - A replica that has applied the entry anyway stops with
+//!   then, the replicas that have agreed apply no entries.
+//! - The skip then applies to all replicas. A replica that does not have the entry receives a
+//!   snapshot instead. A replica that has the entry may stop at it once more, and skips it after
+//!   the next restart.
+//! - A replica that has already applied the entry successfully stops with
 //!   [`StopReason::NotSkipped`](little_raft::error::StopReason::NotSkipped).
 //! - Retrying the command in a [session](little_raft::request::Session) fails with
 //!   [`Skipped`](little_raft::error::ProposeError::Skipped).
@@ -33,9 +34,9 @@ use thiserror::Error;
 pub enum SkipError {
     /// The replica's state machine has not failed at this entry.
     #[error(
-        "the replica in {} has not stopped at entry {entry}: it has either applied it or not \
-         reached it; nothing was changed, use the directory and entry from the replica's error \
-         message",
+        "the replica in {} has not stopped at entry {entry}: it has either applied the entry or \
+         not reached it; nothing was changed; use the directory and entry from the replica's \
+         error message",
         dir.display()
     )]
     NotFailed {

@@ -1,5 +1,6 @@
-//! Measures the latency of durable appends of one 256-byte entry. Prints the median, and that of a
-//! plain write and fsync of the same size to a preallocated file.
+//! Measures the latency of durable appends of one 256-byte entry. Prints the median latency and,
+//! for comparison, the median latency of a plain write and fsync of the same size to a preallocated
+//! file.
 //!
 //! `cargo run --release -p littleraft-wal --example append -- DIR [COUNT]`
 

@@ -14,8 +14,8 @@ use crate::manifest::Manifest;
 use crate::segment::segment_number;
 use crate::wal::Wal;
 
-/// The readable part of a stopped replica's data directory, which stays locked until this value is
-/// dropped.
+/// The readable part of a stopped replica's data directory. The directory stays locked until this
+/// value is dropped.
 #[derive(Default)]
 pub struct CorruptDirectory {
     /// The replica's identity, if it is readable.
@@ -26,17 +26,17 @@ pub struct CorruptDirectory {
     pub base: Position,
     /// The last entry before the first corruption.
     pub last: Position,
-    /// The names of the log's files and subdirectories, in deletion order. In this order, a
-    /// partially deleted log is always detected as corrupt.
+    /// The names of the log's files and subdirectories, in the order in which they must be deleted.
+    /// This order ensures that a partially deleted log is always detected as corrupt.
     pub names: Vec<String>,
     _lock: Option<Box<dyn DiskLock>>,
 }
 
 impl CorruptDirectory {
-    /// Locks and reads the directory `dir`. Corruption is not an error here.
+    /// Locks and reads the directory `dir`. Corruption is not reported as an error.
     ///
-    /// A missing directory counts as empty. It is not created, because it may have been renamed,
-    /// and an operator who moves it back would otherwise move it into the new one.
+    /// A missing directory is treated as empty, but is not created. An operator may have renamed
+    /// the directory, and moving it back would then nest it inside the newly created directory.
     ///
     /// # Errors
     ///
@@ -77,8 +77,8 @@ fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<LogState, 
     }
 }
 
-/// Returns a file's rank in the deletion order. The manifest is first and the identity last,
-/// because one without the other counts as corruption.
+/// Returns a file's rank in the deletion order. The manifest is deleted first and the identity file
+/// last, because a directory that has only one of these two files is detected as corrupt.
 fn deletion_rank(name: &str) -> Option<u8> {
     match name {
         "manifest" => Some(0),

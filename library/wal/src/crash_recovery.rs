@@ -22,8 +22,8 @@ use crate::segment::{
 
 const WINDOW_BYTES: u64 = 1 << 20;
 
-/// A torn write that a crash left at the end of the log. It was never acknowledged, and crash
-/// recovery has truncated it.
+/// A torn write that a crash left at the end of the log. The write was never acknowledged, and
+/// crash recovery has truncated it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Torn {
     /// The segment's file.
@@ -77,8 +77,8 @@ pub(crate) fn recover(
     read_segments(disk, dir, listed, &mut Scan::new(directory_id))
 }
 
-/// Returns the log up to the first corruption. An I/O error is returned as such, because the rest
-/// of the log may be intact.
+/// Returns the log up to the first corruption. An I/O error is propagated instead of being treated
+/// as corruption, because the rest of the log may be intact.
 pub(crate) fn readable_part(
     disk: &dyn Disk,
     dir: &Path,
@@ -142,7 +142,8 @@ fn read_segments(
         torn = scan.check_unused_segment(spare)?;
         must_roll |= torn.is_some();
     }
-    // Only the end of the log can be truncated without a later segment header proving it.
+    // Check the length of the last used segment separately, because there is no later segment
+    // header that would reveal a truncation.
     if let Some((segment, header)) = begun.last() {
         check_length(segment, segment.bytes, header.bytes)?;
     }
@@ -164,8 +165,8 @@ fn read_segments(
     })
 }
 
-/// Rejects a segment whose file is shorter than the `recorded` length. A crash cannot cause that,
-/// because a file is allocated and synced before the manifest lists it.
+/// Returns an error if a segment's file is shorter than the `recorded` length. A crash cannot
+/// shorten the file, because it is allocated and synced before the manifest lists it.
 pub(crate) fn check_length(
     segment: &Segment,
     length: u64,
@@ -207,8 +208,8 @@ fn check_synced(
 
 type Opened = (Arc<Segment>, Option<SegmentHeader>);
 
-/// Checks that every segment has a header. Each is followed by a later segment, which proves that
-/// the header was synced.
+/// Checks that every segment in `opened` has a header. Each of these segments is followed by a
+/// later segment, which proves that its header was synced.
 fn require_headers(opened: Vec<Opened>) -> Result<Vec<(Arc<Segment>, SegmentHeader)>, OpenError> {
     let begun = opened.into_iter().map(|(segment, header)| {
         let Some(header) = header else {
@@ -362,9 +363,9 @@ impl Scan {
         Ok(whole.then(|| (header, Bytes::copy_from_slice(bytes))))
     }
 
-    /// Classifies the bytes at `offset`, which do not continue the chain. They are corrupt if there
-    /// is evidence that they were synced. Otherwise, returns `true` for a torn write and `false`
-    /// for unused space.
+    /// Classifies the bytes at `offset`, which do not continue the chain of batches. Returns a
+    /// corruption error if there is evidence that the bytes were synced. Otherwise, returns `true`
+    /// for a torn write and `false` for unused space.
     fn is_torn(
         &self,
         window: &mut Window<'_>,
@@ -385,7 +386,7 @@ impl Scan {
         if let Some(later_batch) = self.later_batch(window, identity, offset + ALIGNMENT as u64)? {
             let path = &window.segment.path;
             let what = format!(
-                "the batch is invalid, but was synced before the one at byte {later_batch}"
+                "the batch is invalid, but was synced before the batch at byte {later_batch}"
             );
             return Err(Corruption::new(path, offset, what).into());
         }
@@ -419,8 +420,8 @@ impl Scan {
         Ok(None)
     }
 
-    /// Checks a listed segment that appears to be unused. A later batch in it proves that its start
-    /// is corrupt.
+    /// Checks a segment that is listed in the manifest and appears to be unused. If the segment
+    /// contains a batch at a later offset, the start of the segment is corrupt.
     fn check_unused_segment(&self, segment: &Segment) -> Result<Option<Torn>, OpenError> {
         let identity = segment_identity(self.directory_id, segment.number);
         let mut window = Window::new(segment);
@@ -529,8 +530,8 @@ impl<'a> Window<'a> {
         }
     }
 
-    /// Returns `length` bytes at `offset`, or fewer at the end of the file. It never allocates more
-    /// than the file's length.
+    /// Returns `length` bytes at `offset`, or fewer at the end of the file. The allocation never
+    /// exceeds the file's length.
     fn at(&mut self, offset: u64, length: u64) -> Result<&[u8], OpenError> {
         let offset = offset.min(self.segment.bytes);
         let end = (offset + length).min(self.segment.bytes);

@@ -32,8 +32,8 @@ pub(crate) fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, Ope
     })
 }
 
-/// Creates the files of a new directory. Incarnation number 0 marks them as unfinished until the
-/// first startup increments it.
+/// Creates the files of a new data directory. The incarnation number is 0 until the first startup
+/// increments it, which marks the directory as not fully initialized.
 pub(crate) fn create(
     disk: &dyn Disk,
     dir: &Path,
@@ -95,9 +95,9 @@ fn make_first_segment(
 /// Syncs the recovered state before anything depends on it, and returns the files that can be
 /// recycled.
 ///
-/// A killed process can leave its last write in the page cache, where it is readable but not
-/// durable. After a failed fsync, the page cache may never write it back. The manifest and the
-/// newest batch are therefore rewritten and synced.
+/// A killed process can leave its last write in the page cache, where the data is readable but not
+/// durable. After a failed fsync, the kernel may never write that data to disk. The manifest and
+/// the newest batch are therefore rewritten and synced.
 pub(crate) fn make_durable(
     disk: &dyn Disk,
     dir: &Path,
@@ -125,7 +125,8 @@ fn write_again(active: &Segment, batch: Range<u64>) -> io::Result<()> {
     active.file.sync_data()
 }
 
-/// Removes unlisted files that a crash has left, and returns those that can be recycled.
+/// Removes files that a crash left behind and that the manifest does not list. Returns the files
+/// that can be recycled.
 fn remove_leftovers(
     disk: &dyn Disk,
     dir: &Path,
@@ -160,8 +161,8 @@ fn remove_leftovers(
     Ok(recycled)
 }
 
-/// Rejects an unlisted segment that has been used. Segments are listed before use, so the manifest
-/// must have lost an update.
+/// Returns an error if a segment contains data but is not listed in the manifest. Segments are
+/// listed before they are used, so this means that an update to the manifest was lost.
 fn check_unlisted(
     disk: &dyn Disk,
     path: &Path,

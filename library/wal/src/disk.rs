@@ -116,11 +116,12 @@ pub trait DiskFile: Send + Sync {
     /// Returns any I/O error.
     fn length(&self) -> io::Result<u64>;
 
-    /// Returns whether `path` refers to this file, rather than to nothing or to a copy.
+    /// Returns whether `path` still refers to this file. Returns `false` if the path does not exist
+    /// or refers to a different file, such as a copy.
     ///
     /// # Errors
     ///
-    /// Returns any I/O error, except that a missing `path` yields `false`.
+    /// Returns any I/O error other than a missing `path`.
     fn is_at(&self, path: &Path) -> io::Result<bool>;
 }
 

@@ -30,8 +30,8 @@ impl Corruption {
     }
 }
 
-/// An error returned when a log cannot be opened. No data in the directory has been lost by the
-/// attempt.
+/// An error returned when a log cannot be opened. The failed attempt does not destroy any data in
+/// the directory.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -158,8 +158,8 @@ impl OpenError {
     }
 }
 
-/// Returns `None` for a file that was read successfully but cannot be parsed. Other errors prove
-/// nothing about the file's content, so they remain errors.
+/// Converts an error to `None` if the file was read successfully but cannot be parsed. Other errors
+/// are returned unchanged, because they do not show that the file is corrupt.
 pub(crate) fn unless_corrupt<T>(result: Result<T, OpenError>) -> Result<Option<T>, OpenError> {
     match result {
         Err(OpenError::Corrupt(_) | OpenError::OtherFormat { .. }) => Ok(None),
@@ -175,7 +175,7 @@ pub enum AppendError {
     /// retried.
     #[error(
         "no space left in {} for {bytes} bytes of log, or too many files are open; nothing was \
-         written, free up disk space",
+         written; free up disk space or raise the limit on open files",
         dir.display()
     )]
     NoSpace {
@@ -186,7 +186,7 @@ pub enum AppendError {
     },
     /// The writes exceed the size limit of one append. Nothing was written.
     #[error(
-        "append of {bytes} bytes exceeds the limit ({limit}); nothing was written, use smaller \
+        "append of {bytes} bytes exceeds the limit ({limit}); nothing was written; use smaller \
          batches"
     )]
     TooLarge {
@@ -197,7 +197,7 @@ pub enum AppendError {
     },
     /// An entry's payload does not match its checksum. Nothing was written.
     #[error(
-        "entry {index} does not match its checksum; nothing was written, check this host's memory \
+        "entry {index} does not match its checksum; nothing was written; check this host's memory \
          and the process that proposed the entry"
     )]
     BadEntry {
@@ -206,7 +206,8 @@ pub enum AppendError {
     },
     /// A write or fsync failed, and the log is now closed. A failed fsync is never retried, because
     /// the contents of the disk are unknown afterwards. Reopen the log to continue.
-    #[error("writing {} failed: {source}; this replica must stop, check the disk and restart it", file.display())]
+    #[error("writing {} failed: {source}; this replica must stop; check the disk and restart the \
+         replica", file.display())]
     Failed {
         /// The file.
         file: PathBuf,

@@ -17,22 +17,23 @@ const NAME: &str = "identity";
 const MAGIC: &[u8; 8] = b"LRIDENT\n";
 const BYTES_MAX: usize = 1 << 20;
 
-/// The identity of the replica that opens a directory. It is recorded in a new directory, and must
-/// match the record in an existing one.
+/// The identity of the replica that opens a data directory. A new directory records this identity.
+/// For an existing directory, it must match the recorded identity.
 #[derive(Clone, Debug)]
 pub struct Bootstrap {
     /// The cluster id.
     pub cluster: u64,
     /// The replica id.
     pub replica: ReplicaId,
-    /// The initial members of the cluster. An empty list accepts the recorded ones.
+    /// The initial members of the cluster. If the list is empty, the members recorded in the
+    /// directory are used.
     pub initial_members: Vec<Member>,
     /// The id for a new directory; see [`fresh_directory_id`]. An existing directory keeps its id.
     pub directory_id: u64,
 }
 
-/// Returns a random, nonzero id for a new data directory, which distinguishes a wiped disk from the
-/// original.
+/// Returns a random, nonzero id for a new data directory. The id distinguishes a directory that was
+/// wiped and recreated from the original directory.
 pub fn fresh_directory_id() -> u64 {
     // The standard library seeds each `RandomState` from the system's randomness.
     RandomState::new().build_hasher().finish().max(1)
@@ -55,8 +56,9 @@ impl Bootstrap {
     /// mismatch.
     ///
     /// After quorum-loss recovery, the cluster has a new id that cannot be derived from its initial
-    /// members. Such a directory therefore also accepts the settings from before the recovery, and
-    /// settings that list only the survivor. The recorded identity is used in both cases.
+    /// members. For a recovered directory, the check therefore also accepts the settings from
+    /// before the recovery, as well as settings that list only the surviving member. The recorded
+    /// identity is used in both cases.
     pub(crate) fn check(
         &self,
         recorded: &Identity,

@@ -45,15 +45,15 @@ pub(crate) struct LogState {
 }
 
 impl LogState {
-    /// Returns the term at `index`, which may be the index of the base, or `None` if it is outside
-    /// the log.
+    /// Returns the term of the entry at `index`, or `None` if the index is outside the log. The
+    /// index may be that of the snapshot's last entry.
     pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
         little_raft_core::term_at(self.base.position, &self.terms, self.last, index)
     }
 
-    /// Moves the start of the log to `base`. If the log has a matching entry, later entries are
-    /// kept; otherwise all entries are discarded. A base older than the current one is ignored,
-    /// because compacted entries cannot be restored.
+    /// Moves the start of the log to the snapshot `base`. If the log contains the snapshot's last
+    /// entry, later entries are kept; otherwise all entries are discarded. A snapshot older than
+    /// the current one is ignored, because compacted entries cannot be restored.
     fn set_base(&mut self, base: &SnapshotMeta) {
         let Position { index, term } = base.position;
         if index < self.base.position.index {
@@ -132,7 +132,8 @@ impl LogState {
         self.append(entries, runs);
     }
 
-    /// Appends consecutive entries, replacing any existing entries from the first one's index on.
+    /// Appends consecutive entries, replacing any existing entries at or after the index of the
+    /// first new entry.
     fn append(&mut self, entries: &[Entry], runs: &[Run]) {
         let Some(first) = entries.first().map(|entry| entry.position.index) else {
             return;
@@ -175,11 +176,12 @@ impl LogState {
         self.runs.front().map(|run| run.span.segment)
     }
 
-    /// Returns a write that contains only the newest base in `writes` that can safely be stored
-    /// first, provided that this frees the oldest segment.
+    /// Returns a write that contains only snapshot metadata, if storing that metadata ahead of
+    /// `writes` would free the oldest segment.
     ///
-    /// Such a base matches an entry of this log that none of the writes replaces. The hard state is
-    /// left unchanged, because a newer one may mark entries as committed that are not stored yet.
+    /// The metadata is the newest in `writes` that can safely be stored first, which means that it
+    /// matches a log entry that none of the writes replaces. The hard state is left unchanged,
+    /// because a newer hard state may mark entries as committed that are not stored yet.
     pub(crate) fn write_that_frees_a_segment(
         &self,
         writes: &[&Write],

@@ -1,5 +1,5 @@
-//! Segment maintenance, off the append path: deletes compacted segments, and preallocates the next
-//! one before it is needed.
+//! Segment maintenance, which runs outside the append path. It deletes compacted segments and
+//! preallocates the next segment before it is needed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,11 +17,11 @@ use crate::{Appended, Options};
 const FILL_BYTES: u64 = 1 << 20;
 const PREPARED_NAME: &str = "prepared.tmp";
 const RECYCLED_MAX: usize = 2;
-/// If a new segment would leave less free space than this, it gets the minimum size, because
-/// freeing disk space may itself need some.
+/// If a new segment would leave less free space than this, the segment is created with the minimum
+/// size. This keeps some space available for the operations that free disk space.
 const LEFT_BYTES: u64 = 64 << 20;
-/// The number of segments after which new segments double in size. The size keeps doubling at this
-/// interval, up to `DOUBLED_BYTES_MAX`.
+/// The size of new segments doubles each time the log grows by this many segments, up to
+/// `DOUBLED_BYTES_MAX`.
 const SEGMENTS_BEFORE_DOUBLING: usize = 64;
 const DOUBLINGS_MAX: usize = 6;
 const DOUBLED_BYTES_MAX: u64 = 256 << 20;
@@ -163,8 +163,8 @@ impl Shared {
         changed.map_err(|error| self.fail(upkeep.manifest.path().to_path_buf(), error))
     }
 
-    /// Drops the leading segments that no longer contain live entries. No vote is lost, because
-    /// every segment starts with the hard state and the base.
+    /// Drops the oldest segments if they no longer contain live entries. The replica's vote is not
+    /// lost, because every segment starts with a copy of the hard state and the snapshot metadata.
     fn drop_head(&self, upkeep: &mut MaintenanceState) -> Result<(), AppendError> {
         let listed = upkeep.manifest.listed();
         let first = {
@@ -198,8 +198,8 @@ impl Shared {
         let full_size = segment.bytes == self.options.segment_bytes();
         // A reader that still holds the file must not see it overwritten.
         let unread = Arc::try_unwrap(segment).is_ok();
-        // On a full disk, new segments are small, so this file would only occupy the space that
-        // they need.
+        // When the disk is nearly full, new segments are too small to reuse this file, and keeping
+        // it would take up space that they need.
         let has_room = !self.low_space.load(Ordering::Relaxed);
         if unread && full_size && has_room && upkeep.recycled.len() < RECYCLED_MAX {
             let name = path.with_extension("recycled");
@@ -211,8 +211,8 @@ impl Shared {
         }
     }
 
-    /// Deletes the recycled files if the disk is nearly full. New segments are too small to reuse
-    /// them then, and the state machine may need the space.
+    /// Deletes the recycled files if the disk is nearly full. In that situation, new segments are
+    /// too small to reuse the files, and the state machine may need the space.
     fn release_recycled(&self, upkeep: &mut MaintenanceState) {
         let free_bytes = || self.disk.free_bytes(&self.dir);
         if !upkeep.recycled.is_empty() && free_bytes().is_some_and(|free| free < LEFT_BYTES) {
@@ -280,8 +280,9 @@ impl Shared {
         synced.map_err(|error| {
             if is_new && is_out_of_files(&error) {
                 // Nothing was synced and the manifest does not list the new segment yet, so a later
-                // call can retry. Replacing a smaller spare with the same number cannot be retried,
-                // because the rename has removed the listed file.
+                // call can retry. A retry is not possible if the new file replaced a smaller spare
+                // segment with the same number, because the rename has removed the file that the
+                // manifest lists.
                 PrepareError::Full
             } else {
                 failed(&self.dir, error)
@@ -301,9 +302,10 @@ impl Shared {
         })
     }
 
-    /// Returns the size of the next segment. Sizes double up to the configured one, so that the
-    /// first startup is fast and a small log stays small. Because each segment holds a file
-    /// descriptor, sizes grow further if the log has many segments.
+    /// Returns the size of the next segment. Segments start small and double until they reach the
+    /// configured size, so that the first startup is fast and a small log uses little space. If the
+    /// log has many segments, they grow beyond the configured size, because each segment holds a
+    /// file descriptor.
     fn planned_bytes(&self) -> u64 {
         let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
         let usual = self.options.segment_bytes();
@@ -331,8 +333,9 @@ impl Shared {
         None
     }
 
-    /// Creates a file of `planned` bytes. If space is short, the size is halved repeatedly, but
-    /// never below `need`. If little free space would remain, it starts with the minimum size.
+    /// Creates a file of `planned` bytes. If there is not enough disk space, the size is halved
+    /// repeatedly, but never below `need`. If the planned size would leave little free space, the
+    /// minimum size is used instead.
     fn make_file(
         &self,
         planned: u64,

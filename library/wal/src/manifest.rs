@@ -1,5 +1,6 @@
-//! The manifest lists the segments that must exist and how far they are synced. Its two slots are
-//! overwritten alternately, so it can be updated on a full disk.
+//! The manifest, which lists the segments that must exist and the position up to which they are
+//! synced. The file has two slots that are overwritten alternately, so it can be updated even on a
+//! full disk.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,7 +36,8 @@ pub(crate) struct SegmentList {
     pub(crate) first: u64,
     /// The newest segment. It is the only one that may be preallocated but still unused.
     pub(crate) last: u64,
-    /// The length of the newest segment, which may not have a header yet to record it in.
+    /// The length of the newest segment. It is recorded here because that segment may not have a
+    /// header yet.
     pub(crate) last_bytes: u64,
     /// The end of the log at the last checkpoint. All batches before it were synced.
     pub(crate) synced: LogOffset,
@@ -70,8 +72,8 @@ impl Manifest {
         })
     }
 
-    /// Loads the newest valid slot. The other slot may hold a torn update, on which nothing
-    /// depends.
+    /// Loads the newest valid slot. The other slot may hold a torn update, which is safe to ignore
+    /// because that update never completed.
     pub(crate) fn load(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<Self, OpenError> {
         let path = dir.join(NAME);
         let bytes = match read_small(disk, &path, 2 * SLOT_BYTES) {
@@ -165,8 +167,8 @@ fn slot(directory_id: u64, generation: u64, listed: SegmentList) -> BytesMut {
     bytes
 }
 
-/// Parses a slot into its generation and contents. Returns `None` if the slot is invalid, and the
-/// format version as an error if it is newer than ours.
+/// Parses a slot into its generation and contents. Returns `None` if the slot is invalid. If the
+/// slot has a newer format version than this binary supports, returns that version as the error.
 fn parse(bytes: &[u8], directory_id: u64) -> Result<Option<(u64, SegmentList)>, u32> {
     let mut bytes = Bytes::copy_from_slice(bytes);
     if &bytes[..8] != MAGIC {

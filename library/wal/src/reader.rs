@@ -11,8 +11,8 @@ use crate::maintenance::Shared;
 use crate::record::decode_entry;
 use crate::segment::Segment;
 
-/// A handle for reading durable entries from any thread. It is cheap to clone. If it outlives the
-/// log, it reads the entries that were durable when the log was closed.
+/// A handle for reading durable entries from any thread. The handle is cheap to clone. After the
+/// log is closed, the handle can still read the entries that were durable at that point.
 #[derive(Clone)]
 pub struct Reader {
     pub(crate) shared: Arc<Shared>,
@@ -20,8 +20,8 @@ pub struct Reader {
 
 impl Reader {
     /// Returns as many of the entries `first..=last` as fit into `bytes_max`, measured by
-    /// [`Entry::bytes`], but at least one. Entries that are not durable yet are omitted, so the
-    /// result may be empty.
+    /// [`Entry::bytes`]. The first entry is returned even if it exceeds the limit. Entries that are
+    /// not durable yet are omitted, so the result may be empty.
     ///
     /// # Errors
     ///
@@ -74,7 +74,8 @@ impl Reader {
             if run.first > last || bytes > bytes_max as u64 {
                 break;
             }
-            // The first run may start before `first`, so its size does not count.
+            // The first run may include entries before `first`, so its size does not count toward
+            // the limit.
             if !places.is_empty() {
                 bytes += run.span.bytes;
             }

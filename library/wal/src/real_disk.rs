@@ -93,8 +93,8 @@ impl Disk for RealDisk {
     }
 }
 
-/// Returns options that open a file, or create it with owner-only permissions, because its
-/// directory may be accessible to others.
+/// Returns options that open or create a file. A new file is accessible only to its owner, because
+/// other users may have access to the directory.
 fn private() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).mode(0o600);
@@ -176,7 +176,8 @@ mod tests {
         let file = RealDisk.create(&path).expect("creates");
         assert!(file.is_at(&path).expect("checks"));
         fs::remove_file(&path).expect("deletes");
-        // Unlike missing permissions, a loop of symbolic links also fails for root.
+        // Use a symbolic link loop to cause the error, because a permission error would not occur
+        // when the test runs as root.
         std::os::unix::fs::symlink(&path, &path).expect("links");
         let found = file.is_at(&path);
         fs::remove_file(&path).expect("deletes");
@@ -190,7 +191,8 @@ mod tests {
         let file = File::create(&path).expect("temp dir should be writable");
         flock(&file, FlockOperation::NonBlockingLockExclusive)
             .expect("new file should not be locked");
-        // A child process that is being started shares the open file in the same way.
+        // Simulate a child process that is being spawned, which shares the open file with its
+        // parent.
         let of_the_child = file.try_clone().expect("file should be clonable");
         drop(RealLock { file });
         let again = RealDisk.lock(&path).map(drop);

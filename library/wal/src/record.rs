@@ -15,8 +15,8 @@ const WRITE: u8 = 2;
 /// payload. The payload has its own checksum.
 pub(crate) const FRAME_BYTES: usize = 8;
 
-/// The size of the runs into which a long write is indexed, so that a read near its end does not
-/// have to scan from its start.
+/// The entries of a large write are indexed in runs of this many bytes, so that reading an entry
+/// near the end of the write does not require scanning from the start.
 const RUN_BYTES: usize = 64 << 10;
 
 /// One record of a batch.
@@ -32,7 +32,7 @@ pub(crate) enum Record {
     },
 }
 
-/// The reason why a body cannot be decoded although its checksum matches.
+/// The reason why a batch body with a valid checksum cannot be decoded.
 pub(crate) enum BadRecord {
     Decode(DecodeError),
     Entry(u64),
@@ -52,8 +52,8 @@ pub(crate) fn encode_opening(log: &LogState, out: &mut BytesMut) {
     log.last.encode(out);
 }
 
-/// Encodes the write into `out`, in which the batch's body starts at offset `body`. Returns the
-/// locations of its entries.
+/// Encodes the write into `out` and returns the locations of the write's entries. `body` is the
+/// offset in `out` at which the batch body starts.
 pub(crate) fn encode_write(write: &Write, body: usize, out: &mut BytesMut) -> Vec<Run> {
     out.put_u8(WRITE);
     write.hard_state.encode(out);

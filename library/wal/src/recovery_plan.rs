@@ -1,10 +1,10 @@
-//! The recovery plan, which describes how quorum-loss recovery changes a data directory. It is
-//! stored atomically before any of it is carried out.
+//! The recovery plan, which describes how quorum-loss recovery changes a data directory. The plan
+//! is stored atomically before any of its steps are carried out.
 //!
-//! A recovery changes both the identity and the log. A crash between the two must not leave the new
-//! log with the old cluster id, or the old log with the new one. The plan is therefore stored
-//! first, with a single rename. Without a plan, the directory is unchanged; with one, every startup
-//! completes the remaining steps.
+//! A recovery changes both the identity and the log. A crash between these two changes must not
+//! leave the new log with the old cluster id, or the old log with the new cluster id. The plan is
+//! therefore stored first, with a single rename. If no plan exists, the directory is unchanged. If
+//! a plan exists, startup completes any remaining steps.
 //!
 //! The plan is never removed, because it also records the cluster id and initial members from
 //! before the recovery. Restoring from a backup also creates a plan.
@@ -80,8 +80,8 @@ impl Plan {
         }
     }
 
-    /// Rejects a plan in a directory that was never started, because such a directory cannot have
-    /// been recovered.
+    /// Returns an error if `dir` contains a plan. This check is used for directories whose replica
+    /// was never started, which cannot have been recovered.
     pub(crate) fn check_absent(
         disk: &dyn Disk,
         dir: &Path,
@@ -134,8 +134,8 @@ impl Plan {
         Ok((owner.0, owner.1, plan))
     }
 
-    /// Returns whether the plan's write is still missing from the log. Later writes in the new
-    /// cluster never remove it.
+    /// Returns whether the plan's write is still missing from the log. Once appended, the write is
+    /// never overwritten by the new cluster.
     pub(crate) fn is_pending(&self, wal: &Wal) -> bool {
         let Some(last) = self.write.entries.last().map(|entry| entry.position) else {
             return true;
@@ -164,8 +164,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Completes the recovery. The identity is written before the log, so that a binary that
-    /// ignores plans never finds a single-voter log with the old cluster id.
+    /// Completes the recovery. The identity is written before the log, so that even a binary that
+    /// ignores recovery plans never finds a single-voter log with the old cluster id.
     pub(crate) fn finish(
         &self,
         disk: &dyn Disk,
@@ -193,8 +193,8 @@ fn decode_write(mut input: Bytes) -> Result<Write, DecodeError> {
     if !input.is_empty() {
         return Err(DecodeError::Trailing(input.len()));
     }
-    // A later startup uses the last entry to detect that the write is already in the log. Without
-    // one, every startup would repeat the write over newer entries.
+    // Startup uses the plan's last entry to detect that the write is already in the log. If the
+    // plan had no entries, every startup would repeat the write and overwrite newer entries.
     if entries.is_empty() {
         let what = "recovery plan without entries";
         return Err(DecodeError::Unknown(what, 0));

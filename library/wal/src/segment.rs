@@ -71,7 +71,7 @@ pub(crate) enum HeaderState {
 }
 
 /// Returns the id that marks data as belonging to a segment. Stale data in a recycled file has a
-/// different id, so it never validates.
+/// different id, so it always fails validation.
 pub(crate) fn segment_identity(directory_id: u64, number: u64) -> u64 {
     // The splitmix64 finalizer, which is a bijection.
     let mut mixed = directory_id ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -146,8 +146,8 @@ impl SegmentHeader {
 }
 
 impl BatchHeader {
-    /// Writes the header into the first `BATCH_HEADER_BYTES` of `out`, which must already contain
-    /// the body after them. Returns the header's checksum.
+    /// Writes the header into the first `BATCH_HEADER_BYTES` of `out`, and returns the header's
+    /// checksum. The rest of `out` must already contain the body.
     pub(crate) fn write(out: &mut [u8], identity: u64, chain: Chain, opening: bool) -> u32 {
         let (mut header, body) = out.split_at_mut(BATCH_HEADER_BYTES);
         let length = u32::try_from(body.len()).expect("batch should be smaller than 4 GiB");

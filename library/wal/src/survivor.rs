@@ -91,8 +91,8 @@ impl OfflineWal {
         }))
     }
 
-    /// Returns the replica's identity. If a recovery was interrupted, this is the identity after it
-    /// completes.
+    /// Returns the replica's identity. If a recovery was interrupted, returns the identity that the
+    /// replica will have once the recovery completes.
     pub fn identity(&self) -> Identity {
         let recorded = self.recorded.clone();
         match &self.plan {
@@ -143,7 +143,7 @@ impl OfflineWal {
     }
 
     /// Moves the directory to a new cluster, keeping its log. The operation is atomic: after a
-    /// crash, the directory is either unchanged, or the next startup completes the remaining steps.
+    /// crash, either the directory is unchanged or the next startup completes the remaining steps.
     ///
     /// # Errors
     ///
@@ -151,8 +151,8 @@ impl OfflineWal {
     ///
     /// # Panics
     ///
-    /// Panics without changing anything if the write has no entries, or if its entries do not
-    /// follow the log.
+    /// Panics without changing anything if the write has no entries, or if its entries are not
+    /// contiguous with the log.
     pub fn rewrite(mut self, rewrite: Rewrite) -> Result<(), OpenError> {
         let has_entries = !rewrite.write.entries.is_empty();
         assert!(has_entries, "a recovery must write at least one entry");
@@ -180,7 +180,8 @@ impl OfflineWal {
         plan.finish(&*self.disk, &self.dir, recorded, &mut self.wal)
     }
 
-    /// Syncs the state that was read, as startup does before relying on it.
+    /// Syncs the state that was read from the directory, as is done at startup, so that later steps
+    /// can rely on it.
     fn make_durable(&mut self) -> Result<(), OpenError> {
         let newest_batch = self.newest_batch.take();
         let newest_batch = newest_batch.as_ref();

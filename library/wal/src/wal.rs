@@ -60,7 +60,8 @@ impl Options {
         self.segment_bytes().min(1 << 20)
     }
 
-    /// Returns the space at the end of the last segment that is reserved for [`Wal::make_room`].
+    /// Returns the number of bytes at the end of the last segment that are reserved for
+    /// [`Wal::make_room`].
     fn kept_bytes(&self) -> u64 {
         (self.first_bytes() / 4).min(16 << 10)
     }
@@ -81,7 +82,7 @@ pub struct RecoveredLog {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Whether the next segment cannot be preallocated, because the disk is full or too many files
-    /// are open. The rest of the active segment is then a reserve, so the caller should reject
+    /// are open. Only the rest of the active segment is then available, so the caller should reject
     /// proposals and transfer leadership. [`Wal::maintenance`] clears the flag when space is
     /// available again.
     pub low_space: bool,
@@ -100,8 +101,8 @@ pub struct Wal {
     chain: Chain,
     /// Whether the next batch must start a new segment, because a torn write follows `end`.
     must_roll: bool,
-    /// The manifest's file and path, accessible without the lock that the maintenance thread may
-    /// hold.
+    /// The manifest's file and path. They are kept here so that they can be used without taking the
+    /// lock, which the maintenance thread may hold.
     manifest: (Arc<dyn DiskFile>, PathBuf),
     /// The reusable buffer for encoding batches.
     buffer: BytesMut,
@@ -257,21 +258,22 @@ impl Wal {
         })
     }
 
-    /// Persists the writes in order, with one write and one fsync.
+    /// Persists the writes in order, with one write system call and one fsync.
     ///
     /// When this returns, all writes are durable and readable. An empty list is allowed.
     ///
-    /// On a full disk, a base among the writes is stored first if that frees a segment. It is kept
-    /// even if the writes are then rejected.
+    /// If the disk is full and one of the writes contains snapshot metadata that frees a segment,
+    /// that metadata is stored first. The metadata remains stored even if the writes are then
+    /// rejected.
     ///
     /// # Errors
     ///
     /// After [`AppendError::NoSpace`], [`AppendError::TooLarge`] or [`AppendError::BadEntry`],
-    /// nothing else was written. Any other error closes the log permanently.
+    /// nothing other than that metadata was written. Any other error closes the log permanently.
     ///
     /// # Panics
     ///
-    /// Panics if a write's entries do not follow the log.
+    /// Panics if a write's entries are not contiguous with the log.
     pub fn append(&mut self, writes: &[&Write]) -> Result<Appended, AppendError> {
         self.shared.check_open()?;
         if writes.is_empty() {
@@ -289,11 +291,11 @@ impl Wal {
         Ok(self.shared.appended())
     }
 
-    /// Stores a base from these writes ahead of them, and drops the segments before it. Returns
-    /// whether there was such a base.
+    /// Stores the snapshot metadata from `writes` ahead of the writes themselves, and drops the
+    /// segments that the snapshot covers. Returns whether suitable metadata was found.
     ///
-    /// Without this, a log that has filled its disk would stay full, because the base would be
-    /// queued after writes that need the space it frees.
+    /// Without this step, a log that has filled its disk would stay full, because the metadata that
+    /// frees space would be queued after the writes that need the space.
     fn make_room(&mut self, writes: &[&Write]) -> Result<bool, AppendError> {
         let active = self.active.number;
         let Some(write) = self.with_log(|log| log.write_that_frees_a_segment(writes, active))
@@ -318,12 +320,14 @@ impl Wal {
     }
 
     /// Checks that the manifest and the active segment are still in the log's directory. Writes to
-    /// a deleted file succeed, but a restart would not find them.
+    /// a deleted file succeed, but the data would be missing after a restart.
     ///
     /// # Errors
-    /// [`ReadError::Corrupt`] if either file or the directory was deleted, renamed or replaced, or
-    /// the segment was truncated. Do not acknowledge further appends after that.
-    /// [`ReadError::Io`] if the check itself failed, which proves nothing about the files.
+    ///
+    /// Returns [`ReadError::Corrupt`] if either file or the directory was deleted, renamed or
+    /// replaced, or if the segment was truncated. Do not acknowledge further appends after this
+    /// error. Returns [`ReadError::Io`] if the check could not be performed, in which case the
+    /// files may still be intact.
     pub fn check_files(&self) -> Result<(), ReadError> {
         let (manifest, path) = &self.manifest;
         check_location(&**manifest, path)?;
@@ -396,9 +400,9 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes and syncs one batch, in the next segment if the active one is full, and returns the
-    /// locations of each write's entries. The batch is rejected unless `kept` bytes or a next
-    /// segment remain after it.
+    /// Writes and syncs one batch, and returns the locations of each write's entries. If the active
+    /// segment is full, the batch is written to the next segment. The batch is rejected if it would
+    /// leave fewer than `kept` bytes free and no next segment is available.
     fn write_batch(&mut self, writes: &[&Write], kept: u64) -> Result<Vec<Vec<Run>>, AppendError> {
         let mut buffer = std::mem::take(&mut self.buffer);
         let written = self.write_batch_from(&mut buffer, writes, kept);
@@ -464,8 +468,8 @@ impl Wal {
 
     fn next_segment(&self, need: u64) -> Result<Arc<Segment>, AppendError> {
         let mut upkeep = self.shared.upkeep();
-        // Skip zero-filling, which would delay this append, at the cost of slower appends to this
-        // segment.
+        // Skip zero-filling, because it would delay this append. Later appends to this segment are
+        // slower as a result.
         let ready = self.shared.prepare(&mut upkeep, need, false)?;
         let spare = upkeep.spare.clone().filter(|_| ready);
         spare.ok_or_else(|| AppendError::NoSpace {
@@ -551,7 +555,8 @@ fn check_location(file: &dyn DiskFile, path: &Path) -> Result<(), ReadError> {
     Ok(())
 }
 
-/// Encodes a batch, leaving space in front for its header and for `lead` more bytes before that.
+/// Encodes a batch, leaving space at the front for the batch header and for `lead` additional bytes
+/// before the header.
 fn encode_batch(
     buffer: &mut BytesMut,
     lead: usize,

@@ -103,7 +103,7 @@ func (m *member) kill() {
 	m.process.Wait()
 }
 
-// connect returns a client for this member only, once it is listening.
+// connect waits until this member is listening, and returns a client that uses only this member.
 func (m *member) connect(ctx context.Context, options ...func(*clientv3.Config)) *clientv3.Client {
 	until(ctx, func() bool {
 		connection, err := net.Dial("tcp", m.address)

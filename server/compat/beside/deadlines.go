@@ -14,8 +14,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Each distinct deadline is a new header on the connection. The client silently retries some
-// requests after a connection loss, so reconnects are counted too.
+// Each distinct deadline is sent as a new header value on the connection. The scenario counts
+// reconnects as well as failures, because the client silently retries some requests after losing
+// its connection.
 func differentDeadlines(ctx context.Context, c *cluster) []float64 {
 	var connections atomic.Int64
 	dial := func(_ context.Context, address string) (net.Conn, error) {
@@ -69,7 +70,8 @@ type writes struct {
 	all       sync.WaitGroup
 }
 
-// startWrites starts writers that cycle through the keys "0/" up to the given count.
+// startWrites starts writers that repeatedly write the given number of keys, which are numbered
+// starting from "0/".
 func startWrites(ctx context.Context, client *clientv3.Client, writers, keys int, value string) *writes {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &writes{cancel: cancel}

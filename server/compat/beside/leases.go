@@ -13,7 +13,7 @@ func leasesKeptAlive(ctx context.Context, c *cluster) []float64 {
 	defer client.Close()
 	keepAlive(ctx, client, 20, 3)
 	written := uint64(math.MaxUint64)
-	// Newly started members compare their states once, which writes a few entries.
+	// Shortly after startup, the members compare their states, which writes a few log entries.
 	for range 2 {
 		before := raftIndex(ctx, client)
 		time.Sleep(5 * time.Second)

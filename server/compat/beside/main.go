@@ -1,6 +1,6 @@
-// Runs the same scenarios against a three-member etcd cluster and one of ours, and compares the
-// results. The arguments are the command that starts an etcd member, the command that starts ours,
-// and optionally the scenarios to run.
+// Runs the same scenarios against a three-member etcd cluster and a three-member Little Raft
+// cluster, and compares the results. The arguments are the command that starts an etcd member, the
+// command that starts a Little Raft member, and optionally the scenarios to run.
 package main
 
 import (
@@ -27,7 +27,7 @@ type scenario struct {
 // A measured quantity. Lower is better.
 type measure struct {
 	what string
-	// Results up to this threshold pass even if etcd's are better.
+	// A result at or below this threshold passes even if etcd's result is better.
 	enough float64
 }
 
@@ -79,7 +79,8 @@ func main() {
 		both.Wait()
 		for n, measure := range scenario.measures {
 			etcd, ours, verdict := answers[0][n], answers[1][n], "WORSE"
-			// Comparisons with NaN are false, so a failed scenario counts as worse.
+			// A failed scenario yields NaN, and comparisons with NaN are false, so it counts as worse than
+			// etcd.
 			if ours <= measure.enough || ours <= etcd {
 				verdict = ""
 			} else {

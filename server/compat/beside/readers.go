@@ -43,7 +43,7 @@ func clientsThatDontRead(ctx context.Context, c *cluster) []float64 {
 	return []float64{atSameMoment, beside}
 }
 
-// stopReading requests 10 MB and reads none of it.
+// stopReading sends a request for 10 MB of data and never reads the response.
 func stopReading(ctx context.Context, member *member, read func(*clientv3.Client) error) {
 	var stopped atomic.Bool
 	dial := func(_ context.Context, address string) (net.Conn, error) {

@@ -9,7 +9,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A restarted member must reflect every write that was acknowledged before its start.
+// Reads from a restarted member must reflect every write that was acknowledged before the member
+// started.
 func killedMemberReturns(ctx context.Context, c *cluster) []float64 {
 	others := c.members[0].connect(ctx)
 	defer others.Close()
@@ -40,7 +41,7 @@ func killedMemberReturns(ctx context.Context, c *cluster) []float64 {
 	return []float64{back, old}
 }
 
-// A member loses its disk and is added again.
+// A member loses its data and is then added to the cluster again.
 func emptyMemberJoins(ctx context.Context, c *cluster) []float64 {
 	others, lost := c.members[0].connect(ctx), c.members[2]
 	defer others.Close()

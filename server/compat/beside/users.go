@@ -7,7 +7,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Clients keep one stream open for days and add watches to it.
+// Clients keep one watch stream open for days, so they may add watches to it after users or roles
+// have changed.
 func watchAfterChangeOfUsers(ctx context.Context, c *cluster) []float64 {
 	client := c.members[0].connect(ctx)
 	defer client.Close()
@@ -29,8 +30,8 @@ func watchAfterChangeOfUsers(ctx context.Context, c *cluster) []float64 {
 	return []float64{without, with}
 }
 
-// secondWatch returns 1 if a watch created after the change, on an existing stream, receives no
-// event.
+// secondWatch calls change and then creates a second watch on an existing stream. It returns 1 if
+// the second watch receives no event.
 func secondWatch(ctx context.Context, client *clientv3.Client, change func()) float64 {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()

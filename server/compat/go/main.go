@@ -47,8 +47,8 @@ func keysAndTransactions(ctx context.Context, client *clientv3.Client) {
 	fmt.Println("ok keys and transactions")
 }
 
-// Increments a counter until a new leader is elected, and 20 more times. The key's version numbers
-// the events.
+// Increments a counter until a new leader is elected, and then 20 more times. The version of the
+// counter's key serves as the sequence number of each watch event.
 func watchThroughKilledLeader(ctx context.Context, client *clientv3.Client) {
 	before, err := client.Delete(ctx, "go/counter")
 	check(err)
@@ -76,8 +76,8 @@ func watchThroughKilledLeader(ctx context.Context, client *clientv3.Client) {
 	fmt.Println("ok a watch survives leader failover")
 }
 
-// Three clients increment a counter with a read and a write, which would lose updates without the
-// lock.
+// Three clients increment a counter by reading it and then writing it. Without the lock, some
+// increments would be lost.
 func oneHoldsTheLock(ctx context.Context, client *clientv3.Client) {
 	_, err := client.Put(ctx, "go/total", "0")
 	check(err)

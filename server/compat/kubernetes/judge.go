@@ -31,7 +31,7 @@ const (
 
 var ctx = context.Background()
 
-// A work is an operation that changes an object once.
+// work describes an operation that changes an object once.
 type work struct {
 	change func(dynamic.ResourceInterface, *unstructured.Unstructured) error
 	// Reports whether an error means that the change was already made.
@@ -196,8 +196,8 @@ func list(things dynamic.ResourceInterface, options meta.ListOptions) *unstructu
 	}
 }
 
-// call retries a request while the store has no leader. If a failed attempt took effect, done
-// recognizes the resulting error on the retry.
+// call retries a request while the store has no leader. If an attempt took effect but reported a
+// failure, the retry fails too; done identifies such errors, which are treated as success.
 func call(attempt func() error, done func(error) bool) {
 	for start, failed := time.Now(), false; ; time.Sleep(100 * time.Millisecond) {
 		err := attempt()
@@ -206,7 +206,7 @@ func call(attempt func() error, done func(error) bool) {
 		}
 		status, ok := err.(errors.APIStatus)
 		temporary := ok && (status.Status().Code >= 500 || errors.IsTooManyRequests(err))
-		// A protocol error is a server bug rather than a leader failure.
+		// A protocol error indicates a server bug rather than a leader failure, so it is not retried.
 		if !temporary || strings.Contains(err.Error(), "PROTOCOL_ERROR") || time.Since(start) > patience {
 			log.Fatalf("after %.1f s: %v", time.Since(start).Seconds(), err)
 		}

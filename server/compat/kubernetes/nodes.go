@@ -17,8 +17,8 @@ import (
 	"k8s.io/client-go/util/workqueue"
 )
 
-// serveNodes simulates the kubelets of `count` nodes. Nothing is executed: pods become ready, and
-// jobs succeed, immediately.
+// serveNodes simulates the kubelets of `count` nodes. No containers are run: pods become ready
+// immediately, and jobs succeed immediately.
 func serveNodes(kubeconfig string, count int) error {
 	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
@@ -35,7 +35,7 @@ func serveNodes(kubeconfig string, count int) error {
 	if err := servePods(client); err != nil {
 		return err
 	}
-	// A node whose lease isn't renewed for 40 s loses its pods.
+	// Kubernetes evicts the pods of a node whose lease has not been renewed for 40 s.
 	for ; ; time.Sleep(10 * time.Second) {
 		for n := range count {
 			call(func() error { return renewLease(client, nodeName(n)) }, nil)
@@ -65,7 +65,7 @@ func renewLease(client kubernetes.Interface, node string) error {
 	return err
 }
 
-// servePods advances each pod whenever it changes, and retries on failure.
+// servePods moves each pod to its next phase whenever the pod changes, and retries on failure.
 func servePods(client kubernetes.Interface) error {
 	queue := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[cache.ObjectName]())
 	factory := informers.NewSharedInformerFactory(client, 0)

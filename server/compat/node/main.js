@@ -30,8 +30,8 @@ async function keysAndTransactions(client) {
   console.log("ok keys and transactions");
 }
 
-// Increments a counter until a new leader is elected, and 20 more times. The key's version numbers
-// the events.
+// Increments a counter until a new leader is elected, and then 20 more times. The version of the
+// counter's key serves as the sequence number of each watch event.
 async function watchThroughKilledLeader(client) {
   const { header: before } = await client.delete().key("node/counter");
   const seen = [];

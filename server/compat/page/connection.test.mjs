@@ -1,4 +1,4 @@
-// The dashboard reports a lost connection and recovers when the server returns.
+// The dashboard reports a lost connection and recovers when the server is reachable again.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';

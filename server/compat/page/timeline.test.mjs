@@ -1,4 +1,5 @@
-// The event timeline stays fast when it is long, and clearly marks historical views.
+// The event timeline stays responsive with many events, and clearly indicates when a past state is
+// displayed.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';

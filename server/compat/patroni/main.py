@@ -162,7 +162,8 @@ class Database:
             settings[part][key] = settings[part][key].replace("10.0.0.1", self.host.address)
         postgresql = settings["postgresql"]
         postgresql["data_dir"] = str(self.directory / "data")
-        # Do not log the client's writes that fail on the standby, which are expected.
+        # Do not log the errors from client writes to the standby, because those writes are expected
+        # to fail.
         postgresql["parameters"] = {"unix_socket_directories": str(self.directory), "log_min_messages": "log"}
         postgresql["pg_hba"][0] = "local all postgres trust"
         return settings

@@ -15,7 +15,7 @@ groups:
       # Only the leader measures round-trip times.
       - record: instance_to:etcd_round_trip_seconds:p99
         expr: histogram_quantile(0.99, sum by (job, instance, To, le) (rate(etcd_network_peer_round_trip_time_seconds_bucket[5m])))
-      # Streams are excluded, because they last as long as their clients.
+      # Streaming RPCs are excluded, because they stay open for as long as the client is connected.
       - record: instance:grpc_unary_seconds:p99
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(grpc_server_handling_seconds_bucket{grpc_type="unary"}[5m])))
 

@@ -63,7 +63,8 @@ impl FrameFeed {
             loop {
                 match now.recv().await {
                     Ok(frame) => return Some((frame, now)),
-                    // Skip the missed frames, because each frame contains the full state.
+                    // It is safe to skip the missed frames, because each frame contains the full
+                    // state.
                     Err(RecvError::Lagged(_)) => {}
                     Err(RecvError::Closed) => return None,
                 }

@@ -71,8 +71,8 @@ pub struct Replica {
     /// The metrics for the last second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub figures: Option<ReplicaMetrics>,
-    /// The time since which archiving has made no progress, if this replica writes an archive that
-    /// is lagging.
+    /// The time up to which the archive is complete, if this replica writes an archive and the
+    /// archive is lagging.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_behind_since: Option<f64>,
 }
@@ -211,7 +211,8 @@ pub struct PageEvent {
     /// Whether the event can cause a leader change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cause: bool,
-    /// The description, which omits its subject (the replica) and refers to other replicas by ID.
+    /// The description of the event. It has no grammatical subject, because the subject is always
+    /// the replica. Other replicas are referred to by ID.
     pub text: Text,
 }
 

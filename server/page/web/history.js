@@ -49,7 +49,7 @@ export class History {
   #sample(leader, { time, replicas }) {
     const last = this.samples.at(-1);
     if (last && time - last.time < SAMPLE_EVERY) return;
-    // Clients write through all replicas, so report the highest latency.
+    // Clients send writes to all replicas, so report the highest latency of any replica.
     const slowest = name => Math.max(...replicas.map(({ figures }) => figures?.[name] ?? 0)) || null;
     const figures = leader?.figures && { ...leader.figures, median: slowest('median'), p99: slowest('p99') };
     this.samples.push({ time, figures: figures ?? null });

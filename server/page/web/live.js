@@ -27,7 +27,8 @@ export function follow(tell, lost) {
     const now = Date.now();
     if (now - heard <= SILENCE_MAX) return;
     lost(heard);
-    // EventSource stops reconnecting after some errors, and does not detect a dead host.
+    // Reconnect manually, because EventSource stops reconnecting after some errors and does not
+    // detect an unreachable host.
     if (now - tried > (source.readyState === EventSource.CLOSED ? AGAIN : AGAIN_SILENT)) connect();
   };
   connect();

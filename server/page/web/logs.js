@@ -1,4 +1,4 @@
-// Draws the logs one above the other, so that missing entries are visible.
+// Draws the replicas' logs one above the other, so that missing entries are easy to see.
 
 import { html } from './preact.js';
 import { number } from './format.js';
@@ -20,8 +20,8 @@ export function partOf(frame, width) {
     const boxes = Math.max(1, Math.floor(width / BOX));
     return { boxes: true, from: Math.max(1, first, to - boxes + 1), size: boxes, to };
   }
-  // Widen the range to cover the lag of running replicas. A replica that is down may fall outside
-  // it.
+  // Widen the index range to include running replicas that are lagging. The log of a replica that
+  // is down may end before the start of the range.
   const running = frame.replicas.filter(({ condition, part }) => condition === 'runs' && part !== 'none');
   const lows = running.map(({ log }) => Math.min(log.applied, log.flushed));
   const lack = to - Math.min(to, ...lows);

@@ -38,7 +38,7 @@ export function LongList({ items, current, follow, row, choose, label, mark }) {
     // The item may not be in the DOM until the next render.
     requestAnimationFrame(() => box.current?.querySelector(`[data-at="${to}"] button`)?.focus());
   };
-  // Only one item is in the tab order. The arrow keys move on from there.
+  // Only one item is in the tab order. The other items are reached with the arrow keys.
   const reachable = focus >= first && focus < last ? focus : Math.min(last - 1, itemAt(tops, scroll + 4));
   return html`
     <ol class="long" ref=${box} aria-label=${label} onScroll=${() => setScroll(box.current.scrollTop)} onKeyDown=${move}

@@ -34,7 +34,8 @@ function Dot({ message, from, to, lost, way, places }) {
   const words = useWords();
   const length = Math.hypot(to.x - from.x, to.y - from.y) || 1;
   const [along, aside] = [(to.x - from.x) / length, (to.y - from.y) / length];
-  // A lost message stops halfway. Each direction is offset to its own side of the link.
+  // A lost message stops halfway along the link. Messages in opposite directions are drawn on
+  // opposite sides of the link.
   const gone = places.radius + 6 + (length - 2 * places.radius - 12) * (lost ? way / 2 : way);
   const [x, y] = [from.x + along * gone - aside * 7, from.y + aside * gone + along * 7];
   const fade = lost ? Math.max(0.25, 1 - way) : 1;

@@ -8,7 +8,8 @@ import { useWords } from './words.js';
 
 export function PlayBar({ player, start }) {
   const words = useWords();
-  // `useEffect` would wait for the next paint and miss key presses before it.
+  // `useEffect` would register the listener only after the next paint, so earlier key presses would
+  // be missed.
   useLayoutEffect(() => listenToKeys(player), [player]);
   const { at, frames, time, playing, skipped } = player;
   const moment = `${sinceStart(time - start)}${isDate(time) ? `, ${clock(time)}` : ''}`;

@@ -39,7 +39,8 @@ export class Player {
 
   step(by) {
     this.playing = false;
-    // Between two frames, stepping back returns to the start of the current frame.
+    // If the playback position is between two frames, stepping back returns to the start of the
+    // current frame.
     const between = this.time > this.frames[this.at].time;
     this.go(this.at + (by < 0 && between ? by + 1 : by));
   }

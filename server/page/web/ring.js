@@ -50,7 +50,8 @@ function placesIn(width, replicas, recorded) {
   const names = shortNames(replicas.map(({ name }) => name), letters);
   // Counterclockwise, so that the second of three replicas is to the left of the third.
   const angles = replicas.map((_, at) => -(at / replicas.length) * 2 * Math.PI - Math.PI / 2);
-  // With an odd count, no replica is at the very bottom, so scale to fill the height.
+  // With an odd number of replicas, none is at the very bottom of the ring, so stretch the ring to
+  // fill the height.
   const lowest = Math.max(...angles.map(Math.sin));
   const step = (height - 2 * top) / (1 + lowest || 1);
   const places = new Map(replicas.map(({ id }, at) => {

@@ -51,7 +51,8 @@ function withNames(text, names, words) {
     const ids = new RegExp(`([Rr]eplica |副本 ?)?(?<![\\w-])(${long.join('|')})(?![\\w-])`, 'g');
     result = result.replace(ids, (_, word, id) => (word ? word + names.get(id) : words.replica(names.get(id))));
   }
-  // A short ID looks like any other number, so replace it only after the word "replica".
+  // A short ID is indistinguishable from other numbers, so replace it with the replica's name only
+  // when it follows the word "replica".
   if (short.length) result = result.replace(new RegExp(`(?<=[Rr]eplica |副本 ?)(${short.join('|')})(?![\\w-])`, 'g'), id => names.get(id));
   return result;
 }

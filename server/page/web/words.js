@@ -265,7 +265,8 @@ export function firstLanguage() {
 }
 
 function remembered() {
-  // If the browser blocks storage, the choice lasts only until the page is closed.
+  // If the browser blocks local storage, the language selection lasts only until the page is
+  // closed.
   try { return localStorage.getItem('language') ?? ''; } catch { return ''; }
 }
 

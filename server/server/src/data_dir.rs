@@ -75,8 +75,8 @@ pub fn log_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("raft")
 }
 
-/// Returns the identity of the member that previously started in this directory. An unreadable
-/// identity yields `None`; the error is reported later, when the log is opened.
+/// Returns the identity of the member that previously used this directory. Returns `None` if the
+/// identity is unreadable; that error is reported later, when the log is opened.
 pub(crate) fn recorded(data_dir: &Path) -> Option<Identity> {
     let identity = WalStorage::new(log_dir(data_dir)).identity();
     identity.ok().flatten()
@@ -97,8 +97,8 @@ fn names_file(data_dir: &Path) -> PathBuf {
     data_dir.join("names")
 }
 
-/// Saves member names for `replay`, which cannot read them from the store while a running server
-/// holds its lock.
+/// Saves the member names to a file for the `replay` command, which cannot read them from the store
+/// while a running server holds the store's lock.
 pub(crate) fn save_names<'a>(
     data_dir: &Path,
     names: impl Iterator<Item = (ReplicaId, &'a str)>,
@@ -122,15 +122,16 @@ pub(crate) fn names(data_dir: &Path) -> BTreeMap<String, String> {
     pairs.map(|(id, name)| (id.into(), name.into())).collect()
 }
 
-/// Creates the directory, or checks that it belongs to the same kind of member (full or witness).
-/// The log performs the same check, but only once it has a member list, and by then a store would
-/// have been created.
+/// Creates the data directory, or checks that an existing directory belongs to the same kind of
+/// member (full or witness). The log performs the same check, but only after it has received a
+/// member list. By then, a store file would already have been created.
 pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
     let failed = |source| DirError::Io {
         path: data_dir.into(),
         source,
     };
-    // Otherwise, the server would bootstrap an empty cluster in place of the existing etcd cluster.
+    // Without this check, the server would bootstrap an empty cluster in place of the existing etcd
+    // cluster.
     if data_dir.join("member").exists() && !log_dir(data_dir).exists() {
         return Err(DirError::OfEtcd(data_dir.into()));
     }
@@ -153,8 +154,8 @@ pub(crate) fn make(dir: &Path) -> io::Result<()> {
     builder.recursive(true).create(dir)
 }
 
-/// Returns options that open a file or create it with owner-only permissions, because its directory
-/// may be accessible to other users.
+/// Returns options that open a file or create it with owner-only permissions. The permissions
+/// matter because the parent directory may be accessible to other users.
 pub(crate) fn private() -> OpenOptions {
     let mut options = File::options();
     options.read(true).write(true).create(true).mode(0o600);
@@ -185,7 +186,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Syncs the parent directory of `path`. The process that created the file may have been killed
-/// before doing so.
+/// before it synced the directory.
 pub(crate) fn sync_parent_dir(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()

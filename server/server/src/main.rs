@@ -103,7 +103,7 @@ fn failure(_: &io::Error) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Returns the command-line arguments. Those of `serve` may use etcd's Go-style syntax.
+/// Returns the command-line arguments. The arguments of `serve` may use etcd's Go-style syntax.
 fn arguments(command: &clap::Command) -> Vec<OsString> {
     let args: Vec<OsString> = std::env::args_os().collect();
     let serve = command.find_subcommand("serve");

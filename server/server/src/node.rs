@@ -32,8 +32,9 @@ use crate::traces;
 use crate::views::Views;
 use crate::work::offload;
 
-/// How long a command that frees space is retried while the log's disk is full. The leader's store
-/// checks the disk every second and releases part of its reserved space to the log.
+/// How long a command that frees space is retried while the log's disk is full. A retry can succeed
+/// because the leader's store checks the disk every second and releases part of its reserved space
+/// to the log.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval between those retries.
 const ROOM_INTERVAL: Duration = Duration::from_millis(100);
@@ -102,7 +103,8 @@ impl Node {
         if command.len() > self.request_bytes_max {
             return Err(rejected(Rejection::TooLarge));
         }
-        // A log entry that cannot be decoded would stop every member.
+        // Reject a transaction that is nested too deeply to decode, because an undecodable log
+        // entry would stop every member.
         if may_nest && Command::decode(command.clone()).is_err() {
             return Err(rejected(Rejection::TooManyOps));
         }
@@ -210,8 +212,8 @@ impl Node {
     }
 
     /// Waits until this replica has applied a commit index that a leader confirmed after this
-    /// replica started. Until then, its state may be older than the responses it sent before the
-    /// restart.
+    /// replica started. Until then, the local state may be older than the state that clients
+    /// observed before the restart.
     ///
     /// # Errors
     ///
@@ -253,8 +255,8 @@ impl Node {
     }
 
     /// Transfers leadership to the voter `to` and waits until this replica observes the new leader.
-    /// It makes only one attempt, because writes are blocked during a transfer and the target may
-    /// be down.
+    /// The transfer is attempted only once, because writes are blocked during a transfer and the
+    /// target may be down.
     ///
     /// # Errors
     ///
@@ -286,8 +288,8 @@ impl Node {
         drop(tokio::time::timeout(time, changed).await);
     }
 
-    /// Waits until the presence of a leader matches `is_known`. Never completes once the replica
-    /// has stopped.
+    /// Waits until this replica has a leader if `is_known` is `true`, or has no leader if it is
+    /// `false`. Never completes once the replica has stopped.
     pub async fn until_leader(&self, is_known: bool) {
         let known = self
             .replica
@@ -361,7 +363,7 @@ pub async fn until<M: RawStateMachine>(
         if condition(&status) {
             return status;
         }
-        // Stopping also changes the status, so the next iteration observes it.
+        // Stopping the replica also changes its status, so the next iteration detects the stop.
         drop(
             replica
                 .status_when(move |current| current.revision > status.revision)
@@ -380,8 +382,8 @@ fn read_error_status(error: ReadError) -> Status {
     }
 }
 
-/// Converts a proposal error to a gRPC status. Clients take "no leader" to mean that nothing was
-/// proposed, so an unknown outcome is reported as a timeout.
+/// Converts a proposal error to a gRPC status. Clients interpret "no leader" as a guarantee that
+/// nothing was proposed, so a proposal with an unknown outcome is reported as a timeout instead.
 pub fn propose_error_status(error: ProposeError) -> Status {
     match error {
         ProposeError::NoLeader | ProposeError::Rejected(_) => no_leader(),

@@ -23,8 +23,8 @@ pub struct RecoverArgs {
     /// Data directory of a stopped member, as passed to `serve`.
     #[arg(long)]
     pub data_dir: PathBuf,
-    /// Perform the recovery. Entries stored only on the lost members are lost, and those members
-    /// cannot rejoin.
+    /// Perform the recovery. Entries that were stored only on the other members are lost, and those
+    /// members cannot rejoin.
     #[arg(long)]
     pub accept_data_loss: bool,
     /// The revision bump.
@@ -75,7 +75,7 @@ impl RecoverError {
 ///
 /// Returns an error if the cluster cannot be recovered from this member.
 pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
-    // Validate the URL first: it is printed below and must not contain a password.
+    // Validate the URL first, because it is printed below and must not contain a password.
     if let Some(url) = &args.archive_url {
         args.key.open(url)?;
     }
@@ -96,8 +96,8 @@ pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
     Ok(())
 }
 
-/// Recovers the cluster, keeping the store open and therefore locked until the recovery is
-/// complete.
+/// Recovers the cluster. The store is kept open until the recovery is complete, so that its file
+/// stays locked.
 fn recover(args: &RecoverArgs, log: &Path) -> Result<Recovered, RecoverError> {
     let file = store_file(&args.data_dir);
     // `Store::open` would create a missing file. A member without a store replays its log from the

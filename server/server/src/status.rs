@@ -93,8 +93,8 @@ statuses! {
     timed_out: Unavailable "request timed out";
     /// The request was rejected because too many requests are pending.
     too_many_requests: ResourceExhausted "too many requests";
-    /// The watch was closed because clients have too many unread events. Clients reconnect
-    /// automatically.
+    /// The watch was closed because too many unread events are buffered for clients. Clients
+    /// reconnect automatically.
     too_much_unread: Unavailable "too many unread watch events are buffered";
     /// The request was rejected because the leader cannot append to its log.
     log_full: ResourceExhausted "the leader cannot write to its log: its disk is full, or it has too many open files";
@@ -124,7 +124,7 @@ statuses! {
     bad_transferee: FailedPrecondition "bad leader transferee";
     /// The transfer target is a witness, which has no data.
     witness_cant_lead: FailedPrecondition "bad leader transferee: a witness cannot become leader";
-    /// The new witness has no name and cannot publish one itself.
+    /// No name was given for the new witness, and a witness cannot publish its own name.
     unnamed_witness: InvalidArgument "a witness requires a name";
     /// Alarms cannot be raised manually.
     alarm_without_cause: FailedPrecondition "alarms cannot be raised manually; they are set and cleared automatically";

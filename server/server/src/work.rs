@@ -1,5 +1,6 @@
 //! Runs expensive work on a bounded number of blocking threads, separate from the threads that
-//! serve clients. Work waits in a queue and is removed from it if its caller cancels.
+//! serve clients. Jobs wait in a queue, and a job is removed from the queue if its caller cancels
+//! the request.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -11,18 +12,19 @@ use tonic::Status;
 use crate::status::{rejected, stopped, too_many_requests};
 use crate::store::Rejection;
 
-/// The maximum number of concurrent short reads. They mostly wait for the disk.
+/// The maximum number of concurrent short reads. Such reads spend most of their time waiting for
+/// the disk.
 const SHORT_READS_MAX: usize = 64;
 /// The maximum total size of large requests waiting to be decoded.
 const LARGE_BYTES_MAX: usize = 128 << 20;
 
-/// The server's work queues. There is one per kind of work, so that a flood of one kind does not
-/// delay the others.
+/// The server's work queues. Each kind of work has its own queue, so that a flood of one kind does
+/// not delay the other kinds.
 pub struct WorkQueues {
     /// Password hashing and verification.
     pub passwords: Queue,
-    /// Commands that scan many keys. They run one at a time, because each blocks all later commands
-    /// while it is applied.
+    /// The queue for commands that scan many keys. These commands run one at a time, because
+    /// applying such a command blocks all later commands.
     pub long_commands: Queue,
     long_reads: Queue,
     large_requests: Queue,
@@ -44,7 +46,7 @@ impl Default for WorkQueues {
 }
 
 impl WorkQueues {
-    /// Runs a read on the store. A short read never waits for long ones.
+    /// Runs a read on the store. Short reads never wait for long reads.
     ///
     /// # Errors
     ///
@@ -96,8 +98,8 @@ pub async fn offload<T: Send + 'static>(
     on_thread(turn, read).await?.map_err(rejected)
 }
 
-/// Runs `work` on a blocking thread. The thread owns the permit, because it keeps running if the
-/// caller cancels.
+/// Runs `work` on a blocking thread. The permit is moved to that thread, because the thread keeps
+/// running even if the caller cancels the request.
 async fn on_thread<T: Send + 'static>(
     turn: impl Send + 'static,
     work: impl FnOnce() -> T + Send + 'static,
@@ -118,10 +120,13 @@ pub struct Origin {
     pub connection: u64,
 }
 
-/// A fair queue that alternates between addresses, and between the connections of each address.
+/// A fair queue that serves client IP addresses in round-robin order, and likewise the connections
+/// from each address.
 pub struct Queue {
     turns: Arc<Semaphore>,
-    /// Per-connection and per-address FIFO locks. Only the holder of each may compete for a permit.
+    /// One FIFO lock per connection and one per IP address. A request must acquire the locks of its
+    /// connection and its address before it waits for a permit, so at most one request per address
+    /// is waiting for a permit at any time.
     lines: Mutex<HashMap<Line, Weak<tokio::sync::Mutex<()>>>>,
 }
 
@@ -187,7 +192,8 @@ mod tests {
         }
     }
 
-    /// Enqueues these clients in order and returns how many are served before the last one.
+    /// Enqueues one request for each origin, in order, and returns how many requests are served
+    /// before the last request.
     async fn before_the_last(origins: Vec<Origin>) -> usize {
         let (queue, order) = (Queue::new(1), Mutex::new(Vec::new()));
         let last = origins.len() - 1;

@@ -88,8 +88,8 @@ fn fuzz(target: &Target, time: Duration) {
     println!("{}: {inputs} inputs in {time:?}, no failures", target.name);
 }
 
-/// Reproduces the failure with this seed, and then minimizes it for `time`. Returns whether the
-/// target passed.
+/// Reproduces the failure with this seed, and then spends up to `time` minimizing the input.
+/// Returns whether the target passed.
 fn repeat(target: &Target, time: Duration, seed: u64) -> bool {
     let once = || arbtest(target.run).seed(seed).run();
     let holds = catch_unwind(AssertUnwindSafe(once)).is_ok();

@@ -7,8 +7,8 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 #[global_allocator]
 static GLOBAL: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// Runs `decode`, and panics if its allocations total more than `bytes_max`. The total includes
-/// freed memory, so the limit is strict.
+/// Runs `decode`, and panics if it allocates more than `bytes_max` bytes in total. Memory that has
+/// been freed again still counts toward the total.
 pub fn within<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
     let region = Region::new(GLOBAL);
     let decoded = decode();

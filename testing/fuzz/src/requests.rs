@@ -1,4 +1,5 @@
-//! Generates arbitrary client requests. There are few distinct keys, so that requests interact.
+//! Generates arbitrary client requests. Only a few distinct keys are used, so that requests often
+//! affect the same key.
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;

@@ -69,8 +69,9 @@ enum Event {
     End(usize),
 }
 
-/// Returns the invocations and responses in chronological order. Invocations come first on a tie,
-/// so that such operations overlap.
+/// Returns the invocations and responses in chronological order. If an invocation and a response
+/// have the same timestamp, the invocation comes first, so that the two operations are treated as
+/// concurrent.
 fn events(history: &[Operation]) -> Vec<Event> {
     let mut events = Vec::new();
     for (which, operation) in history.iter().enumerate() {
@@ -116,8 +117,8 @@ fn is_relevant(history: &[Operation]) -> Vec<bool> {
     }
 }
 
-/// Returns the value that a swap expected. The swap depends on it even if the response does not
-/// include the previous value.
+/// Returns the value that a compare-and-swap expected. The operation depends on this value even if
+/// its response does not include the register's previous value.
 fn compared_with(operation: &Operation) -> Option<u64> {
     match operation.call {
         Call::Swap { expected, .. } => expected.0,
@@ -203,8 +204,9 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Returns the configurations in which this operation has taken effect. Other pending
-    /// operations are applied only before it, because they can still take effect later.
+    /// Returns the configurations in which this operation has taken effect. The search only tries
+    /// applying other pending operations before this one, because applying them after it can be
+    /// deferred to a later step.
     fn configurations_with(&self, which: usize) -> BTreeSet<Configuration> {
         let mut with = BTreeSet::new();
         let configurations = self.configurations.iter().cloned();
@@ -247,8 +249,9 @@ impl<'a> Search<'a> {
         configuration
     }
 
-    /// Removes the operations that have taken effect in every configuration: the completed one, and
-    /// those with an unknown outcome whose effect was observed.
+    /// Removes the operations that have taken effect in every configuration. These are the
+    /// operation that just completed, and any operations with an unknown outcome whose effect has
+    /// been observed.
     fn forget_common(&mut self) {
         let configurations = &self.configurations;
         let in_all = |which: &usize| {

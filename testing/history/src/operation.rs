@@ -42,8 +42,8 @@ pub struct Operation {
     /// The completion time, or `None` if the outcome is unknown. Such an operation may take effect
     /// at any time after its invocation, or never.
     pub ended: Option<u64>,
-    /// The register's previous content, if the response includes it: the value that a get read, a
-    /// put replaced or a swap compared.
+    /// The register's previous content, if the response includes it. This is the value that a get
+    /// returned, that a put replaced, or that a swap compared against.
     pub found: Option<Held>,
 }
 

@@ -255,8 +255,8 @@ fn violation_shows_the_history_and_possible_values() {
     assert_eq!(lines(&violation.to_string()), lines(expected));
 }
 
-/// Many reads are concurrent when clients wait for a partitioned leader. Trying all their orders
-/// would be infeasible.
+/// Many reads become concurrent when clients wait for a partitioned leader. Trying every order of
+/// these reads would be infeasible.
 #[test]
 fn sixty_concurrent_reads_are_checked_quickly() {
     let sees = |value: &'static str| move |at: u64| format!("a {at} 100 get = {value}");

@@ -25,8 +25,8 @@ fn checker_agrees_with_brute_force() {
     );
 }
 
-/// Tries every order. A completed operation must follow those that completed before its invocation.
-/// An operation with an unknown outcome may be omitted.
+/// Tries every order of the operations. Each operation must come after all operations that
+/// completed before it was invoked. An operation with an unknown outcome may be omitted.
 fn any_order_explains(history: &[Operation], held: Held, done: &mut Vec<usize>) -> bool {
     let left: Vec<usize> = (0..history.len())
         .filter(|index| !done.contains(index))
@@ -65,8 +65,8 @@ fn step(operation: &Operation, held: Held) -> Option<Held> {
     fits.then_some(after)
 }
 
-/// Returns up to six operations on a few values. Many overlap, some write the same value, and some
-/// have an unknown outcome.
+/// Returns a random history of up to six operations that use only a few distinct values. Many
+/// operations overlap, some write the same value, and some have an unknown outcome.
 fn random_history(random: &mut Random) -> Vec<Operation> {
     let count = 1 + random.below(6);
     (0..count)

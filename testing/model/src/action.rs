@@ -7,10 +7,11 @@ use crate::envelope::Envelope;
 /// One event. A replica's outputs take effect immediately, except for syncs and message deliveries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Time advances to a replica's deadline, and its timer fires. Other replicas whose deadlines
-    /// have also passed fire later.
+    /// Time advances to a replica's deadline, and that replica's timer fires. The timers of other
+    /// replicas fire in later events, even if their deadlines have also passed.
     Timeout(ReplicaId),
-    /// Like `Timeout`, while the second replica's clock runs as slow as the bounds allow.
+    /// Like `Timeout`, but the clock of the second given replica runs as slowly as the bounds
+    /// allow.
     TimeoutWhileSlow(ReplicaId, ReplicaId),
     /// The oldest message on a link arrives.
     Deliver(Envelope),
@@ -30,7 +31,7 @@ pub enum Action {
     Read(ReplicaId),
     /// A replica saves a snapshot of its applied state, and compacts its log up to that index.
     Compact(ReplicaId),
-    /// A client proposes the membership change with this number to a replica that considers itself
-    /// the leader.
+    /// A client proposes a membership change, identified by its index in the setting's list of
+    /// changes, to a replica that considers itself the leader.
     Change(ReplicaId, usize),
 }

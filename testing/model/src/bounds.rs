@@ -94,7 +94,8 @@ pub enum Setting {
     Members,
     /// Like `Replication`, with linearizable reads that are confirmed by a round of heartbeats.
     Reads,
-    /// Like `Replication`, with lease reads. Clocks may drift by one nanosecond in four.
+    /// Like `Replication`, but with lease reads. Clocks may drift by up to one nanosecond every
+    /// four nanoseconds.
     Leases,
     /// Replica 2 is the leader. The former leader, replica 1, has two entries that no other replica
     /// has, and is missing the entries that replicas 2 and 3 have committed since.
@@ -188,7 +189,7 @@ impl Setting {
     }
 
     /// Returns the shortest possible timeouts, which keep clock values small so that more states
-    /// are equal. A lease must be longer than one nanosecond of drift.
+    /// compare equal. The lease duration must exceed the allowed drift of one nanosecond.
     pub(crate) fn shared_config(self) -> SharedConfig {
         let timing = |heartbeat, election| Timing {
             heartbeat: Duration::from_nanos(heartbeat),

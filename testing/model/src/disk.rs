@@ -36,8 +36,8 @@ impl Disk {
         }
     }
 
-    /// Compacts the log up to `base`. The entries after it are kept only if the log contains the
-    /// base's entry.
+    /// Compacts the log up to the snapshot described by `base`. Later entries are kept only if the
+    /// log contains the snapshot's last entry.
     fn begin_at(&mut self, base: &SnapshotMeta) {
         let dropped = base.position.index - self.base.position.index;
         if self.holds(base.position) {
@@ -72,8 +72,8 @@ self.entries.clear()
         self.entries.get(place as usize)
     }
 
-    /// Returns whether the log contains the entry at this position. Entries before the base were
-    /// committed, so they count as contained.
+    /// Returns whether the log contains the entry at this position. Compacted entries count as
+    /// present, because they are known to be committed.
     pub(crate) fn holds(&self, position: Position) -> bool {
         let base = self.base.position;
         if position.index <= base.index {

@@ -52,7 +52,7 @@ impl Envelope {
     }
 }
 
-/// Returns the timestamp of a request, or the one that a reply echoes.
+/// Returns the timestamp of a request, or the request timestamp that is echoed in a reply.
 fn moment(body: &mut Body) -> Option<&mut u64> {
     match body {
         Body::AppendEntries(append) => Some(&mut append.stamp.sent),

@@ -151,7 +151,8 @@ impl History {
         ensure(earlier.all(has), Invariant::LeaderCompleteness)
     }
 
-    /// Returns the positions that this replica was the first to commit.
+    /// Returns the positions of the entries that this replica has committed before any other
+    /// replica.
     fn commits(&mut self, replica: &Replica) -> Result<Vec<Position>, Invariant> {
         let raft = &replica.raft;
         let (_, seen) = self.progress.entry(replica.id()).or_default();
@@ -240,8 +241,8 @@ fn logs_match(one: &Disk, other: &Disk) -> Result<(), Invariant> {
     ensure(before.all(|(one, other)| one == other), Invariant::LogMatching)
 }
 
-/// Checks that the entry is on the disks of a majority of the voters, according to the replica that
-/// committed it first. A joint configuration needs both majorities.
+/// Checks that the entry is on the disks of a majority of the voters, using the membership of the
+/// replica that first committed it. A joint configuration requires both majorities.
 fn is_durable<'a>(
     position: Position,
     raft: &Raft,

@@ -1,4 +1,5 @@
-//! A state machine whose state identifies the entries that it has applied, and its snapshots.
+//! A state machine whose state identifies the entries that it has applied, together with its
+//! snapshot format.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 

@@ -69,7 +69,8 @@ impl Cluster {
     }
 
     /// Returns the state in which replica 1 is partitioned and has two entries that no other
-    /// replica has. The others have elected replica 2, and have the first entry of its term.
+    /// replica has. Replicas 2 and 3 have elected replica 2, and both have the first entry of the
+    /// new term.
     fn replaced(&self) -> State {
         let [one, two, three] = IDS;
         let mut state = self.elected();
@@ -147,8 +148,8 @@ impl Cluster {
             }
             Action::Straggle(letter) => {
                 state.stragglers.retain(|other| other != letter);
-                // A message without effect is equivalent to a lost one, and that state is already
-                // explored.
+                // Delivering a message that has no effect is equivalent to losing the message, and
+                // that case is already explored.
                 state.arrive(letter).then_some(())?;
             }
             Action::Duplicate(letter) => {
@@ -239,7 +240,8 @@ impl State {
     }
 
     fn propose(&mut self, id: ReplicaId, proposal: Proposal) {
-        // The count increases, because the remaining bounds only decrease.
+        // This count increases with every proposal or change, because the remaining budgets only
+        // decrease.
         let count = u64::from(u8::MAX - self.left.proposals - self.left.changes);
         let number = |incarnation: u64| (((id.0 << 8) + incarnation) << 32) + count;
         self.step(id, |replica| {

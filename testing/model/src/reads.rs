@@ -1,4 +1,4 @@
-//! The pending reads, and the commit index that each must observe.
+//! The pending reads, and the commit index that each read must observe.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ pub(crate) enum Answered {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Reads {
-    /// The replica that received each read, and the commit index at that time.
+    /// For each pending read, the replica that received it and the commit index at that time.
     open: BTreeMap<u64, (ReplicaId, u64)>,
     /// The read that was requested in the current step.
     newest: Option<u64>,

@@ -38,7 +38,8 @@ pub(crate) struct Replica {
     machine: Machine,
     /// The newest snapshot, which is durable.
     saved: Machine,
-    /// The followers that were sent a snapshot, and the minimum index that each needed.
+    /// The followers that were sent a snapshot, each with the minimum index that its snapshot had
+    /// to cover.
     served: BTreeMap<ReplicaId, u64>,
 }
 
@@ -133,7 +134,8 @@ impl Replica {
         inputs
     }
 
-    /// Returns a snapshot for each follower that newly needs one.
+    /// Returns a snapshot message for each follower that needs a snapshot and has not been sent one
+    /// yet.
     fn snapshots(&mut self) -> Vec<Message> {
         let followers = self.raft.followers();
         let needs = followers.filter_map(|follower| Some((follower.id, follower.needs_snapshot?)));

@@ -51,8 +51,8 @@ pub(crate) fn draw_drift(random: &mut Random) -> u64 {
     random.pick(&[0, 0, 1_000, 20_000])
 }
 
-/// Returns lease settings that are safe for this drift. Two clocks can diverge at twice the drift
-/// of one.
+/// Returns lease settings that are safe for this drift. Two clocks can drift in opposite
+/// directions, so they diverge at up to twice that rate.
 pub(crate) fn leases(drift: u64) -> Leases {
     let longest = Duration::from_millis(400);
     Leases {

@@ -1,5 +1,4 @@
-//! Coverage counters, which show that the injected faults actually trigger the edge cases they
-//! target.
+//! Coverage counters, which show that the injected faults actually trigger the intended edge cases.
 
 /// The number of times each coverage point was reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,8 +1,9 @@
-//! Shares the state of the disks within the cluster, through leader queries.
+//! Shares the disk status of the replicas within the cluster, using leader queries.
 //!
-//! If only a minority has space, new data would use up the reserves that the others need to commit
-//! deletions. The leader therefore collects reports of full disks, and its replies make all
-//! replicas reject new data. An idle cluster with enough space sends no queries.
+//! If only a minority of the replicas has free space, new data would use up the reserved space that
+//! the full replicas need to commit deletions. The leader therefore collects reports of full disks,
+//! and in that case replies that all replicas must reject new data. An idle cluster with enough
+//! space sends no queries.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,9 +19,11 @@ use tokio::time::{sleep, timeout};
 
 use super::{DiskSpace, INTERVAL};
 
-/// A report expires after this time. A new leader takes as long to collect the reports.
+/// The time after which a report of a full disk expires. A new leader waits for the same time to
+/// collect the reports of all replicas.
 const REPORT_TTL: Duration = Duration::from_secs(1);
-/// The query of a replica whose disk is full, and the reply if no majority has space.
+/// The payload that a replica sends as its query when its disk is full. The leader replies with the
+/// same payload if no majority of the replicas has free space.
 const FULL: &[u8] = b"full";
 
 /// The time at which each replica last reported a full disk.
@@ -45,7 +48,8 @@ impl DiskSpace {
             if status.leader == Some(status.id) {
                 let since = leader_since.get_or_insert_with(Instant::now);
                 if let Some(successor) = self.lead(&status, since.elapsed() >= REPORT_TTL) {
-                    // A failed transfer is retried once the reports have been collected again.
+                    // A failed leadership transfer is retried after the disk reports have been
+                    // collected again.
                     let _ = replica.transfer_leadership(Some(successor)).await;
                     leader_since = None;
                 }
@@ -57,8 +61,9 @@ impl DiskSpace {
         }
     }
 
-    /// Decides whether the cluster is full. Returns a successor if only a minority that includes
-    /// this leader is full.
+    /// Determines whether the cluster is out of disk space. If the leader's disk is full but a
+    /// majority of the voters still has space, returns the follower to which leadership should be
+    /// transferred.
     fn lead(&self, status: &Status, has_all_reports: bool) -> Option<ReplicaId> {
         let mut reports = self.reports();
         reports.retain(|_, at| at.elapsed() < REPORT_TTL);
@@ -85,7 +90,7 @@ impl DiskSpace {
             return;
         }
         let reply = replica.query_leader(encode(self.is_replica_full()));
-        // Without a leader, the last reply stays in effect.
+        // If no leader replies, the previous reply stays in effect.
         if let Ok(Ok(reply)) = timeout(REPORT_TTL, reply).await {
             self.0.is_cluster_full.store(reply == FULL, Relaxed);
         }

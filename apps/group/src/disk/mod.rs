@@ -1,7 +1,8 @@
-//! Keeps a replica running on a full disk.
+//! Keeps a replica running when its disk is full.
 //!
-//! A replica rejects new data while its own disk is full, or while no majority has space. Reads,
-//! deletions and restarts continue, using the space that a reserve file releases.
+//! A replica rejects new data while its own disk is full, or while no majority of the replicas has
+//! free space. Reads, deletions and restarts still work, because a reserve file shrinks to free
+//! space for them.
 
 mod cluster;
 mod reserve;
@@ -25,11 +26,11 @@ use crate::{LogThrottle, StatusChanges};
 
 /// The interval between disk checks.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// The time that a proposal waits for the reserve to release space to the log.
+/// The maximum time that a proposal waits for the reserve file to free disk space for the log.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 static RESERVE_ERRORS: LogThrottle = LogThrottle::every(Duration::from_secs(24 * 60 * 60));
 
-/// New data was rejected, and nothing was changed.
+/// The error for new data that was rejected for lack of disk space. Nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("disk is full: new data is rejected until space is available")]
 pub struct DiskFull;
@@ -43,21 +44,22 @@ struct State {
     is_disk_full: AtomicBool,
     /// Whether an I/O error has paused applying.
     is_paused: AtomicBool,
-    /// Whether no majority has space, according to the leader.
+    /// Whether the leader has reported that no majority of the replicas has free space.
     is_cluster_full: AtomicBool,
     /// Whether new data was admitted since the last leader query.
     has_new_data: AtomicBool,
-    /// The reserve grows only once the replica has started and owns the data directory.
+    /// Whether the replica has started and owns the data directory. The reserve file does not grow
+    /// before then.
     has_started: AtomicBool,
     reports: Mutex<Reports>,
 }
 
 impl DiskSpace {
-    /// Monitors the disk of `data_dir` until the last clone is dropped. Call this before opening
-    /// any files, because startup may need space from the reserve.
+    /// Monitors the disk of `data_dir` until the last clone of the returned value is dropped. Call
+    /// this before opening any files, because startup may need space from the reserve file.
     ///
     /// # Errors
-    /// If the thread cannot be started.
+    /// If the monitoring thread cannot be started.
     pub fn monitor(data_dir: &Path) -> io::Result<Self> {
         let (space, reserve) = (Self::default(), Reserve::new(data_dir));
         space.0.update(&reserve);
@@ -87,10 +89,10 @@ impl DiskSpace {
         self.is_replica_full() || self.0.is_cluster_full.load(Relaxed)
     }
 
-    /// Admits a request that adds data.
+    /// Checks whether a request that adds data may proceed.
     ///
     /// # Errors
-    /// If this replica's disk is full, or no majority has space.
+    /// If this replica's disk is full, or no majority of the replicas has free space.
     pub fn admit(&self) -> Result<(), DiskFull> {
         self.0.has_new_data.store(true, Relaxed);
         (!self.is_full()).then_some(()).ok_or(DiskFull)
@@ -133,7 +135,8 @@ impl State {
             _ => {}
         }
         let target = if self.is_paused.load(Relaxed) {
-            // The operation that has paused applying may need any amount of space.
+            // The state machine is paused by an operation that ran out of disk space, and the
+            // amount of space that this operation needs is unknown.
             usage.minimum()
         } else if self.has_started.load(Relaxed) {
             usage.target()
@@ -147,11 +150,11 @@ impl State {
     }
 }
 
-/// Proposes a command. If the leader's log is full, it retries briefly while the reserve releases
-/// space.
+/// Proposes a command. If the leader has no disk space for its log, the proposal is retried for a
+/// short time while the reserve file frees space.
 ///
 /// # Errors
-/// Those of [`Replica::propose_with`].
+/// See [`Replica::propose_with`].
 pub async fn propose<M: RawStateMachine<Command: Clone>>(
     replica: &Replica<M>,
     command: M::Command,

@@ -1,7 +1,7 @@
-//! A file that reserves disk space, and releases it when the disk is full.
+//! A file that reserves disk space, and shrinks to release that space when the disk is full.
 //!
-//! Deletions, elections and restarts need space too, so they must not depend on the last free
-//! bytes.
+//! Deletions, elections and restarts also write to the disk, so some space must be set aside for
+//! them.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,13 +10,16 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::statvfs;
 
-/// The size of the reserve, which is limited to an eighth of a small disk.
+/// The full size of the reserve file. On a small disk, the file is limited to an eighth of the
+/// disk.
 const RESERVE_BYTES: u64 = 64 << 20;
-/// The reserve shrinks when less than this is free.
+/// The reserve file shrinks when the free disk space falls below this number of bytes.
 const FREE_BYTES_MIN: u64 = 2 << 20;
-/// The free space after the reserve has shrunk, and the minimum after it has grown.
+/// The amount of disk space that is free after the reserve file shrinks. The file also leaves at
+/// least this amount free when it grows.
 const FREE_BYTES_TARGET: u64 = 2 * FREE_BYTES_MIN;
-/// The last part of the reserve is released only at startup, which must write a few small files.
+/// The part of the reserve file that is released only at startup, when the replica must write a few
+/// small files.
 const RESTART_RESERVE_BYTES: u64 = 1 << 20;
 /// The free space that one startup gets.
 const STARTUP_BYTES: u64 = 128 << 10;
@@ -69,7 +72,7 @@ impl Reserve {
 }
 
 impl Usage {
-    /// Returns whether the disk has no room for new data in addition to a complete reserve.
+    /// Returns whether the disk is too full to hold both new data and a full-size reserve file.
     pub(super) fn is_full(self, was_full: bool) -> bool {
         // Two thresholds keep the result from flapping.
         let margin = if was_full {
@@ -90,7 +93,7 @@ impl Usage {
         }
     }
 
-    /// Returns the size below which a running replica does not shrink the reserve.
+    /// Returns the minimum size to which a running replica may shrink the reserve file.
     pub(super) fn minimum(self) -> u64 {
         self.reserved.min(RESTART_RESERVE_BYTES)
     }

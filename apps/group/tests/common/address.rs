@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::net::TcpSocket;
 
-/// Returns a currently unused address. Its port is below the ephemeral range, so that no outgoing
-/// connection can take it. Each process starts its search at a different port.
+/// Returns an address that is currently unused. Its port is below the ephemeral range, so that the
+/// OS cannot assign the port to an outgoing connection. Each process starts its search at a
+/// different port.
 ///
-/// The probe socket binds but does not listen, because a process that another test spawns
-/// concurrently inherits it briefly. An inherited listener would accept the test's connections and
-/// keep the app from binding the port.
+/// The probe socket is bound but does not listen, because a child process that another test spawns
+/// concurrently inherits the socket for a short time. An inherited listening socket would accept
+/// the test's connections and prevent the app from binding the port.
 pub fn free_address() -> SocketAddr {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 10_000;

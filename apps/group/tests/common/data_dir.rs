@@ -13,16 +13,17 @@ use self::archived::{Archived, eventually};
 pub fn check_old_layout_is_rejected(binary: &'static str, old_file: &str) {
     let cluster = Archived::new(binary, 1);
     fs::create_dir_all(cluster.path("1").join(old_file)).unwrap();
-    // If it starts anyway, it exits successfully when stdin closes.
+    // If the replica starts despite the old file, it exits successfully when stdin closes.
     let result = cluster.run_for(1, &["serve", "--with-parent", "--listen=127.0.0.1:0"]);
     let error = result.unwrap_err();
     assert!(error.contains("layout of an older version"), "{error}");
     assert!(!cluster.path("1/state").exists());
 }
 
-/// Deletes the log of one running replica and the whole data directory of another. Both must be
-/// repaired within their process, and then serve all data. `write` adds one item through a replica,
-/// idempotently, and `count` returns the number of items in that replica's own state.
+/// Deletes the log of one running replica and the whole data directory of another replica. Both
+/// replicas must be repaired without a process restart, and must then serve all data. `write`
+/// idempotently adds one item through a replica, and `count` returns the number of items in that
+/// replica's local state.
 pub fn check_running_replicas_are_repaired(
     binary: &'static str,
     write: impl Fn(&Program, usize) -> Result<(), String>,
@@ -41,7 +42,7 @@ pub fn check_running_replicas_are_repaired(
     write_and_check(&replicas[0], 1);
 
     let corruptions: [fn(&Path); 2] = [remove_log, |dir| {
-        // The replica may be creating a file in it.
+        // Retry, because the replica may be creating a file in the directory.
         eventually(|| fs::remove_dir_all(dir).map_err(|error| error.to_string()));
     }];
     for (index, corruption) in corruptions.into_iter().enumerate() {

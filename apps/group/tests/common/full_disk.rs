@@ -1,6 +1,6 @@
-//! Fills the disks of one, two and all three replicas of an app under load.
+//! Fills the disks of one, two and then all three replicas of an app while it is under load.
 //!
-//! Each disk is a tmpfs, so the test is skipped if the user may not mount one.
+//! Each disk is a tmpfs, so the test is skipped if the user lacks permission to mount file systems.
 
 // Each app uses only part of this file.
 #![allow(dead_code)]
@@ -37,15 +37,15 @@ pub type Response<T> = Result<T, String>;
 pub struct App {
     pub binary: &'static str,
     pub flags: &'static [&'static str],
-    /// Whether its state machine writes to the disk.
+    /// Whether the app's state machine writes to the disk.
     pub is_durable: bool,
     /// A substring of the response to a write that is rejected for lack of space.
     pub rejection: &'static str,
     /// Writes a record with the given unique number and size, and returns its key.
     pub write: fn(&Program, u64, usize) -> Response<u64>,
-    /// Returns a set that contains each of the given keys that exists.
+    /// Returns a set that contains all of the given keys that exist.
     pub read: fn(&Program, &Keys) -> Response<Keys>,
-    /// Deletes a key, if the app has such a request.
+    /// Deletes a key, or `None` if the app does not support deletion.
     pub delete: Option<fn(&Program, u64) -> Response<()>>,
 }
 
@@ -74,7 +74,7 @@ impl Cluster {
         Some(cluster)
     }
 
-    /// Runs the scenario. A request to a process that has exited panics.
+    /// Runs the scenario. Panics if a request is sent to a process that has exited.
     pub fn survive_full_disks(&mut self) {
         self.exhaust_one_reserve();
         for count in 1..=3 {
@@ -86,8 +86,8 @@ impl Cluster {
         }
     }
 
-    /// Uses up all space on one replica, including the space that its reserve releases, while the
-    /// others accept writes.
+    /// Uses up all disk space on one replica, including the space that its reserve file releases,
+    /// while the other replicas accept writes.
     fn exhaust_one_reserve(&mut self) {
         eventually(|| self.write(0, SMALL_BYTES));
         self.verify();
@@ -100,10 +100,12 @@ impl Cluster {
                 "the reserve is not released",
             )
         });
-        // One round fits into the log's preallocated segment, so the state machine fails first.
+        // One round of writes fits into the log's preallocated segment, so the state machine runs
+        // out of space before the log does.
         let write_round = || {
             for _ in 0..12 {
-                // The replica may free space, for example when it fails to prepare a segment.
+                // Fill the disk again, because the replica may have freed space, for example after
+                // failing to preallocate a segment.
                 disk.fill();
                 eventually(|| self.write(1, LARGE_BYTES));
             }

@@ -110,7 +110,7 @@ impl Program {
 
     /// Sends SIGTERM and waits for the process to exit.
     pub fn terminate(&mut self) {
-        // `wait` would close the child's stdin, which makes it exit.
+        // `wait` would close the child's stdin, which would make the child exit.
         let _input = self.process.stdin.take();
         let kill = format!("kill -TERM {}", self.process.id());
         let sent = Command::new("sh").args(["-c", &kill]).status();
@@ -121,7 +121,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // `wait` closes the child's stdin, which makes it exit.
+        // `wait` closes the child's stdin, which makes the child exit.
         let _ = self.process.wait();
         eprint!("{}", self.log());
     }

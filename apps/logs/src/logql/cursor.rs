@@ -126,8 +126,8 @@ pub fn duration(text: &str) -> Option<Time> {
     (nanoseconds > 0).then_some(nanoseconds.min(TIME_MAX))
 }
 
-/// Unescapes a Go string literal up to its closing quote. Collectors format labels with Go, which
-/// has more escapes than JSON.
+/// Unescapes a Go string literal up to its closing quote. Log collectors format labels as Go
+/// strings, which have more escape sequences than JSON strings.
 fn unquote(text: &str) -> Option<(String, &str)> {
     let (mut bytes, mut rest) = (Vec::new(), text);
     loop {

@@ -152,7 +152,7 @@ impl Metric {
     /// If the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         let mut rest = Cursor::new(text);
-        // A loop instead of recursion, because deeply nested input could overflow the stack.
+        // Use a loop instead of recursion, because deeply nested input could overflow the stack.
         let mut operators = Vec::new();
         let function = loop {
             let before = rest;

@@ -12,7 +12,8 @@ pub use metric::{Aggregation, Function, Grouping, Metric, Operator};
 
 use crate::line::{Labels, Line};
 
-/// The maximum nesting depth of aggregations, each of which iterates over all points.
+/// The maximum nesting depth of aggregations. The depth is limited because each aggregation
+/// iterates over all points.
 const AGGREGATIONS_MAX: usize = 16;
 
 /// A log query: a stream selector and a pipeline of filters.
@@ -222,8 +223,8 @@ impl Stage {
         }
     }
 
-    /// Parses a `drop` stage. Grafana uses it for the `__error__` labels, which lines never have
-    /// here.
+    /// Parses a `drop` stage. Grafana uses this stage to drop the `__error__` labels, which this
+    /// server never adds to lines.
     fn drop(rest: &mut Cursor<'_>) -> Result<(), QueryError> {
         loop {
             let before = *rest;

@@ -1,7 +1,8 @@
-//! Limits the memory of stream labels, so that one tenant's streams never evict another's lines.
+//! Limits the memory used by stream labels, so that one tenant's streams never cause another
+//! tenant's lines to be evicted.
 //!
-//! Chunks mix the lines of all tenants. Evicting them to free labels is therefore only allowed
-//! while there is a single tenant. Otherwise, new streams are rejected.
+//! A chunk can contain lines from all tenants. Chunks are therefore evicted to free label memory
+//! only while there is a single tenant. With multiple tenants, new streams are rejected instead.
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -9,9 +10,10 @@ use thiserror::Error;
 
 use crate::line::{Labels, TENANT_LABEL};
 
-/// The limit for the labels of one tenant's streams.
+/// The memory limit for the labels of one tenant's streams.
 pub const TENANT_BYTES_MAX: u64 = 128 << 20;
-/// The limit for all tenants together, because clients can invent tenant IDs.
+/// The memory limit for the labels of all tenants combined. It is needed because clients can use
+/// arbitrary tenant IDs.
 const TOTAL_BYTES_MAX: u64 = 2 * TENANT_BYTES_MAX;
 
 /// New streams were rejected because their labels exceed the budget.

@@ -1,7 +1,7 @@
 //! Deduplicates lines that a client resends.
 //!
-//! The fingerprints are part of the replicated state. Lookups read no files, so all replicas decide
-//! identically, even if one has a corrupt file.
+//! The fingerprints of the lines are part of the replicated state. Lookups read no files, so all
+//! replicas drop the same lines, even if one replica has a corrupt file.
 
 use std::mem;
 
@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::line::{Labels, Record, Time};
 
-/// The minimum number of recent lines to track. Up to twice as many are tracked.
+/// The minimum number of recent lines to track. Up to twice this number of lines is tracked.
 const GENERATION_LINES: usize = 500_000;
 
 /// A line's timestamp and a hash of its labels, text and metadata. Only lines with the same
@@ -27,9 +27,9 @@ pub struct Fingerprints {
 }
 
 impl Fingerprints {
-    /// Removes the lines that an earlier request contained, and records the others. Identical lines
-    /// within one request are kept, because an application can log the same text twice in one clock
-    /// tick.
+    /// Removes the lines that an earlier request contained, and records the fingerprints of the
+    /// remaining lines. Identical lines within one request are kept, because an application can log
+    /// the same text twice in one clock tick.
     pub fn remove_repeated(&mut self, streams: &mut [(Labels, Vec<Record>)]) {
         let mut new = Vec::new();
         for (labels, lines) in streams {

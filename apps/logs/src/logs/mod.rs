@@ -26,14 +26,16 @@ use crate::parquet::Row;
 const REPEATED_WITHIN: Time = 3_600 * 1_000_000_000;
 /// The maximum number of idempotency keys to keep.
 const NAMES_MAX: usize = 1_000_000;
-/// The size at which the new lines become a chunk. Applying is blocked while a chunk is written.
+/// The size at which the buffered new lines are turned into a chunk. No entries are applied while a
+/// chunk is being written.
 const CHUNK_BYTES: u64 = 16 << 20;
-/// Chunks are small enough that the retention limits cover at least this many.
+/// The minimum number of chunks that fit within the retention limits. The size of each chunk is
+/// limited accordingly.
 const CHUNKS_MIN: u64 = 16;
 /// The maximum number of metadata names that a chunk records.
 const METADATA_NAMES_MAX: usize = 100;
-/// The label size at which the new lines become a chunk, so that evicting the chunk can free the
-/// labels.
+/// The total size of new streams' labels at which the buffered new lines are turned into a chunk,
+/// so that evicting the chunk can free those labels.
 const NEW_STREAM_BYTES_MAX: u64 = TENANT_BYTES_MAX / 4;
 
 /// The retention policy. Every command carries it, so that all replicas remove the same lines.
@@ -78,8 +80,8 @@ pub struct Logs {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Stream {
     labels: Arc<Labels>,
-    /// A reference count: one for each chunk with lines of this stream, plus one if it has new
-    /// lines.
+    /// A reference count: one for each chunk that contains lines of this stream, plus one if the
+    /// stream has lines that are not in a chunk yet.
     uses: u64,
 }
 
@@ -105,13 +107,14 @@ impl Logs {
         if batch.streams.len() == count {
             return Ok(());
         }
-        // A retry must not be mistaken for a duplicate of a batch that was stored completely.
+        // Clear the idempotency key. Only part of the batch is stored, so a retry must not be
+        // dropped as a duplicate.
         batch.name = None;
         Err(StreamLimit)
     }
 
-    /// Adds a batch and applies retention. Returns the added lines, which are empty for a duplicate
-    /// batch.
+    /// Adds a batch and applies the retention policy. Returns the lines that were added, or no
+    /// lines if the batch is a duplicate.
     pub fn push(&mut self, now: Time, mut batch: Batch, keep: Retention) -> Vec<Line> {
         self.expire_idempotency_keys(now);
         if let Some(name) = batch.name {
@@ -128,8 +131,8 @@ impl Logs {
         }
         let mut added = Vec::new();
         for (labels, lines) in batch.streams {
-            // Validation rejects larger labels. If any got here, no replica could write the chunk
-            // file.
+            // Request validation already rejects oversized labels. Skip them here too, because no
+            // replica could write a chunk file that contains them.
             if lines.is_empty() || labels.bytes() > LABELS_BYTES_MAX {
                 continue;
             }
@@ -238,7 +241,8 @@ impl Logs {
         self.chunks.insert(self.last_chunk, chunk);
     }
 
-    /// Returns the oldest chunk and its number if retention requires its removal.
+    /// Returns the oldest chunk and its number if the retention policy requires that chunk to be
+    /// removed.
     pub fn expired(&self, now: Time, keep: Retention) -> Option<&(u64, Chunk)> {
         self.chunks.get_min().filter(|(_, chunk)| {
             let is_old = chunk.times.1.saturating_add(keep.age) < now;

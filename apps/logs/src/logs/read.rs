@@ -1,4 +1,4 @@
-//! Queries over the log store. They read a few chunks at a time, to bound memory usage.
+//! Queries over the log store. A query reads only a few chunks at a time, to bound memory usage.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -61,8 +61,8 @@ fn read_all(
 }
 
 impl Logs {
-    /// Returns a copy for reading that has only the streams for which `visible_labels` returns
-    /// labels, under those labels.
+    /// Returns a read-only copy that contains only the streams for which `visible_labels` returns
+    /// `Some`. Each stream's labels are replaced by the returned labels.
     pub fn scoped(mut self, visible_labels: impl Fn(&Arc<Labels>) -> Option<Arc<Labels>>) -> Self {
         let streams = self.streams.iter().filter_map(|(number, stream)| {
             let labels = visible_labels(&stream.labels)?;
@@ -72,8 +72,8 @@ impl Logs {
         self
     }
 
-    /// Returns the number of lines and bytes in the [visible](Self::scoped) streams. The bytes of a
-    /// chunk are attributed in proportion to its lines.
+    /// Returns the number of lines and bytes in the [visible](Self::scoped) streams. The size of a
+    /// chunk is divided among its streams in proportion to their line counts.
     pub fn visible_size(&self) -> (u64, u64) {
         let is_visible = |stream: &u32| self.streams.contains_key(stream);
         let new = self.new.values().filter(|(stream, _)| is_visible(stream));
@@ -90,9 +90,9 @@ impl Logs {
         sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1))
     }
 
-    /// Returns the parts that may contain lines of the wanted streams in a time range. They are
-    /// sorted by their latest timestamp, descending, for a backward query, and otherwise by their
-    /// earliest timestamp.
+    /// Returns the parts that may contain lines of the wanted streams in a time range. For a
+    /// backward query, the parts are sorted by their latest timestamp in descending order.
+    /// Otherwise, they are sorted by their earliest timestamp.
     pub fn parts(
         &self,
         times: Range<Time>,
@@ -176,8 +176,8 @@ impl Logs {
             if found.iter().map(Line::bytes).sum::<usize>() > ANSWER_BYTES_MAX {
                 return Err(SelectError::TooLarge);
             }
-            // Most queries only need the newest part. The others are I/O-bound, so concurrency
-            // ramps up.
+            // Most queries need only the newest part. Queries that need more parts are I/O-bound,
+            // so the number of concurrent reads is increased gradually.
             (rest, at_once) = (later, AT_ONCE_MAX.min(2 * at_once));
         }
         if is_canceled() {
@@ -203,7 +203,8 @@ impl Logs {
     }
 }
 
-/// A unit of reading: one chunk, or the new lines.
+/// A part of the store that is read as a unit: either one chunk, or the lines that are not in a
+/// chunk yet.
 pub struct ReadUnit<'a> {
     first: Time,
     last: Time,
@@ -218,10 +219,12 @@ enum Source<'a> {
 }
 
 impl ReadUnit<'_> {
-    /// Returns the ascending timestamps of each wanted stream, without reading the lines. If
-    /// `share_points` holds for the first and last timestamp, the first is used for all lines.
+    /// Returns the timestamps of each wanted stream in ascending order, without reading the text of
+    /// the lines. If `share_points` returns `true` for the first and last timestamps, the first
+    /// timestamp is used for all lines.
     ///
-    /// Returns `None` for the new lines, or if the metadata may contain a needed name.
+    /// Returns `None` if the lines are not in a chunk yet, or if their metadata may contain a name
+    /// for which `is_needed` returns `true`.
     ///
     /// # Errors
     /// If the chunk file cannot be read.

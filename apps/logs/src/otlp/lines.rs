@@ -167,7 +167,7 @@ fn present<const N: usize>(fields: [(&str, String); N]) -> impl Iterator<Item = 
     fields.map(|(name, value)| (name.to_owned(), value))
 }
 
-/// Formats a number. Zero means unset in OTLP, and yields an empty string.
+/// Formats a number. Returns an empty string for zero, which means "unset" in OTLP.
 fn number(number: impl Into<u64>) -> String {
     match number.into() {
         0 => String::new(),
@@ -175,7 +175,8 @@ fn number(number: impl Into<u64>) -> String {
     }
 }
 
-/// Formats a trace or span ID. All zeros means unset in OTLP, and yields an empty string.
+/// Formats a trace or span ID. Returns an empty string for an all-zero ID, which means "unset" in
+/// OTLP.
 fn id(id: &[u8]) -> String {
     if id.iter().all(|byte| *byte == 0) {
         String::new()

@@ -210,8 +210,8 @@ fn text(json: Json) -> String {
     }
 }
 
-/// Parses a number, which may be quoted. Anything else is kept as a string, so that one invalid
-/// attribute does not fail the whole request.
+/// Parses a number, which may be quoted. A value that is not a number is kept as a string, so that
+/// one invalid attribute does not fail the whole request.
 fn number(json: Json) -> Value {
     let text = text(json);
     let number = text.parse().map(Value::Int);

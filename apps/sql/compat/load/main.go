@@ -1,6 +1,6 @@
 // Load repeatedly sends the same request as `execute` in @libsql/client, and prints throughput and
-// latency as JSON. That client needs over a millisecond of CPU time per request, so it would be the
-// bottleneck.
+// latency as JSON. The JavaScript client itself needs over a millisecond of CPU time per request,
+// so it would be the bottleneck in a benchmark.
 package main
 
 import (
@@ -54,7 +54,7 @@ func work(path string, end time.Time) (done outcome) {
 		case answer.StatusCode == 200 && !bytes.Contains(text, []byte(`"error"`)):
 			done.milliseconds = append(done.milliseconds, time.Since(begun).Seconds()*1000)
 		case bytes.Contains(text, []byte("SQLITE_BUSY")):
-			// sqld rejects some writes under contention. They are counted separately.
+			// sqld rejects some writes under contention. These rejections are counted separately.
 			done.busy++
 		default:
 			log.Fatalf("%s: %s", answer.Status, text)

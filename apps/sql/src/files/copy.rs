@@ -1,8 +1,8 @@
 //! Copies a database while clients keep writing to it.
 //!
-//! The file is copied first, and then the pages that changed in the meantime, until few remain. The
-//! leader does this before it proposes a fork, so that only the last few pages block its state
-//! machine.
+//! The whole file is copied first. The pages that changed in the meantime are then copied in
+//! rounds, until only a few changed pages remain. The leader prepares such a copy before it
+//! proposes a fork, so that its state machine is blocked only while the last few pages are copied.
 
 use std::mem;
 use std::path::Path;
@@ -14,8 +14,8 @@ use crate::files::pages::PagesError;
 use crate::files::view::View;
 use crate::files::write_queue::lock;
 
-/// The number of remaining changed pages at which a copy is ready. Copying them takes a few
-/// milliseconds.
+/// A copy is considered ready when no more than this number of changed pages remain. Copying these
+/// pages takes a few milliseconds.
 const FEW: usize = 256;
 /// The maximum number of catch-up rounds for a database that changes quickly.
 const ROUNDS_MAX: usize = 10;
@@ -48,7 +48,8 @@ impl RunningCopy {
         Ok(copy)
     }
 
-    /// Returns a file that equals the database's current state. No change may run concurrently.
+    /// Copies the remaining pages, and returns a file that matches the database's current state.
+    /// The database must not be changed during this call.
     ///
     /// # Errors
     /// If an I/O or SQLite operation fails.

@@ -1,8 +1,8 @@
-//! One database on this replica. The log determines its expected state, and its file is either at
-//! that state or later, or corrupt.
+//! One database on this replica. The Raft log determines the expected state of the database. The
+//! database file contains either that state or a later state, or else the file is corrupt.
 //!
-//! Corruption affects only that database. Its changes are skipped until a file from another replica
-//! replaces it.
+//! Corruption affects only the database whose file is corrupt. Changes to that database are skipped
+//! until the file is replaced with a copy from another replica.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,27 +20,29 @@ use crate::files::wal;
 use crate::files::write_queue::lock;
 use crate::statements::ClientQueues;
 
-/// The maximum number of pages (256 MB) that may change during a repair. Beyond that, the repair
-/// restarts.
+/// The maximum number of pages (256 MB) that may change during a repair. If more pages change, the
+/// repair restarts.
 const MISSED_MAX: usize = 1 << 16;
 
 /// The latest content of each page that has changed since a repair began.
 type Missed = BTreeMap<u32, Page>;
 
-/// The view that a fork has opened for a snapshot, if any.
+/// The view that was opened on behalf of a snapshot when the database was forked, if any.
 type PinnedView = Mutex<Option<Result<View, PagesError>>>;
 
-/// A database that a snapshot has yet to read.
+/// A database that a snapshot has not read yet.
 ///
-/// The snapshot may contain a later state of the database than its catalog does, but not one after
-/// a fork, because replaying the fork needs the source as it was at that entry.
+/// A snapshot may contain a later state of the database than the snapshot's catalog records.
+/// However, that state must not be later than a fork of the database, because replaying the fork
+/// entry requires the source database as it was at that entry.
 pub struct Reservation {
     database: Arc<Database>,
     pinned: Arc<PinnedView>,
 }
 
 impl Reservation {
-    /// Returns the state at the first fork since the reservation, or else the current state.
+    /// Returns a view of the database as of its first fork since this reservation was made, or a
+    /// view of the current state if it has not been forked.
     ///
     /// # Errors
     /// If the database is corrupt or cannot be read.
@@ -51,7 +53,8 @@ impl Reservation {
     }
 }
 
-/// A database. Its locks are acquired in field order, and the locks of its files after `missed`.
+/// A database. Its locks must be acquired in the order of the fields. The locks of its files must
+/// be acquired after `missed`.
 pub struct Database {
     /// The index of the entry that created the database.
     pub id: u64,
@@ -59,9 +62,10 @@ pub struct Database {
     pub name: String,
     /// The queues and statistics of its clients.
     pub traffic: ClientQueues,
-    /// Held during a fork on the leader, so that only one runs at a time.
+    /// Held during a fork on the leader, so that only one fork of this database runs at a time.
     forking: Mutex<()>,
-    /// `None` unless a repair is running. Held while the file is changed or replaced.
+    /// The pages that changed during the current repair, or `None` if no repair is running. This
+    /// lock is held while the file is changed or replaced.
     missed: Mutex<Option<Missed>>,
     open: Mutex<Option<Arc<OpenFile>>>,
     stored: Mutex<Arc<StoredFile>>,
@@ -102,8 +106,8 @@ impl Database {
         *lock(&self.expected)
     }
 
-    /// Returns the index up to which the file is known to have all changes, or `None` if it is
-    /// corrupt.
+    /// Returns the log index up to which the file is known to contain all changes, or `None` if the
+    /// file is corrupt.
     pub fn index(&self) -> Option<u64> {
         let stored = self.stored();
         let index = stored.index.load(Ordering::SeqCst);
@@ -170,14 +174,14 @@ impl Database {
         }
     }
 
-    /// Closes the database, unless it is in use or was used since the last attempt. Returns whether
-    /// it is closed.
+    /// Closes the database, unless it is in use or has been used since the previous call to this
+    /// method. Returns whether the database is closed.
     pub fn close_if_idle(&self) -> bool {
         if self.was_used.swap(false, Ordering::Relaxed) {
             return false;
         }
-        // Close under the lock, because SQLite rejects new connections while the last one is
-        // cleaning up.
+        // Close the file while holding the lock, because SQLite rejects new connections while the
+        // last connection is being closed.
         let mut open = lock(&self.open);
         open.take_if(|file| Arc::strong_count(file) == 1);
         open.is_none()
@@ -208,7 +212,7 @@ impl Database {
     }
 
     /// Replaces pages. `pages` is called more than once and must return the same pages each time.
-    /// Corruption marks the file instead of returning an error.
+    /// If corruption is detected, the file is marked as corrupt and no error is returned.
     ///
     /// # Errors
     /// If an I/O operation fails. The call can then be retried.
@@ -231,8 +235,8 @@ impl Database {
         Ok(())
     }
 
-    /// Starts buffering the changes that a corrupt file misses. Returns the minimum index that a
-    /// replacement file must have.
+    /// Starts buffering the changes that cannot be applied to the corrupt file. Returns the minimum
+    /// log index that a replacement file must have reached.
     pub fn begin_repair(&self) -> u64 {
         // The lock keeps changes from running between these two steps.
         let mut missed = lock(&self.missed);
@@ -285,7 +289,8 @@ impl Database {
         OpenFile::open(Arc::clone(stored))?.change(|| missed.values().cloned().map(Ok), expected)
     }
 
-    /// Prepares a nearly complete copy, and keeps it while `fork` runs.
+    /// Prepares a nearly complete copy of the database, and keeps the copy available while `fork`
+    /// runs.
     ///
     /// # Errors
     /// If the database is corrupt, or an I/O operation fails.
@@ -332,8 +337,8 @@ impl Database {
         if stamp.index > 0 {
             self.pin_reservations();
         }
-        // The copy is durable before this file changes again, so it exists if the entry is replayed
-        // after a restart.
+        // The copy is made durable before the source file changes again, so the copy already exists
+        // if the fork entry is replayed after a restart.
         if stamp.index > 0 && !target.stored().path.exists() {
             let copied = self.copy_at(stamp).and_then(|new| target.install(new));
             if let Err(error) = copied {

@@ -1,5 +1,5 @@
-//! All databases of this replica. Only recently used ones stay open, so an idle database needs only
-//! its file.
+//! All databases of this replica. Only recently used databases stay open, so an idle database uses
+//! no resources other than its file.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -20,7 +20,8 @@ use crate::files::write_queue::lock;
 
 /// The maximum number of open databases, if the file descriptor limit allows it.
 const OPEN_MAX: u64 = 512;
-/// The file descriptors to budget per database: twelve for a busy database, and twelve for clients.
+/// The number of file descriptors to budget per database: twelve for the files of a busy database,
+/// and twelve for client connections.
 const FILES_EACH: u64 = 24;
 /// The interval between scans for databases to close.
 const CLOSING_INTERVAL: Duration = Duration::from_millis(50);
@@ -33,8 +34,8 @@ const VERIFIED_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 /// The ratio of the verifier's idle time to its working time.
 const PAUSE_FACTOR: u32 = 9;
 
-/// All databases that have or may get a local file, by ID. Some may be deleted, or not in the
-/// catalog yet.
+/// All databases that have a local file or may get one, keyed by ID. This can include databases
+/// that have been deleted or are not in the catalog yet.
 pub struct Databases {
     all: Mutex<BTreeMap<u64, Arc<Database>>>,
     common: Arc<Env>,
@@ -107,11 +108,13 @@ impl Databases {
         Arc::clone(&self.common.gate)
     }
 
-    /// Closes all files permanently, and waits for the requests that still use one.
+    /// Closes all files permanently, and waits for the requests that are still using a file to
+    /// finish.
     pub fn close(&self) {
         self.common.gate.close();
         while self.common.gate.is_in_use() {
-            // Deleted databases may still be open, but are only in this list.
+            // Deleted databases may still be open, and this list is the only place that tracks
+            // them.
             let open = std::mem::take(&mut *lock(&self.common.open));
             for database in open.iter().filter_map(Weak::upgrade).chain(self.all()) {
                 database.close();
@@ -128,7 +131,8 @@ impl Databases {
         }
     }
 
-    /// Scrubs the databases that are due, which finds corruption even in unused ones.
+    /// Verifies the databases that are due for verification, so that corruption is found even in
+    /// unused databases.
     fn verify_due(&self) {
         // Weak references let a deleted database be removed during a long pass.
         for database in Vec::from_iter(self.all().iter().map(Arc::downgrade)) {
@@ -181,7 +185,8 @@ impl Databases {
         }
     }
 
-    /// Waits until corruption is found, or returns at once if any was found since the last wait.
+    /// Waits until corruption is found. Returns immediately if corruption has been found since the
+    /// previous call.
     pub async fn corruption_found(&self) {
         self.common.on_corruption.notified().await;
     }
@@ -195,7 +200,8 @@ fn is_due(database: &Database) -> bool {
     expected > 0 && (index < expected || is_old(*lock(&database.stored().verified_at)))
 }
 
-/// Corruption is not an error here, because it is logged where the file is marked.
+/// Verifies a database. Corruption is not returned as an error, because it is already logged when
+/// the file is marked as corrupt.
 fn verify(database: &Arc<Database>) -> Result<(), PagesError> {
     let verified = database.open().and_then(|file| {
         let at = file.verify()?;
@@ -215,8 +221,8 @@ impl Env {
         Arc::new(StoredFile::new(&self.directory, name, gate, on_corruption))
     }
 
-    /// Registers an open database. Closing one requires fsyncs, so the caller does that only if the
-    /// background thread falls behind.
+    /// Registers an open database. Closing a database requires fsyncs, so this method closes excess
+    /// databases only if the background thread cannot keep up.
     pub fn has_opened(&self, database: &Arc<Database>) {
         lock(&self.open).push_back(Arc::downgrade(database));
         self.close_excess(self.open_max + self.open_max / 4);

@@ -1,4 +1,4 @@
-//! The files in a replica's directory, which only their owner can read.
+//! The files in a replica's directory. They are readable only by the user who owns them.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
@@ -39,7 +39,8 @@ pub fn prepare(directory: &Path) -> io::Result<()> {
     for path in files_with_prefix(directory, REPLAY)? {
         fs::remove_dir_all(path)?;
     }
-    // A killed process may have renamed a file without syncing the directory.
+    // A previous process may have been killed after renaming a file but before syncing the
+    // directory.
     sync_dir(&directory.join(DATABASES))?;
     sync_dir(directory)
 }

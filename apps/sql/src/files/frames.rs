@@ -9,7 +9,8 @@ use std::path::Path;
 
 use crate::files::directory::aux_path;
 
-/// The number of 32-bit page numbers in each index block. SQLite's hash table follows them.
+/// The number of 32-bit page numbers in each block of the WAL index. They are followed by SQLite's
+/// hash table.
 const NUMBERS: u64 = 4_096;
 const BLOCK_BYTES: u64 = 32 << 10;
 /// The number of slots that the header occupies in the first block.
@@ -17,15 +18,15 @@ const HEADER_NUMBERS: u64 = 34;
 /// The offset of the header field that counts committed frames.
 const COMMITTED: u64 = 16;
 
-/// A database's WAL index. It must stay open, because closing any descriptor of a file releases
-/// SQLite's POSIX locks on it.
+/// A database's WAL index. The file must stay open, because closing any descriptor for a file
+/// releases all POSIX locks that SQLite holds on that file.
 pub struct Frames {
     index: File,
 }
 
 impl Frames {
-    /// Opens the WAL index of a database. A connection must have read from the database, and must
-    /// stay open.
+    /// Opens the WAL index of a database. A SQLite connection must already have read from the
+    /// database, and that connection must stay open.
     ///
     /// # Errors
     /// If the index cannot be opened.

@@ -1,8 +1,10 @@
-//! Keeps the databases of a dropped state machine away from the files of its successor.
+//! Prevents the databases of a dropped state machine from accessing the files of the state machine
+//! that replaces it.
 //!
-//! A repair drops the state machine and opens a new one at the same paths, while requests may still
-//! hold the old databases. Everything that opens, creates or removes a database file therefore
-//! holds a [`Permit`], and the directory is reopened only once all permits are gone.
+//! A repair drops the state machine and opens a new state machine at the same paths, while requests
+//! may still hold references to the old databases. Every operation that opens, creates or removes a
+//! database file therefore holds a [`Permit`], and the directory is reopened only after all permits
+//! have been dropped.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,14 +12,14 @@ use std::sync::{Arc, Mutex};
 use crate::files::pages::PagesError;
 use crate::files::write_queue::lock;
 
-/// Admits users of the files until it is closed.
+/// Grants permits to access the database files, until the gate is closed.
 #[derive(Default)]
 pub struct Gate {
     permits: Mutex<Arc<()>>,
     is_closed: AtomicBool,
 }
 
-/// Delays the reopening of the directory until it is dropped.
+/// A permit to access the database files. The directory is not reopened while a permit exists.
 pub struct Permit {
     _count: Arc<()>,
 }

@@ -101,8 +101,8 @@ pub fn check(first: &[u8]) -> Result<(), &'static str> {
     }
 }
 
-/// With `auto_vacuum = full`, each replica's commit would move pages after their checksum was
-/// computed.
+/// Returns whether `auto_vacuum = full` is set. In that mode, the commit on each replica would move
+/// pages after the checksum had been computed.
 fn vacuums_at_commit(first: &[u8]) -> bool {
     Field::LargestRoot.get(first) != 0 && Field::Incremental.get(first) == 0
 }

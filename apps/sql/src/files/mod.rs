@@ -1,8 +1,8 @@
-//! A replica's database files. Only the state machine commits to them.
+//! A replica's database files. Only the state machine commits transactions to them.
 //!
 //! [`Databases`](databases::Databases) holds one [`Database`](database::Database) per name. Each
-//! has one current [`StoredFile`](stored::StoredFile), and an [`OpenFile`](open::OpenFile) while it
-//! is in use.
+//! database has one current [`StoredFile`](stored::StoredFile), and also an
+//! [`OpenFile`](open::OpenFile) while the database is in use.
 
 pub mod copy;
 pub mod database;

@@ -1,8 +1,9 @@
 //! An open database and the only connection that commits to it.
 //!
 //! To keep corruption from spreading, a replica holds each page's hash in memory and never proposes
-//! a change to a page that does not match its hash. If a committed change does not fit a file, that
-//! file must therefore be the corrupt one.
+//! a change to a page that does not match its hash. If applying a committed change to a file
+//! produces the wrong checksum, the corruption must therefore be in that file rather than in the
+//! change.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -31,7 +32,8 @@ pub type ChangedPages = Mutex<BTreeSet<u32>>;
 /// The pages that a transaction has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The index of the preceding change. If another change commits first, this one is outdated.
+    /// The log index of the preceding change. If another change commits first, this change is
+    /// outdated.
     pub base: u64,
     /// The database checksum after the change.
     pub checksum: u64,
@@ -39,15 +41,16 @@ pub struct Change {
     pub pages: Vec<Page>,
 }
 
-/// An open database. The field order matters on drop, because closing a plain file releases
-/// SQLite's POSIX locks on it.
+/// An open database. The fields must be dropped in this order, because closing the `plain` file
+/// descriptor releases SQLite's POSIX locks on the database file.
 pub struct OpenFile {
     /// The idle client connections.
     pub pool: Pool,
     /// The queue of writers.
     pub turns: Arc<WriteQueue>,
     own: Mutex<LockedState>,
-    /// The open views. A change holds this lock from saving their pages until it has committed.
+    /// The open views. A change acquires this lock before it saves the original pages for these
+    /// views, and holds the lock until it has committed.
     pub(super) views: Mutex<Vec<Weak<Mutex<Preimages>>>>,
     /// The WAL index, which lists the pages that a transaction has written.
     pub frames: Frames,
@@ -104,8 +107,8 @@ impl OpenFile {
         self.schema_version.load(Ordering::SeqCst)
     }
 
-    /// Returns whether the WAL has room for another write. If it has none, this first retries the
-    /// truncation, because no further change would.
+    /// Returns whether the WAL has room for another write. If the WAL is full, this method first
+    /// tries again to truncate it, because truncation is otherwise retried only after a change.
     ///
     /// # Errors
     /// If the size of the WAL cannot be read.
@@ -134,7 +137,8 @@ impl OpenFile {
         if hashes.is_empty() {
             *hashes = found;
         } else {
-            // Keep the hashes that changes have recorded, because they may be newer than the view.
+            // Keep the hashes that were recorded when changes were applied, because they may be
+            // newer than the view.
             let unknown = hashes.iter_mut().zip(found).filter(|(hash, _)| **hash == 0);
             unknown.for_each(|(hash, found)| *hash = found);
         }
@@ -232,8 +236,8 @@ impl OpenFile {
             lock(&view).save(&own.connection, overwritten.chain(removed));
         }
         let (before, after) = write(&own.connection, pages(), stamp)?;
-        // Increment before and after the commit, so that both the next writer and a reader that ran
-        // in between see a new version.
+        // Increment the schema version before and after the commit, so that both the next writer
+        // and a reader that ran between the two increments see a new version.
         let step = u64::from(before != after);
         self.schema_version.fetch_add(step, Ordering::SeqCst);
         own.connection.execute_batch("COMMIT")?;
@@ -242,10 +246,11 @@ impl OpenFile {
         self.remember(own, stamp, count, &new);
         wal::enforce_limit(&self.stored.path, count, |age| self.pool.abort_readers(age));
         if before.encoding != after.encoding {
-            // The new connection reads before the old one closes, so the WAL is kept.
+            // The new connection performs a read before the old connection closes, so SQLite does
+            // not delete the WAL.
             own.connection = connect(&self.stored.path)?;
         }
-        // Drop the page cache, because SQLite does not know that the cached pages are outdated.
+        // Drop the page cache, because SQLite does not detect that the cached pages are outdated.
         Ok(own.connection.release_memory()?)
     }
 
@@ -263,8 +268,8 @@ impl OpenFile {
         }
     }
 
-    /// Returns the set of pages in which [`plain`](Self::plain) may differ from the database. Later
-    /// changes add their pages to it.
+    /// Returns the set of pages in which [`plain`](Self::plain) may differ from the current state
+    /// of the database. Later changes add their pages to this set.
     ///
     /// # Errors
     /// If the WAL index cannot be read.
@@ -276,8 +281,8 @@ impl OpenFile {
     }
 }
 
-/// Checks the header first, because SQLite treats some invalid headers as read-only files, which
-/// would look like a disk fault.
+/// Opens the main database file and checks its header. The check is needed because SQLite treats
+/// files with certain invalid headers as read-only, which would look like a disk fault.
 fn open_plain(path: &Path) -> Result<File, PagesError> {
     let mut first = [0; HEADER_BYTES];
     let opened = File::open(path).and_then(|mut file| file.read_exact(&mut first).map(|()| file));
@@ -292,8 +297,8 @@ fn open_plain(path: &Path) -> Result<File, PagesError> {
 
 fn connect(path: &Path) -> Result<Connection, PagesError> {
     let connection = pages::open(path)?;
-    // Power loss may drop the last commits, but never part of one. They are replayed from the Raft
-    // log.
+    // A power loss may undo the last SQLite commits, but never only part of a commit. The lost
+    // commits are replayed from the Raft log.
     connection.execute_batch("PRAGMA synchronous = NORMAL")?;
     Ok(connection)
 }

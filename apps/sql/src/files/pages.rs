@@ -66,7 +66,8 @@ impl PagesError {
     }
 
     /// Returns whether this error indicates corruption. A full disk or a failed system call does
-    /// not, except for `EIO` on a read, which SQLite itself reports as corruption.
+    /// not count as corruption. The exception is `EIO` on a read, which SQLite reports as
+    /// corruption.
     pub fn is_corruption(&self) -> bool {
         use rusqlite::ErrorCode::{DatabaseCorrupt, NotADatabase};
         match self {
@@ -185,7 +186,8 @@ impl Stamp {
     }
 }
 
-/// Opens an existing database. By default, SQLite would replace a lost file with an empty one.
+/// Opens an existing database, and fails if the file is missing. By default, SQLite would create an
+/// empty database instead.
 ///
 /// # Errors
 /// If a SQLite operation fails.
@@ -249,7 +251,8 @@ pub fn checksum_with(
 #[derive(PartialEq, Eq)]
 pub struct Schema {
     cookie: u32,
-    /// The text encoding. A connection keeps the one that it saw first.
+    /// The text encoding. A connection keeps using the encoding that the database had when the
+    /// connection first read it.
     pub encoding: u32,
 }
 
@@ -262,7 +265,8 @@ impl Schema {
     }
 }
 
-/// Replaces pages as the last step of a transaction. Returns the schema fields before and after.
+/// Replaces pages as the last step of a transaction. Returns the schema fields of the header before
+/// and after the write.
 ///
 /// # Errors
 /// If a SQLite operation fails, or `pages` yields an error.
@@ -285,7 +289,7 @@ pub fn write(
         }
     }
     first[STAMP].copy_from_slice(&stamp.to_bytes());
-    // Write page 1 last, because it makes SQLite reload the schema from the other pages.
+    // Write page 1 last, because writing it makes SQLite reload the schema from the other pages.
     write.execute(params![1, first])?;
     Ok((before, Schema::of(&first)))
 }

@@ -1,8 +1,9 @@
 //! Copy-on-write storage for a [`View`](crate::files::view::View).
 //!
-//! A view holds no read transaction, because that would keep SQLite from checkpointing the WAL
-//! during a slow backup or snapshot. Instead, each change first saves the pages that it overwrites.
-//! A page is saved at most once, so a view needs at most the size of its database on disk.
+//! A view holds no read transaction, because a read transaction would keep SQLite from
+//! checkpointing the WAL during a slow backup or snapshot. Instead, each change first saves the
+//! original content of the pages that it overwrites. A page is saved at most once, so a view never
+//! uses more disk space than the size of its database.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -36,7 +37,8 @@ impl Preimages {
         }
     }
 
-    /// Saves pages that are about to change. An error fails the view instead of the change.
+    /// Saves the pages that are about to change. If saving fails, later reads from the view fail,
+    /// but the change still proceeds.
     pub fn save(&mut self, connection: &Connection, mut numbers: impl Iterator<Item = u32>) {
         if self.failure.is_none()
             && let Err(error) = numbers.try_for_each(|number| self.save_page(connection, number))

@@ -1,7 +1,8 @@
-//! A database file and the metadata that this replica keeps for it, even while it is closed.
+//! A database file and the metadata that this replica keeps for it, even while the file is closed.
 //!
 //! A file is never replaced in place, because SQLite derives the names of its auxiliary files from
-//! it. The replacement has the next *generation* in its name: `NAME.ID.GENERATION.sqlite`.
+//! the file name. The replacement file has the next *generation* number in its name:
+//! `NAME.ID.GENERATION.sqlite`.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -53,10 +54,10 @@ pub struct StoredFile {
     pub name: FileName,
     /// The file's path.
     pub path: PathBuf,
-    /// The index up to which the file has all changes, unless it is corrupt.
+    /// The log index up to which the file contains all changes, unless the file is corrupt.
     pub index: AtomicU64,
-    /// The hash of each page, in order. It is 0 for pages that have not been verified or written
-    /// since startup.
+    /// The hash of each page, in page order. The hash is 0 for pages that have not been verified or
+    /// written since startup.
     pub hashes: Mutex<Vec<u64>>,
     /// The time of the last full verification.
     pub verified_at: Mutex<Option<Instant>>,
@@ -94,10 +95,10 @@ impl StoredFile {
         self.corruption.get().map(String::as_str)
     }
 
-    /// Returns `result`, and marks the file as corrupt if the error indicates that.
+    /// Passes `result` through, and marks the file as corrupt if `result` is a corruption error.
     ///
     /// # Errors
-    /// Returns the error in `result`. Corruption becomes [`PagesError::Corrupt`].
+    /// Returns the error in `result`. Corruption errors are converted to [`PagesError::Corrupt`].
     pub fn watch<T>(&self, result: Result<T, PagesError>) -> Result<T, PagesError> {
         let finding = match result {
             Err(error) if error.is_corruption() => error.to_string(),

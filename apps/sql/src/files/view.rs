@@ -70,7 +70,8 @@ impl View {
         // A long download must not delay a repair.
         self.file.stored.gate.check()?;
         let current = Page::read(&self.connection, number).map_err(PagesError::from);
-        // A change saves a page before it commits, so this finds any page that was read too late.
+        // A change saves the original page before it commits. If the read above returned a newer
+        // version of the page, the original is therefore available here.
         let original = lock(&self.preimages).get(number)?;
         let page = original.map_or(current, |page| Ok(Some(page)));
         let page =
@@ -109,7 +110,8 @@ pub fn plain(page: Page) -> Bytes {
         header::for_backup(&mut content);
     }
     if page.number == LOCK_PAGE + 1 {
-        // Replicas skip the preceding lock-byte page, but a file must contain it.
+        // Replicas skip the lock-byte page that precedes this page, but a plain SQLite file must
+        // contain it.
         content.splice(..0, [0; PAGE_BYTES]);
     }
     content.into()

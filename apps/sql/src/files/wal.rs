@@ -1,8 +1,8 @@
 //! Limits the size of a database's SQLite write-ahead log (WAL).
 //!
-//! SQLite cannot reuse the WAL while a reader needs an old snapshot, so overlapping readers make it
-//! grow without limit. A replica cannot reject a committed change, so it aborts the readers.
-//! If that does not help, the leader rejects further writes.
+//! SQLite cannot reuse the WAL while a reader needs an old snapshot, so overlapping readers make
+//! the WAL grow without limit. A replica cannot reject a committed change, so it aborts the readers
+//! instead. If the WAL still cannot be truncated, the leader rejects further writes.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -15,21 +15,24 @@ use crate::files::pages::{self, PAGE_BYTES, PagesError};
 
 /// The WAL may grow to this size or to the size of its database, whichever is larger.
 const LIMIT_BYTES: u64 = 32 << 20;
-/// [`shrink`] keeps a WAL of this size. SQLite's automatic checkpoints need about half of it.
+/// [`shrink`] does not truncate a WAL up to this size. With SQLite's automatic checkpoints, a WAL
+/// normally grows to about half of this size.
 const RETAINED_BYTES: u64 = 8 << 20;
 /// Readers whose snapshot is younger than this are given time to finish.
 const READER_GRACE: Duration = Duration::from_millis(50);
-/// The longest wait for readers in one change. SQLite cannot interrupt a running SQL function.
+/// The maximum time that applying one change waits for readers to finish. A limit is needed because
+/// SQLite cannot interrupt a running SQL function.
 const TIMEOUT: Duration = Duration::from_millis(250);
 
 static FAILURES: LogThrottle = LogThrottle::every(Duration::from_secs(60));
 
 /// Truncates the WAL if it exceeds its limit. `abort_readers` must abort the readers whose snapshot
-/// is older than its argument. If truncation fails, the next change retries it.
+/// is older than the duration passed to it. If truncation fails, it is retried at the next change.
 pub fn enforce_limit(database: &Path, page_count: u32, abort_readers: impl Fn(Duration)) {
     let start = Instant::now();
-    // New readers cannot prolong this loop: without further changes, they block no checkpoint, and
-    // after a complete checkpoint they no longer use the WAL.
+    // New readers cannot prolong this loop. No changes are applied while it runs, so new readers do
+    // not block a checkpoint, and readers that start after a complete checkpoint do not use the
+    // WAL.
     truncate_above(database, limit(page_count), || {
         abort_readers(READER_GRACE);
         thread::sleep(Duration::from_millis(1));
@@ -50,8 +53,9 @@ pub fn can_shrink(database: &Path) -> bool {
     size(database).is_ok_and(|size| size > RETAINED_BYTES)
 }
 
-/// Releases the space of a WAL that has grown. No transaction may hold a snapshot: truncation
-/// rewrites the WAL header, so SQLite would treat the snapshot as outdated and reject its writes.
+/// Releases the disk space of a WAL that has grown. No transaction may hold a snapshot during this
+/// call, because truncation rewrites the WAL header. SQLite would then treat the snapshot as
+/// outdated and reject the transaction's writes.
 pub fn shrink(database: &Path) {
     truncate_above(database, RETAINED_BYTES, || false);
 }

@@ -155,7 +155,8 @@ fn writes_are_rejected_while_an_uninterruptible_reader_pins_an_overfull_wal() {
     assert_eq!(code(&mut database.session(), insert), None);
     reader.execute_batch("BEGIN").unwrap();
     reader.query_row("SELECT x FROM t", [], |_| Ok(())).unwrap();
-    // SQLite ignores the zeros, and this is much faster than writing that many pages.
+    // Extend the WAL with zeros, which SQLite ignores. This is much faster than writing enough
+    // pages to reach that size.
     let path = aux_path(&database.file().stored.path, "-wal");
     let wal = fs::File::options().write(true).open(path).unwrap();
     wal.set_len(65 << 20).unwrap();

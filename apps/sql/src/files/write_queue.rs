@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::failure::Failure;
 
-/// The maximum time to wait for a turn.
+/// The maximum time to wait for a write permit.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The queue of waiting writers, and the current write transaction.
@@ -41,7 +41,7 @@ impl Default for WriteQueue {
 }
 
 impl WriteQueue {
-    /// Waits for a turn, in FIFO order.
+    /// Waits for a write permit. Permits are granted in FIFO order.
     ///
     /// # Errors
     /// If the wait times out.
@@ -54,14 +54,15 @@ impl WriteQueue {
         })
     }
 
-    /// Begins a transaction for the state machine. Instead of waiting for a client's write
-    /// transaction, it rolls that transaction back.
+    /// Begins a write transaction for the state machine. If a client has an open write transaction,
+    /// the client's transaction is rolled back instead of being waited for.
     ///
     /// # Errors
     /// If a SQLite operation fails.
     pub fn take_over(&self, connection: &Connection) -> rusqlite::Result<()> {
         loop {
-            // Release the lock before waiting for the writer, which needs it to finish.
+            // Release the lock before waiting for the writer, because the writer needs this lock in
+            // order to finish.
             let writer = lock(&self.writer).take();
             if let Some(writer) = writer {
                 writer.roll_back();
@@ -86,8 +87,8 @@ impl WritePermit {
         });
     }
 
-    /// Unregisters the writer. Returns whether its changes may be proposed. If not, the state
-    /// machine has taken over and is waiting for the connection.
+    /// Unregisters the writer. Returns `true` if the writer's changes may be proposed, and `false`
+    /// if the state machine has preempted the writer and is waiting to lock its connection.
     pub fn end_writing(&self) -> bool {
         lock(&self.turns.writer).take().is_some()
     }

@@ -1,5 +1,5 @@
-//! Buffers request bodies, with limits on their individual size, their total size and their
-//! transfer time.
+//! Buffers request bodies, with limits on the size of each body, the total size of all bodies, and
+//! the transfer time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +20,8 @@ use crate::http::reject;
 pub const BODY_MAX: usize = 64 << 20;
 /// The maximum total size of all bodies in bytes.
 const BUDGET: usize = 4 * BODY_MAX;
-/// The size of each body that is exempt from the budget, so that large requests cannot starve small
-/// ones.
+/// The number of bytes per body that do not count against the memory budget, so that large requests
+/// cannot starve small requests.
 const FREE: usize = 64 << 10;
 /// The timeout for receiving a body.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -36,7 +36,8 @@ impl Default for MemoryBudget {
     }
 }
 
-/// Middleware that reads the whole body, and holds its permit until the response is ready.
+/// Middleware that reads the whole request body, and holds the body's memory permit until the
+/// response is ready.
 pub async fn collect(State(budget): State<MemoryBudget>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     match timeout(TIMEOUT, budget.read(body)).await {

@@ -20,7 +20,8 @@ use crate::statements::hrana::Statements;
 use crate::statements::session::{Freshness, Session};
 use crate::statements::writer;
 
-/// A read that takes longer releases its reader permit, so that it does not block other reads.
+/// The time after which a running read releases its reader permit, so that slow reads do not block
+/// other reads.
 const QUICK: Duration = Duration::from_millis(10);
 /// The timeout and polling interval for a request that waits for a repair. Small databases are
 /// repaired within the timeout.
@@ -113,8 +114,8 @@ async fn answer(
     origin: Option<Origin>,
     requests: Requests,
 ) -> Result<Response, Failure> {
-    // If the client disconnects, this future is dropped. A thread that is still running detects
-    // that through `waiting`.
+    // If the client disconnects, this future is dropped. A thread that is still executing the
+    // request detects the disconnect through a weak reference to `waiting`.
     let waiting = Arc::new(());
     let call = Arc::new(Call {
         requests,
@@ -139,7 +140,8 @@ async fn attempt(
     is_stale: bool,
 ) -> Result<Bytes, Failure> {
     let execution_path = call.requests.execution_path();
-    // On a full disk, a session runs the deletions and rejects all other writes.
+    // If the disk is full, the request runs in a session instead, which executes deletions and
+    // rejects all other writes.
     if execution_path == ExecutionPath::Writer
         && !is_stale
         && api.service.disk.admit().is_ok()
@@ -147,7 +149,7 @@ async fn attempt(
     {
         return Ok(answer);
     }
-    // A continued stream keeps its own consistency setting.
+    // A request that continues a stream uses that stream's consistency setting.
     if !is_stale && call.requests.baton().is_none() {
         api.service.barrier().await?;
     }
@@ -160,7 +162,8 @@ async fn attempt(
         ExecutionPath::Reader => database.traffic.readers.acquire().await.ok(),
         _ => None,
     };
-    // A continued stream must not queue behind requests that are waiting for its transaction.
+    // A request that continues a stream must not queue behind requests that are waiting for that
+    // stream's transaction to end.
     let thread = match call.requests.baton() {
         None => Some(database.traffic.wait_for_thread().await),
         Some(_) => None,

@@ -1,4 +1,5 @@
-//! Client connections. Request headers are read before authentication, so their limits are strict.
+//! Client connections. Request headers are read before authentication, so they are subject to
+//! strict limits.
 
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 
-/// The maximum size of the request headers. The last read may overshoot it slightly.
+/// The maximum size of the request headers in bytes. The last read from the socket may exceed this
+/// limit slightly.
 const HEAD_MAX: usize = 64 << 10;
 /// The timeout for receiving complete request headers, which also closes idle connections.
 pub const IDLE_MAX: Duration = Duration::from_secs(120);
@@ -20,8 +22,8 @@ pub async fn serve(mut port: Port, router: Router) -> ! {
     http.max_buf_size(HEAD_MAX);
     loop {
         let (stream, _) = port.accept().await;
-        // Nagle's algorithm would delay streamed responses. This fails only if the client has
-        // disconnected.
+        // Nagle's algorithm would delay streamed responses. Disabling it fails only if the client
+        // has disconnected.
         let _ = stream.set_nodelay(true);
         let router = TowerToHyperService::new(router.clone());
         let stream = WatchedStream::new(stream);

@@ -27,8 +27,8 @@ use crate::http::access::has_operator_token;
 use crate::http::pipes::{STALL_TIMEOUT, written_by};
 use crate::http::{Api, upload};
 
-/// The number of temporary copies of an upload on disk: as received, in the Raft log, staged, in
-/// SQLite's WAL, and in the database.
+/// The number of copies of an upload that temporarily exist on disk: the received file, the Raft
+/// log entries, the staged pages, SQLite's WAL, and the database file.
 const COPIES: u64 = 5;
 
 /// Middleware that waits for a read barrier, so that the request sees the latest tokens and data.
@@ -50,8 +50,8 @@ pub async fn save(
     let is_operator = has_operator_token(&api, &headers);
     let permit = database.traffic.start_backup(is_operator)?;
     let view = spawn_blocking(move || database.open().and_then(View::open)).await??;
-    // `Content-Length` lets clients detect a truncated response, which is what a corrupt database
-    // produces.
+    // `Content-Length` lets clients detect a truncated response. The response is truncated if the
+    // database turns out to be corrupt.
     let length = u64::from(view.count) * PAGE_BYTES as u64;
     let headers = [
         (CONTENT_TYPE, "application/vnd.sqlite3".to_owned()),
@@ -77,7 +77,8 @@ pub async fn load(
     let file = create_temp_file(directory)?;
     let limit = api.service.record(&database)?.settings.bytes_max;
     receive(body, &file, |length| check_room(length, limit, directory)).await?;
-    // If the client disconnects, this future is dropped. The thread detects that through `call`.
+    // If the client disconnects, this future is dropped. The blocking thread detects the disconnect
+    // through a weak reference to `call`.
     let call = Arc::new(());
     let caller = Arc::downgrade(&call);
     let replaced = spawn_blocking(move || {
@@ -87,8 +88,8 @@ pub async fn load(
     replaced.await?.map(|()| StatusCode::NO_CONTENT)
 }
 
-/// Checks that an upload fits. Free space is queried each time, because other uploads consume it
-/// too.
+/// Checks that an upload fits within the database's size limit and the free disk space. The free
+/// space is queried on each call, because concurrent uploads also consume it.
 pub fn check_room(length: u64, limit: Option<u64>, directory: &Path) -> Result<(), Failure> {
     let text = match limit {
         Some(limit) if length > limit => {
@@ -102,7 +103,8 @@ pub fn check_room(length: u64, limit: Option<u64>, directory: &Path) -> Result<(
     Err(Failure::new("SQLITE_FULL", text))
 }
 
-/// Writes a body to a file while `check` accepts its length.
+/// Writes a request body to a file, and stops if `check` rejects the number of bytes received so
+/// far.
 ///
 /// # Errors
 /// If the body is too large or stalls, or an I/O operation fails.

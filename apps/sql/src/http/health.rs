@@ -1,4 +1,4 @@
-//! The readiness probe. It takes the same path as a client's request.
+//! The readiness probe, which follows the same path as a client request.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ async fn probe(api: &Api) -> Result<(), Box<dyn Error + Send + Sync>> {
     Ok(api.service.barrier().await?)
 }
 
-/// Serves the leader's part of a follower's probe.
+/// Handles the request that a follower sends to the leader as part of its readiness probe.
 pub async fn for_follower(
     State(api): State<Arc<Api>>,
     Path(cluster): Path<u64>,

@@ -87,7 +87,7 @@ fn follower_is_ready_only_if_it_can_forward_requests() {
     let ((api, router, _), leader) = follower();
     let _stalled = stall(&api.service);
     wait_until(|| health(router) == 200);
-    // It cannot authorize requests for a database that it has not seen.
+    // The follower cannot authorize requests for a database whose creation it has not applied.
     let create = Action::Create("new".to_owned(), NewSettings::default());
     leader.dispatch(create.into(), None).unwrap();
     assert_eq!(health(router), 503);

@@ -1,9 +1,9 @@
-//! Forwards requests to the leader. Transactions run there, because those on other replicas would
-//! only conflict with them.
+//! Forwards requests to the leader. Transactions run on the leader, because transactions on other
+//! replicas would conflict with the leader's transactions.
 //!
-//! If the leader fails, the log shows the outcome of a request (see
-//! [`receipts`](crate::state::receipts)). The response then comes from the log, or the request is
-//! sent to the next leader.
+//! If the leader fails, the forwarding replica determines the outcome of a request from the Raft
+//! log (see [`receipts`](crate::state::receipts)). It then either takes the response from the log,
+//! or sends the request to the next leader.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -91,8 +91,8 @@ fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {
     }
 }
 
-/// Middleware that forwards an upload or restore to the leader, where it queues like any other
-/// write. There is only one attempt, because the body is not buffered.
+/// Middleware that forwards an upload or restore request to the leader, where the request is queued
+/// like any other write. The request is not retried, because its body is not buffered.
 pub async fn forward_upload(
     State(api): State<Arc<Api>>,
     request: Request,
@@ -136,8 +136,8 @@ fn origin(header: &HeaderValue) -> Option<Origin> {
 
 impl Pending {
     async fn find_leader(self) -> Response {
-        // The timeout starts at the first failure, because a long attempt may lose its leader just
-        // before the end.
+        // The timeout starts at the first failure rather than at the first attempt, because the
+        // leader may fail just before a long attempt completes.
         let mut first_failure = None;
         while first_failure.is_none_or(|at: Instant| at.elapsed() < TIMEOUT) {
             if let Some(answer) = self.attempt().await {
@@ -164,7 +164,8 @@ impl Pending {
         if *api.service.leadership.borrow() != Some((term, api.id)) {
             return None;
         }
-        // A new leader may not have applied all entries yet, such as one that revokes a token.
+        // A new leader may not have applied all committed entries yet, and an unapplied entry might
+        // revoke a token.
         if api.caught_up_term.load(Ordering::SeqCst) < term {
             api.service.barrier().await.ok()?;
             api.caught_up_term.fetch_max(term, Ordering::SeqCst);
@@ -179,7 +180,8 @@ impl Pending {
             .then_some(answer)
     }
 
-    /// Returns `None` if the request had no effect and never will.
+    /// Forwards the request to `leader`. Returns `None` if the request had no effect and can no
+    /// longer take effect.
     async fn forward_to(&self, leader: ReplicaId, term: u64) -> Option<Response> {
         let awaited = self.api.service.local.receipts.expect();
         let sent = tokio::select! {

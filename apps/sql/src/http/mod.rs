@@ -51,7 +51,7 @@ use crate::service::Service;
 use crate::statements::hrana::error;
 use crate::statements::streams::Streams;
 
-/// The maximum number of idle streams, each of which holds files open.
+/// The maximum number of idle streams. The number is limited because each stream keeps files open.
 const STREAMS_MAX: usize = 4_000;
 /// With the value `stale`, this header lets any replica serve reads from its local state.
 const READS: HeaderName = HeaderName::from_static("x-little-raft-reads");
@@ -59,8 +59,8 @@ const READS: HeaderName = HeaderName::from_static("x-little-raft-reads");
 /// The settings of the HTTP API.
 #[derive(Default)]
 pub struct ApiOptions {
-    /// The operator token, which grants access to all databases and to the management API. Without
-    /// it, no authentication is required.
+    /// The operator token, which grants access to all databases and to the management API. If no
+    /// token is set, no authentication is required.
     pub token: Option<String>,
     /// The domain whose subdomains select databases.
     pub domain: Option<String>,
@@ -97,7 +97,8 @@ impl Api {
         })
     }
 
-    /// Announces this replica's client port to the others, and starts repairing corrupt databases.
+    /// Announces this replica's client port to the other replicas, and starts repairing corrupt
+    /// databases.
     pub fn start_peer_tasks(self: &Arc<Self>, port: u16) {
         tokio::spawn(peers::announce(Arc::clone(&self.service), port));
         repair::start(self);
@@ -122,7 +123,8 @@ impl Api {
         let of_database = at_leader(calls)
             .route_layer(for_database)
             .route("/file", files);
-        // A restore is never retried, because that could undo writes made after the first attempt.
+        // A restore is never retried, because a retry could undo writes made after the first
+        // attempt.
         let restore = post(restore::restore)
             .route_layer(from_fn_with_state(budget.clone(), collect))
             .route_layer(from_fn_with_state(Arc::clone(&self), forward_upload));
@@ -140,7 +142,7 @@ impl Api {
             .merge(of_operator)
             // `collect` and `file::load` enforce their own limits.
             .layer(DefaultBodyLimit::disable())
-            // Clients probe these to detect the supported protocol versions.
+            // Clients probe these endpoints to detect the supported protocol versions.
             .route("/v2", get(|| async {}))
             .route("/v3", get(|| async {}))
             .route("/health", get(health::health))
@@ -190,7 +192,8 @@ impl IntoResponse for Failure {
     }
 }
 
-/// Serves the dashboard. It contains no data, and fetches it with the token that the user enters.
+/// Serves the dashboard. The HTML contains no data; its script fetches the data with the token that
+/// the user enters.
 async fn overview() -> impl IntoResponse {
     let policy = "default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; frame-ancestors 'none'";
     let page = Html(include_str!("overview.html"));

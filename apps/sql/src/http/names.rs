@@ -1,4 +1,5 @@
-//! Determines a request's database from its path, a header or its host, in that order.
+//! Determines which database a request is for, from the URL path, a header or the host name, in
+//! that order.
 
 use std::sync::Arc;
 
@@ -70,8 +71,8 @@ pub fn check(name: &str) -> Result<(), Failure> {
         .ok_or_else(|| Failure::invalid(text))
 }
 
-/// Responds to an unknown path. The hint helps with clients that drop the last segment of a URL
-/// without a trailing slash.
+/// Responds to a request for an unknown path. The message includes a hint, because some clients
+/// drop the last segment of a URL that has no trailing slash.
 pub async fn not_found() -> Response {
     let text = "unknown endpoint; clients connect to http://HOST:PORT/dev/NAME/, including the \
          trailing slash. Other endpoints: /dev/NAME/file, /v1/namespaces, and /create, \

@@ -24,11 +24,11 @@ use crate::statements::statistics::SlowStatement;
 
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
-/// The disk space that a fork must leave free on the leader, for the log.
+/// The disk space that must remain free for the leader's Raft log after a fork.
 pub const SPARE_BYTES: u64 = 256 << 20;
 
-/// A settings update, in which `null` restores the default. Unknown fields are rejected, because
-/// they might be meant to protect the database.
+/// A settings update, in which `null` restores a setting's default. Unknown fields are rejected,
+/// because ignoring a setting that is meant to protect the database would be unsafe.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Config {
@@ -60,7 +60,7 @@ pub struct Description {
     pub statements: u64,
     /// The slowest of those statements.
     pub slowest: Vec<SlowStatement>,
-    /// The corruption of the local file, until it is repaired.
+    /// A description of the corruption in the local file, or `None` if the file is intact.
     pub damage: Option<String>,
 }
 
@@ -161,7 +161,8 @@ pub async fn remove(
     spawn_blocking(move || dispatch(&api.service, Action::Delete(name), origin)).await?
 }
 
-/// Copies a database as of some point during this request, or as of the `timestamp` in the body.
+/// Copies a database. The copy has the state at some point in time during this request, or at the
+/// `timestamp` in the request body if one is given.
 pub async fn fork(
     State(api): State<Arc<Api>>,
     Extension(origin): Extension<Origin>,

@@ -90,8 +90,8 @@ impl Peers {
         let address = self.address(to).ok_or(PeerError::Refused)?;
         let uri = format!("http://{address}{}", request.uri().path()).parse();
         *request.uri_mut() = uri.map_err(|_| PeerError::Refused)?;
-        // This replica has already checked both headers, and the peer may not accept the host name
-        // used here.
+        // This replica has already checked the `Host` and `Origin` headers, and the peer might
+        // reject the original host name.
         let headers = request.headers_mut();
         headers.insert(HOST, HeaderValue::from_static("localhost"));
         headers.remove(ORIGIN);
@@ -104,11 +104,11 @@ impl Peers {
         })
     }
 
-    /// Fetches an internal endpoint. The path includes the cluster ID, so that a replica of another
-    /// cluster never responds.
+    /// Sends a GET request to an internal endpoint of another replica. The path includes the
+    /// cluster ID, so that a replica of a different cluster never serves the request.
     ///
     /// # Errors
-    /// If the request fails or the status is not a success.
+    /// If the request fails or the response status does not indicate success.
     pub async fn get(&self, from: ReplicaId, path: &str) -> Result<Body, PeerError> {
         let path = format!(
             "/replica/{}/{path}",

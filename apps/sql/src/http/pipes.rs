@@ -32,7 +32,8 @@ pub fn written_by(write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 
 struct BodyWriter(mpsc::Sender<io::Result<Bytes>>);
 
 impl BodyWriter {
-    /// Times out if the client stops reading, because an open view occupies disk space.
+    /// Sends one chunk of the body. Times out if the client stops reading, because the database
+    /// view uses disk space for as long as it is open.
     fn send(&self, part: io::Result<Bytes>) -> io::Result<()> {
         let sent = Handle::current().block_on(self.0.send_timeout(part, STALL_TIMEOUT));
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())

@@ -1,5 +1,5 @@
-//! Fetches corrupt databases from other replicas, and exchanges lists of the databases that each
-//! replica has.
+//! Repairs corrupt databases by fetching intact copies from other replicas, and exchanges the lists
+//! of databases that the replicas have.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub fn start(api: &Arc<Api>) {
                 .ok()?
         })
     };
-    // A replica that does not respond gets all databases.
+    // If the recipient does not respond, the snapshot includes all databases.
     let ask = Box::new(move |recipient| ask(recipient).unwrap_or_default());
     api.service.local.request_inventory.get_or_init(|| ask);
 }
@@ -68,8 +68,8 @@ pub async fn send(
     Path((cluster, id, index)): Path<(u64, u64, u64)>,
 ) -> Result<Body, StatusCode> {
     check_cluster_id(&api, cluster)?;
-    // The requester may be ahead of this replica. If there is no leader, the local state may still
-    // suffice.
+    // Try to catch up, because the requester may be ahead of this replica. Even if there is no
+    // leader, the local state may be recent enough.
     drop(timeout(TIMEOUT / 2, api.service.barrier()).await);
     let database = api.service.state().databases.get(id);
     let database = database.filter(|candidate| candidate.expected().index >= index);

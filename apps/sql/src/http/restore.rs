@@ -43,8 +43,8 @@ struct RestoreRequest {
     timestamp: Timestamp,
 }
 
-/// Restores an earlier state under the same name. An existing database keeps its settings, and a
-/// deleted one is recreated.
+/// Restores an earlier state of a database under the same name. If the database exists, it keeps
+/// its settings. If it was deleted, it is recreated.
 pub async fn restore(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
@@ -88,7 +88,8 @@ async fn with_archived(
 ) -> Result<(), Failure> {
     let permit = Arc::clone(&api.restoring).try_acquire_owned();
     let permit = permit.map_err(|_| Failure::busy("another restore is in progress"))?;
-    // If the client disconnects, this future is dropped. The thread detects that through `call`.
+    // If the client disconnects, this future is dropped. The blocking thread detects the disconnect
+    // through a weak reference to `call`.
     let call = Arc::new(());
     let caller = Arc::downgrade(&call);
     let done = spawn_blocking(move || {
@@ -124,8 +125,8 @@ fn total_bytes(service: &Service) -> u64 {
     catalog.databases.values().map(Record::bytes).sum()
 }
 
-/// Creates and populates a database. Like any fork, it inherits the source's limits but not its
-/// token.
+/// Creates and populates a database. Like any fork, the new database inherits the source's limits
+/// but not the source's token.
 fn create(
     service: &Service,
     past: ArchivedDatabase,
@@ -151,7 +152,7 @@ fn create(
 
 /// Deletes a database that could not be populated. Returns the failure for the client.
 fn delete_incomplete(service: &Service, name: String, failure: Failure) -> Failure {
-    // A client may have written to it already.
+    // A client may already have written to the new database.
     let is_empty = (service.find(&name)).is_some_and(|(_, record)| record.stamp.index == 0);
     let delete = Command::from(Action::Delete(name.clone()));
     if is_empty && service.dispatch(delete, None).is_ok() {

@@ -58,7 +58,8 @@ fn infinite_statement_stops_when_the_client_disconnects() {
     assert_eq!(database.rows(), [1, 3]);
 }
 
-/// Few steps may run after a disconnect, because each can be a slow function.
+/// SQLite must run only a few VM steps after a disconnect, because each step can call a slow
+/// function.
 #[test]
 fn statement_is_interrupted_promptly_after_disconnect() {
     let database = Database::new();
@@ -110,7 +111,8 @@ fn partial_bodies_share_a_budget_and_do_not_starve_small_requests() {
 #[test]
 fn response_size_limit_covers_the_whole_pipeline() {
     let database = Database::new();
-    // The first result is small enough to read quickly. The second is below the limit on its own.
+    // The first result is small enough to read quickly. The second result would be within the size
+    // limit on its own.
     let results = database.call(&[
         "SELECT zeroblob(200000)",
         "SELECT zeroblob(67000000)",

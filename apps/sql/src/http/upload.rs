@@ -44,7 +44,7 @@ pub fn replace(
         return Err(Failure::new("SQLITE_FULL", text));
     }
     if caller.strong_count() == 0 {
-        // SQLite may report a file as intact if its check was interrupted.
+        // SQLite may report a file as intact if the integrity check was interrupted.
         return Err(Failure::new("SQLITE_INTERRUPT", "client disconnected"));
     }
     let mut first = read(&file, 1)?.content.to_vec();
@@ -60,15 +60,16 @@ pub fn replace(
     let _turn = service.acquire_write_permit(&open)?;
     service.catch_up()?;
     let (base, cookie) = base_and_cookie(View::open(Arc::clone(&open))?)?;
-    // The file may have the same cookie by chance, and open connections would then apply their old
-    // schema to its pages.
+    // Change the schema cookie, because the uploaded file may happen to have the same cookie as the
+    // database. Open connections would then read the new pages with the old schema.
     Field::SchemaCookie.set(&mut first, cookie.wrapping_add(1));
     let first = Page::new(1, first);
     let checksum = checksum.wrapping_add(first.hash());
     let pages = once(Ok(first)).chain(others());
     match service.replace(database, (base, checksum), pages, None, Vec::new()) {
         Err(failure) if failure.code == "OUTCOME_UNKNOWN" => {
-            // The replicas may still be writing. The checksum shows whether the upload was applied.
+            // The replicas may still be writing the new database. The database checksum shows
+            // whether the upload was applied.
             let begun = Instant::now();
             while service.catch_up().is_err() && begun.elapsed() < TIMEOUT {}
             let record = service.record(database);
@@ -88,7 +89,8 @@ fn base_and_cookie(view: View) -> Result<(u64, u32), Failure> {
     Ok((view.stamp.index, cookie))
 }
 
-/// Validates a file. Returns it, or a converted copy if its page size differs, and its page count.
+/// Validates a file. Returns the file and its page count. If the file has a different page size
+/// than replicas use, a converted copy is returned instead.
 fn normalize_page_size(
     file: NamedTempFile,
     directory: &Path,
@@ -108,12 +110,12 @@ fn normalize_page_size(
     Ok((copy, count))
 }
 
-/// Opens a file in a sandbox, because checking it runs SQL from its schema: constraints, and views
-/// that virtual tables read.
+/// Opens a file in a sandbox, because checking the file's integrity runs SQL from its schema,
+/// namely constraints and any views that virtual tables read.
 fn open(path: &Path, caller: Caller) -> rusqlite::Result<Connection> {
     let mut connection = sandbox::open(path)?;
-    // The authorizer does not see functions in constraints. With this setting, SQLite allows only
-    // innocuous ones there.
+    // SQLite does not call the authorizer for functions in constraints. With this setting, SQLite
+    // allows only functions marked as innocuous in constraints.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
     connection.authorizer(Some(|context: AuthContext<'_>| {
         if is_rejected_call(&context) {
@@ -139,7 +141,7 @@ fn check(file: &Connection) -> Result<(), Failure> {
         // SQLite would treat the file as a database without tables.
         return Err(unusable("it is empty"));
     }
-    // Such a table would shadow the virtual table that replicas use for page access.
+    // A table with this name would shadow the virtual table that replicas use for page access.
     let hides = file.query_row("PRAGMA table_list(sqlite_dbpage)", [], |_| Ok(()));
     match hides.optional()? {
         Some(()) => Err(unusable("it has a table named `sqlite_dbpage`")),
@@ -147,7 +149,8 @@ fn check(file: &Connection) -> Result<(), Failure> {
     }
 }
 
-/// `rusqlite` panics on names and types that are not UTF-8.
+/// Returns whether the schema is valid UTF-8. This check is needed because `rusqlite` panics on
+/// names and types that are not.
 fn has_unicode_schema(file: &Connection) -> rusqlite::Result<bool> {
     let mut texts =
         file.prepare("SELECT concat_ws(' ', name, tbl_name, sql) FROM sqlite_schema")?;

@@ -214,8 +214,8 @@ fn random_file(chance: &mut StdRng) -> Vec<u8> {
          PRAGMA user_version = {user}; PRAGMA application_id = {application}; CREATE TABLE t (x); DROP TABLE t; VACUUM"
     ))
     .bytes();
-    // No statement sets the reserved bytes or the schema format. The empty schema page also records
-    // the usable size.
+    // The reserved bytes and the schema format cannot be set with SQL, so patch the file. The empty
+    // schema page also records the usable page size.
     empty[20] = *[0, 0, 8, 32].choose(chance).expect("one");
     let usable = (page_bytes - u32::from(empty[20])) as u16;
     empty[105..107].copy_from_slice(&usable.to_be_bytes());
@@ -266,13 +266,13 @@ fn random_write(chance: &mut StdRng) -> String {
 fn random_files_are_uploaded_written_and_restored() {
     let seeds =
         std::env::var("SEEDS").map_or(25, |count| count.parse().expect("SEEDS should be a number"));
-    // Reuse the database, so that each file replaces one of a different kind.
+    // Reuse the database, so that each uploaded file replaces a file with different properties.
     let database = Database::new();
     for seed in 0..seeds {
         let chance = &mut StdRng::seed_from_u64(seed);
         let mut file = random_file(chance);
         let plain = Plain::from_bytes(&file);
-        // The second round restores the backup of the first.
+        // The second round uploads the backup that was taken in the first round.
         for _ in 0..2 {
             database.upload(file);
             for _ in 0..3 {

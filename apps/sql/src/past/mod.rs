@@ -1,8 +1,8 @@
 //! Recovers databases from the archive at a point in time.
 //!
-//! A replay has no other replica from which it could fetch a corrupt database. A snapshot omits a
-//! database whose file was corrupt on the leader, so each database is checked before it is used,
-//! and the previous snapshot is tried if the check fails.
+//! A snapshot omits any database whose file was corrupt on the leader, and during a replay there is
+//! no other replica from which to fetch an intact copy. Each database is therefore checked before
+//! it is used, and the replay is retried from the previous snapshot if the check fails.
 
 mod export;
 #[cfg(test)]
@@ -38,8 +38,8 @@ pub struct ArchivedDatabase {
 }
 
 impl ArchivedDatabase {
-    /// Replays all databases in a temporary directory under `dir`, and keeps a copy of one of them
-    /// in `dir`.
+    /// Replays all databases in a temporary directory under `dir`, and keeps a copy of the database
+    /// `name` in `dir`.
     ///
     /// # Errors
     /// If the archive has no intact copy of the database at `moment`, or an object store or file
@@ -115,7 +115,7 @@ fn check(machine: &Machine, name: &str, record: &Record) -> io::Result<()> {
     }
 }
 
-/// Opens a database and checks that it is exactly at the state in the catalog.
+/// Opens a database and checks that its state is exactly the state that the catalog records.
 fn view(machine: &Machine, name: &str, record: &Record) -> Result<View, PagesError> {
     let database = machine.shared.databases.get_or_add(record.id, name);
     let view = View::open(database.open_verified()?)?;

@@ -25,8 +25,9 @@ use crate::statements::session_tests::{options_in, parse};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A state machine whose snapshots pause between the catalog and the files. Each snapshot sends a
-/// sender, and resumes when that sender is dropped.
+/// A state machine that pauses each snapshot after writing the catalog and before writing the
+/// files. A paused snapshot passes a channel sender to the test, and resumes when the test drops
+/// that sender.
 struct PausingMachine(Arc<Mutex<Replica>>, mpsc::Sender<mpsc::Sender<()>>);
 
 impl RawStateMachine for PausingMachine {
@@ -100,8 +101,8 @@ impl TestCluster {
         cluster
     }
 
-    /// Resumes the paused snapshot and waits for the next one, which starts only after this one is
-    /// archived.
+    /// Resumes the paused snapshot and waits for the next snapshot, which starts only after the
+    /// resumed snapshot has been archived.
     fn finish_snapshot(&mut self) {
         self.hold = None;
         self.hold = Some(

@@ -10,7 +10,7 @@ use crate::files::pages::{PAGE_BYTES, Stamp};
 
 /// The database for requests that do not name one.
 pub const DEFAULT: &str = "default";
-/// The maximum length of a name, which is that of a DNS label.
+/// The maximum length of a database name, which equals the maximum length of a DNS label.
 const NAME_BYTES_MAX: usize = 63;
 /// The default statement timeout.
 const STATEMENT_MAX: Duration = Duration::from_secs(30);
@@ -70,8 +70,8 @@ impl Default for Catalog {
 }
 
 impl Catalog {
-    /// Returns a database's record, unless it was deleted. The ID guards against a new database
-    /// with the same name.
+    /// Returns a database's record, or `None` if the database was deleted. The ID distinguishes the
+    /// database from a newer database with the same name.
     pub fn get(&self, name: &str, id: u64) -> Option<Record> {
         self.databases
             .get(name)
@@ -79,7 +79,8 @@ impl Catalog {
             .filter(|record| record.id == id)
     }
 
-    /// Returns a hash of the databases and their tokens, which determine access.
+    /// Returns a hash of the data that access control depends on: the set of databases and their
+    /// tokens.
     pub fn access_digest(&self) -> u64 {
         let hash = |record: &Record| {
             xxh3_64_with_seed(&record.settings.token.unwrap_or_default(), record.id)

@@ -25,15 +25,15 @@ pub struct Command {
 /// The effect of a command on the state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Action {
-    /// Stages pages of a change that is too large for one entry. [`Progress`] counts the pages
-    /// staged before these.
+    /// Stages pages of a change that is too large for one entry. [`Progress`] holds the number of
+    /// pages that earlier entries have staged.
     Stage(Progress, Vec<Page>),
     /// Replaces pages.
     Change(NewPages),
     /// Creates an empty database.
     Create(String, NewSettings),
-    /// Copies the first database to the second name. The copy inherits the limits, but not the
-    /// token.
+    /// Copies the database with the first name to a new database with the second name. The copy
+    /// inherits the limits of the source, but not its token.
     Fork(String, String, NewSettings),
     /// Changes the settings of a database.
     Configure(String, NewSettings),
@@ -50,8 +50,8 @@ pub struct NewPages {
     pub name: String,
     /// The ID of the database.
     pub id: u64,
-    /// The index of the preceding change. If another change has committed since, this one is
-    /// rejected.
+    /// The log index of the preceding change. If another change has been committed since that
+    /// index, this change is rejected.
     pub base: u64,
     /// The database checksum after the change.
     pub checksum: u64,
@@ -84,7 +84,7 @@ impl From<Action> for Command {
 }
 
 impl Command {
-    /// The encoding in the log. Decoding only copies the pages, so it is cheap.
+    /// The encoding of commands in the log. Decoding is cheap, because it only copies the pages.
     pub const ENCODING: Encoding<Self> = Encoding {
         encode: |command| {
             let bytes = postcard::to_extend(command, vec![FORMAT]);

@@ -153,7 +153,8 @@ fn fork_has_the_source_state_at_its_entry() {
     });
     let mut expected = expected.expect("copy should succeed");
     leader.write("a", "DELETE FROM t");
-    // The follower has no prepared copy. After its restart, the source is ahead of the fork.
+    // The follower has not prepared a copy in advance. After the follower restarts, its source
+    // database is ahead of the fork entry.
     let follower = leader.feed(leader.feed(Replica::new()).restart(|_| {}));
     assert!(leader.0.dump_of("b") == expected && follower.dump_of("b") == expected);
 
@@ -303,7 +304,7 @@ fn receipt_is_recorded_only_if_its_change_applies() {
     }
     assert_eq!(calls[0].found(), ReceiptStatus::Answer("done".into()));
     assert_eq!(calls[1].found(), ReceiptStatus::Nothing);
-    // A snapshot does not list the receipts that it covers.
+    // A snapshot does not include the receipts of the entries that it replaces.
     send(
         Leader::with(&["a"]).snapshot(Inventory::new()),
         &mut replica,

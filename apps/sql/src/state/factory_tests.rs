@@ -1,4 +1,5 @@
-//! Tests reopening the state machine while requests still hold the previous one.
+//! Tests reopening the state machine while requests still hold references to the previous state
+//! machine.
 
 use std::sync::Arc;
 use std::{fs, thread};

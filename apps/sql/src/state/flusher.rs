@@ -1,7 +1,8 @@
-//! Syncs the state in the background. Until then, the Raft log protects it against power loss.
+//! Syncs the state to disk in the background. Changes that have not been synced yet can be replayed
+//! from the Raft log after a power loss.
 //!
-//! One sync of the file system covers all databases. The catalog is written afterwards, so
-//! databases may be ahead of it, but never behind it.
+//! One sync of the file system covers all databases. The catalog is written afterwards, so the
+//! database files may be newer than the catalog, but never older.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -73,7 +74,7 @@ impl Checkpoint {
     }
 }
 
-/// A state to sync, and the files that are obsolete afterwards.
+/// A state to sync, and the files that become obsolete once that state is durable.
 type Job = (Checkpoint, Vec<PathBuf>);
 
 /// A handle to the sync thread. Dropping it waits for pending work.
@@ -109,7 +110,7 @@ impl Flusher {
         Ok(Self { shared, thread })
     }
 
-    /// Schedules a sync of `state`, replacing any earlier one that has not started.
+    /// Schedules a sync of `state`, replacing any scheduled sync that has not started yet.
     pub fn flush(&self, state: Checkpoint, obsolete: Vec<PathBuf>) {
         lock(&self.shared.0).next = Some((state, obsolete));
         self.shared.1.notify_all();
@@ -162,8 +163,9 @@ fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &
     }
 }
 
-/// Returns `false` if there is no space for the catalog. That is safe to retry, because each
-/// attempt writes a new file, and the log keeps the entries in the meantime.
+/// Syncs the databases and writes the catalog. Returns `false` if there is no disk space for the
+/// catalog. Retrying is safe in that case, because each attempt writes a new file, and the log
+/// retains the entries in the meantime.
 fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::Result<bool> {
     use ErrorKind::{QuotaExceeded, StorageFull};
     flush_file_system(folder)?;
@@ -171,8 +173,8 @@ fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::R
         Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => return Ok(false),
         written => written?,
     }
-    // From now on, no restart can need a deleted database. Higher IDs belong to later entries, so
-    // they are kept.
+    // Now that the catalog is durable, the files of deleted databases are no longer needed after a
+    // restart. Databases with higher IDs were created by later entries, so they are kept.
     let kept: HashSet<u64> = state
         .catalog
         .databases
@@ -182,7 +184,7 @@ fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::R
     databases.remove(|id| id <= state.position.0 && !kept.contains(&id));
     for path in obsolete {
         match fs::remove_file(path) {
-            // The previous sync may have removed it already.
+            // The previous sync may already have removed the file.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             removed => removed?,
         }

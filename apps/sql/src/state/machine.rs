@@ -49,7 +49,8 @@ pub struct LocalState {
     pub disk: DiskSpace,
     /// The requests that this replica has forwarded to a leader.
     pub receipts: Receipts,
-    /// Queries another replica's inventory. Until this is set, snapshots contain all databases.
+    /// Queries another replica's inventory. Until this callback is set, snapshots contain all
+    /// databases.
     pub request_inventory: OnceLock<Box<dyn Fn(ReplicaId) -> Inventory + Send + Sync>>,
 }
 
@@ -63,7 +64,8 @@ pub struct Machine {
     flusher: Flusher,
     /// Declared after `flusher`, whose last flush may still remove files.
     _gate: CloseOnDrop,
-    /// The index at which the last sync began, and the command bytes applied since.
+    /// The log index at which the last sync began, and the total size of the commands applied since
+    /// then.
     unflushed: (u64, usize),
     /// Whether a sync is needed so that obsolete files or a received snapshot can be removed.
     is_flush_due: bool,
@@ -95,7 +97,7 @@ impl Machine {
             None => return Err(PagesError::corrupt("the file `catalog` is missing")),
         };
         for record in flushed.catalog.databases.values() {
-            // Assume that the file is up to date until it is opened.
+            // Assume that the file is up to date. This is checked when the file is opened.
             if let Some(found) = databases.get(record.id) {
                 let index = record.stamp.index;
                 found.stored().index.store(index, Ordering::SeqCst);
@@ -116,7 +118,7 @@ impl Machine {
         })
     }
 
-    /// After an error, the same action can be applied again.
+    /// Applies an action. If an error is returned, the same action can be applied again.
     fn dispatch(&mut self, index: u64, now: u64, action: Action) -> Result<Outcome, PagesError> {
         Ok(match action {
             Action::Stage(progress, pages) => self.stage(now, progress, &pages)?,
@@ -330,8 +332,8 @@ impl RawStateMachine for Machine {
         self.local.disk.answer(query)
     }
 
-    /// The files were already installed by the stager. If one has been lost since, its database is
-    /// detected as corrupt and fetched again.
+    /// The stager has already installed the database files. If a file has been lost since then, its
+    /// database is treated as corrupt and is fetched from another replica.
     fn restore(&mut self, head: &mut dyn Read) -> io::Result<()> {
         let head = SnapshotHeader::read(head)?;
         self.staged = StagedPages::open(self.shared.databases.directory(), head.staged)?;

@@ -1,9 +1,10 @@
 //! Receipts let a replica determine the outcome of a forwarded request after the leader fails.
 //!
-//! The replica assigns a random ID to the request. The leader includes that ID and the response in
-//! the entry that commits the request, and proposes the entry only in its own term. Once the
-//! replica has applied an entry of a later term, it has either seen the receipt, or the request
-//! will never be committed. Only the waiting replica keeps the receipt.
+//! The forwarding replica assigns a random ID to the request. The leader includes that ID and the
+//! response in the entry that commits the request, and proposes the entry only in its own term.
+//! Once the forwarding replica has applied an entry from a later term, either it has already
+//! applied the receipt, or the request will never be committed. Only the forwarding replica keeps
+//! the receipt.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -64,7 +65,8 @@ impl Receipts {
         }
     }
 
-    /// Records that a snapshot has replaced entries, which may have contained any receipt.
+    /// Records that a snapshot has replaced log entries. Those entries may have contained the
+    /// receipt of any pending request.
     pub fn record_gap(&self) {
         let mut awaited = lock(&self.0);
         let open = awaited

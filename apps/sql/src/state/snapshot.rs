@@ -1,10 +1,10 @@
-//! Incremental snapshots: the catalog, plus the databases that the recipient lacks or has in an
-//! older state.
+//! Incremental snapshots, which contain the catalog and the databases that are missing or outdated
+//! on the recipient.
 //!
-//! Each database is read only when it is sent, so it may be ahead of the catalog. The recipient
-//! skips the changes that a file already has, as it does after a restart, and can therefore use
-//! each file as soon as it arrives. A [`Reservation`] keeps the source of a later fork from getting
-//! ahead of that fork.
+//! Each database is read only when it is sent, so it may be newer than the catalog. As after a
+//! restart, the recipient skips the changes that a file already contains, and can therefore use
+//! each file as soon as it arrives. If a database is forked while the snapshot is being sent, a
+//! [`Reservation`] ensures that the snapshot contains the database as it was at the fork.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -22,17 +22,20 @@ use crate::files::pages::PagesError;
 use crate::state::catalog::{Catalog, Record, is_name};
 use crate::state::staged::{Progress, StagedPages};
 
-/// Maps the ID of each intact database of a replica to the index up to which it has all changes.
+/// Maps the ID of each intact database on a replica to the log index up to which that database
+/// contains all changes.
 pub type Inventory = HashMap<u64, u64>;
 
-/// The tags, one of which is written for each database in the catalog.
+/// The tags that describe how a database is transferred. One tag is written for each database in
+/// the catalog.
 const LEFT_OUT: u8 = 0;
 const FOLLOWS: u8 = 1;
-/// The recipient fetches this database from another replica, so that one corrupt database does not
-/// block all snapshots.
+/// The sender's copy of this database is corrupt. The recipient fetches the database from another
+/// replica, so that one corrupt database does not block all snapshots.
 const CORRUPT: u8 = 2;
 
-/// The header of a snapshot. Once the files have been installed, it represents the whole snapshot.
+/// The header of a snapshot. Once the database files have been installed, the header alone
+/// represents the whole snapshot.
 #[derive(Serialize, Deserialize)]
 pub struct SnapshotHeader {
     /// The databases.
@@ -71,8 +74,8 @@ pub struct Snapshot {
     pub head: SnapshotHeader,
     /// The staged pages.
     pub staged: StagedPages,
-    /// The databases in catalog order. They keep their files even if they are deleted in the
-    /// meantime.
+    /// The databases in catalog order. Their files are kept even if the databases are deleted while
+    /// the snapshot is being sent.
     pub databases: Vec<Reservation>,
     /// Queries the recipient's inventory.
     pub inventory: Box<dyn Fn() -> Inventory + Send>,
@@ -127,7 +130,8 @@ impl Stager for Receiver {
         for (name, record) in &head.catalog.databases {
             self.receive(&self.0.get_or_add(record.id, name), record, snapshot)?;
         }
-        // Sync the omitted files too, because the log will no longer contain their changes.
+        // Also sync the files that the snapshot omitted, because the log will no longer contain
+        // their changes.
         flush_file_system(&folder)?;
         Ok(head.to_bytes())
     }

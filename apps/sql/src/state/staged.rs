@@ -27,15 +27,15 @@ pub struct Progress {
 /// The staged pages of one change.
 #[derive(Clone)]
 pub struct StagedPages {
-    /// The change to which the pages belong, and their number.
+    /// The ID of the change that the pages belong to, and the number of staged pages.
     pub progress: Progress,
     directory: PathBuf,
     file: Option<Arc<File>>,
 }
 
 impl StagedPages {
-    /// Resumes at `progress` after a restart. Pages that were staged later are replayed from the
-    /// log.
+    /// Resumes staging at `progress` after a restart. Pages that were staged after that point are
+    /// replayed from the log.
     ///
     /// # Errors
     /// If the file cannot be opened.
@@ -57,15 +57,16 @@ impl StagedPages {
             .join(format!("{STAGED}{:016x}", self.progress.change))
     }
 
-    /// Appends pages at `progress`. The first pages of a change discard any other staged change.
+    /// Appends pages at the position `progress`. Staging the first pages of a change discards any
+    /// other staged change.
     ///
     /// # Errors
     /// If the pages cannot be written.
     pub fn add(&mut self, progress: Progress, pages: &[Page]) -> io::Result<()> {
         if progress.pages == 0 {
             self.progress = progress;
-            // The file is not truncated, because a snapshot may have delivered it with the same
-            // pages.
+            // Do not truncate the file, because it may have been received in a snapshot and already
+            // contain the same pages.
             self.file = Some(Arc::new(create(&self.path())?));
         }
         // Ignore late parts of a change that has been superseded.
@@ -140,8 +141,8 @@ fn record(page: &Page) -> Vec<u8> {
     [&number[..], &hash, &page.content].concat()
 }
 
-/// Without the hash, corruption in this file could make a command's outcome diverge on this
-/// replica.
+/// Decodes a record and verifies its hash. Without this check, corruption in the staging file could
+/// give a command a different outcome on this replica than on the other replicas.
 fn page(record: &[u8]) -> Result<Page, PagesError> {
     let (number, rest) = record.split_at(4);
     let (hash, content) = rest.split_at(8);

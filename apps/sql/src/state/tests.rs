@@ -1,4 +1,4 @@
-//! Tests that a change made on one replica is applied identically on all.
+//! Tests that a change made on one replica is applied identically on all replicas.
 
 use std::fs;
 use std::io;
@@ -209,7 +209,8 @@ pub fn dump(connection: &Connection) -> Vec<String> {
     dump.collect()
 }
 
-/// These cover features with their own storage logic: triggers, full-text search and R-trees.
+/// Transactions that cover the SQLite features with their own storage logic: triggers, full-text
+/// search and R-trees.
 const TRANSACTIONS: &[&str] = &[
     "CREATE TABLE a (id INTEGER PRIMARY KEY, x TEXT, y BLOB)",
     "INSERT INTO a (x) VALUES ('one'), ('two')",
@@ -256,7 +257,7 @@ fn no_change_is_missed_after_a_wal_restart() {
     let tables = "CREATE TABLE a (x UNIQUE); CREATE TABLE b (x REFERENCES a (x) DEFERRABLE INITIALLY DEFERRED)";
     assert!(replica.apply(&small(replica.write(tables))));
     // After a full checkpoint, the next transaction restarts the WAL. That transaction fails, so
-    // the following one restarts it again.
+    // the transaction after it restarts the WAL again.
     let checkpoint = "PRAGMA wal_checkpoint";
     let busy = replica.client().query_row(checkpoint, [], |row| row.get(0));
     assert_eq!(busy, Ok(0));
@@ -407,8 +408,8 @@ fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
     let mut commands = Vec::new();
     let mut wrong = vec![page(1, 10), page(2, 0), page(2, PAGE_BYTES + 1)];
     wrong.extend([0, 1, 99, u32::MAX].map(|number| page(number, PAGE_BYTES)));
-    // The magic, page size, versions, fractions, count, schema format, auto_vacuum, encoding and
-    // stamp.
+    // Corrupt these header fields: the magic string, page size, versions, payload fractions, page
+    // count, schema format, auto_vacuum mode, encoding and stamp.
     wrong.extend([0, 16, 18, 19, 21, 28, 31, 47, 55, 59, 72].map(|offset| first(offset, 255)));
     wrong.extend([first(31, 0), first(31, 1)]);
     for page in wrong {

@@ -1,4 +1,5 @@
-//! A call: one HTTP request with its Hrana requests, and the encoding of its response.
+//! Defines [`Call`], which is one HTTP request that carries Hrana requests, and encodes the
+//! response to a call.
 
 use bytes::Bytes;
 use libsql_hrana::proto::{
@@ -24,10 +25,10 @@ pub struct Call {
     pub origin: Origin,
 }
 
-/// The term in which a call reached the leader, and its request ID if it was forwarded.
+/// The term in which an HTTP request reached the leader, and the request's ID if it was forwarded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Origin {
-    /// The only term in which the call's changes may be appended.
+    /// The only term in which the request's changes may be appended to the log.
     pub term: Option<u64>,
     /// The ID under which the forwarding replica waits for the [`Receipt`].
     pub number: Option<u128>,
@@ -48,13 +49,13 @@ pub enum Requests {
     Cursor(CursorReqBody),
 }
 
-/// The execution path for a call, guessed from its keywords. It only affects performance, because
-/// every path handles every call correctly.
+/// The execution path for a request, chosen from the keywords of its statements. The choice affects
+/// only performance, because every path handles every request correctly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExecutionPath {
-    /// The call only reads, and leaves no transaction open.
+    /// The request only reads, and leaves no transaction open.
     Reader,
-    /// The call writes, and leaves no transaction open.
+    /// The request writes, and leaves no transaction open.
     Writer,
     /// The call needs its own connection.
     Session,
@@ -69,7 +70,7 @@ pub enum Results {
 }
 
 impl Requests {
-    /// Returns the baton of the stream that the call continues, if any.
+    /// Returns the baton of the stream that this request continues, if any.
     pub fn baton(&self) -> Option<&str> {
         match self {
             Self::Pipeline(body) => body.baton.as_deref(),

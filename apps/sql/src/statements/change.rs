@@ -51,8 +51,8 @@ pub fn roll_back(connection: &Connection) {
     }
 }
 
-/// Attempts a `COMMIT`, because only that checks deferred foreign keys. The commit hook then turns
-/// it into a rollback.
+/// Ends the transaction with a `COMMIT`, because SQLite checks deferred foreign keys only at commit
+/// time. The commit hook then turns the commit into a rollback.
 fn end(connection: &Connection) -> rusqlite::Result<()> {
     let Err(error) = connection.execute_batch("COMMIT") else {
         return Ok(());
@@ -93,15 +93,16 @@ fn written(
 /// Flushes all dirty pages except page 1 to the WAL, and returns their numbers.
 fn listed(connection: &Connection, frames: &Frames) -> Result<Vec<u32>, PagesError> {
     if connection.is_busy() {
-        // SQLite would skip the pages that a running statement is using.
+        // The cache flush would skip the pages that a running statement is using.
         return Err(io::Error::other("a statement of the transaction is still running").into());
     }
     connection.cache_flush()?;
     Ok(frames.uncommitted()?)
 }
 
-/// Makes a test change and checks that the WAL index lists it. Otherwise, an empty list could hide
-/// real changes that the client would believe were committed.
+/// Makes a test change and checks that the WAL index lists it. If change tracking were broken, an
+/// empty page list would hide real changes, and the transaction would be reported as committed
+/// although its changes were lost.
 fn verify_change_tracking(connection: &Connection, frames: &Frames) -> Result<(), PagesError> {
     limit(connection, u32::MAX - 1)?;
     connection.execute_batch("CREATE TABLE little_raft_never_committed (x)")?;

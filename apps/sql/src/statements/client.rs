@@ -24,10 +24,10 @@ const VALUE_BYTES_MAX: i32 = 64 << 20;
 /// The capacity of a connection's statement cache, and the maximum SQL length of a cached
 /// statement.
 const KEPT: (usize, usize) = (32, 4 << 10);
-/// The number of SQLite VM steps between interrupt checks. It is low because one step can be a slow
-/// function.
+/// The number of SQLite VM steps between interrupt checks. The number is low because a single step
+/// can call a slow function.
 pub const STEPS: i32 = 100;
-/// The settings that affect later statements, each with its value on a new connection.
+/// The connection settings that affect later statements, with their default values.
 const SETTINGS: &[(&str, bool)] = &[
     ("PRAGMA defer_foreign_keys", false),
     ("PRAGMA foreign_keys", true),
@@ -68,9 +68,11 @@ pub struct StatementInfo {
     pub changes: bool,
     /// Whether it begins a read-only transaction.
     pub is_read_only: bool,
-    /// Whether it changes a connection setting or reads the connection's change counters.
+    /// Whether the statement changes a connection setting or reads the connection's change
+    /// counters.
     pub needs_own_connection: bool,
-    /// Whether it drops a table or view, which SQLite also reports as a deletion of rows.
+    /// Whether the statement drops a table or view, which SQLite also reports as a deletion of
+    /// rows.
     drops: bool,
     /// The reason why it is denied.
     rejection: Option<String>,
@@ -86,8 +88,8 @@ pub struct Prepared<'a> {
     pub seen: StatementInfo,
 }
 
-/// Disables or enables writes. Only a connection that holds a turn may write, because the state
-/// machine can preempt no other.
+/// Disables or enables writes on a connection. Only the connection that holds the write permit may
+/// write, because the state machine cannot preempt any other connection.
 ///
 /// # Errors
 /// If a SQLite operation fails.
@@ -135,14 +137,15 @@ impl DerefMut for StatementHandle<'_> {
     }
 }
 
-/// A liveness handle for a request. Its handler owns the value, and drops it when the client
-/// disconnects.
+/// A handle that shows whether a request's client is still connected. The request handler owns the
+/// strong reference, and drops it when the client disconnects.
 pub type Caller = Weak<()>;
 
 /// A connection for clients.
 #[derive(Clone)]
 pub struct Client {
-    /// The connection. The state machine locks it to roll back a transaction that blocks it.
+    /// The SQLite connection. The state machine locks the connection when it needs to roll back a
+    /// transaction that blocks applying.
     pub connection: Arc<Mutex<Connection>>,
     /// The limits and properties of its statements.
     pub watched: Arc<HookState>,
@@ -162,10 +165,11 @@ struct Watch {
     until: Instant,
     caller: Option<Caller>,
     snapshot_started: Instant,
-    /// The snapshot must be released, because it keeps an oversized WAL from being truncated.
+    /// Whether the read snapshot must be released because it keeps an oversized WAL from being
+    /// truncated.
     is_aborted: bool,
-    /// The properties of earlier statements, because the authorizer does not run for cached ones.
-    /// They are valid for one schema version.
+    /// The properties of previously prepared statements. They are stored because the authorizer
+    /// does not run for cached statements, and are valid for one schema version.
     known: HashMap<String, StatementInfo>,
     schema_version: u64,
     /// Whether the schema or a setting may have changed. If so, the connection caches no statements
@@ -184,9 +188,9 @@ impl Client {
         // also checks views and triggers.
         connection.set_limit(Limit::SQLITE_LIMIT_ATTACHED, 0)?;
         connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, VALUE_BYTES_MAX)?;
-        // Disabling cache spills puts each page of a transaction in the WAL only once. The cache
-        // for clean pages is only 200 KiB, because there can be over a thousand connections and the
-        // OS caches those pages too.
+        // With cache spills disabled, each page of a transaction is written to the WAL only once.
+        // The cache for clean pages is only 200 KiB, because there can be over a thousand
+        // connections and the OS also caches those pages.
         connection.execute_batch("PRAGMA cache_size = -200; PRAGMA cache_spill = 2000000000")?;
         connection.set_prepared_statement_cache_capacity(KEPT.0);
         // Block local commits, because changes take effect only through the Raft log.
@@ -222,7 +226,8 @@ impl Client {
         self.opened_at.elapsed()
     }
 
-    /// Returns whether statements behave on this connection as on a new one.
+    /// Returns whether all settings that affect statements have their default values on this
+    /// connection.
     pub fn has_default_settings(&self) -> bool {
         let connection = lock(&self.connection);
         let read = |sql| connection.query_row(sql, [], |row| row.get(0));
@@ -232,7 +237,8 @@ impl Client {
 }
 
 impl HookState {
-    /// Interrupts each subsequent statement after `statement_max`, or when `caller` disconnects.
+    /// Configures subsequent statements to be interrupted after running for `statement_max`, or
+    /// when `caller` disconnects.
     pub fn set_interrupt(&self, caller: Option<Caller>, statement_max: Duration) {
         let mut watch = lock(&self.0);
         (watch.caller, watch.statement_max) = (caller, statement_max);
@@ -281,8 +287,8 @@ impl HookState {
             return Ok(());
         }
         lock(&self.0).is_modified = true;
-        // SQLite prepares statements against the schema that it last read. This discards that
-        // schema without starting a read.
+        // SQLite prepares statements against the schema that it last read. This pragma discards the
+        // cached schema without starting a read transaction.
         connection.execute_batch("PRAGMA writable_schema = RESET")
     }
 
@@ -296,8 +302,8 @@ impl HookState {
         result
     }
 
-    /// Refines an interrupt: unless the statement timed out or its client disconnected, the state
-    /// machine preempted it.
+    /// Replaces an interrupt error with a more specific error. If the statement did not time out
+    /// and its client is still connected, the statement was preempted by the state machine.
     pub fn explain(&self, failure: Failure) -> Failure {
         match failure.code {
             "SQLITE_INTERRUPT" if !lock(&self.0).is_over() => Failure::write_permit_lost(),
@@ -318,7 +324,8 @@ impl HookState {
         let sql = if is_read_only { "BEGIN" } else { sql };
         let mut watch = lock(&self.0);
         watch.is_modified |= !Verb::of(sql).is_plain();
-        // `rusqlite` trims cached SQL, including characters that are not whitespace to SQLite.
+        // `rusqlite` trims SQL before caching it, and also removes Unicode whitespace that SQLite
+        // does not treat as whitespace.
         let may_keep = !watch.is_modified && sql.len() <= KEPT.1 && sql.trim() == sql.trim_ascii();
         let known = watch.known.get(sql).filter(|_| may_keep).cloned();
         drop(watch);
@@ -343,8 +350,8 @@ impl HookState {
         Ok(prepared)
     }
 
-    /// Prepares only the first statement. `Connection::prepare` would prepare all others
-    /// recursively, and a `PRAGMA` takes effect when it is prepared.
+    /// Prepares only the first statement in the SQL text. `Connection::prepare` would also prepare
+    /// the remaining statements recursively, and a `PRAGMA` takes effect as soon as it is prepared.
     fn prepare_only<'a>(
         &self,
         connection: &'a Connection,
@@ -389,7 +396,8 @@ impl HookState {
             return Ok(None);
         };
         if statement.is_explain() != 0 {
-            // The authorizer reported the explained statement, which does not run.
+            // For `EXPLAIN`, the authorizer reported the actions of the statement being explained,
+            // which is not executed.
             seen = StatementInfo::default();
         } else {
             seen.writes |= !statement.readonly();

@@ -17,8 +17,9 @@ pub struct Counters(Arc<Mutex<Option<Saved>>>);
 #[derive(Clone, Copy)]
 struct Saved {
     changes: i64,
-    /// SQLite's counts after the replica's statements. Once they differ, as they do inside a
-    /// trigger, SQLite's value is correct again.
+    /// SQLite's change counts after the replica's internal statements ran. Once the current counts
+    /// differ from these values, for example inside a trigger, SQLite's own result is correct
+    /// again.
     overwritten_by: ChangeCounts,
 }
 

@@ -9,8 +9,8 @@ use rusqlite::{Connection, ffi};
 /// Returns whether a `COMMIT` would fail now because of a deferred foreign key violation.
 pub fn has_broken_foreign_keys(connection: &Connection) -> bool {
     let (mut broken, mut highest) = (0, 0);
-    // SAFETY: the handle is open while the connection is borrowed, and no other thread has it. Both
-    // pointers are to live integers.
+    // SAFETY: the handle is open while the connection is borrowed, and no other thread uses it.
+    // Both pointers point to live integers.
     let code = unsafe {
         let what = ffi::SQLITE_DBSTATUS_DEFERRED_FKS;
         ffi::sqlite3_db_status(connection.handle(), what, &mut broken, &mut highest, 0)
@@ -20,7 +20,7 @@ pub fn has_broken_foreign_keys(connection: &Connection) -> bool {
 
 /// Sets the value of `last_insert_rowid()`.
 pub fn set_last_insert_rowid(connection: &Connection, rowid: i64) {
-    // SAFETY: the handle is open while the connection is borrowed, and no other thread has it.
+    // SAFETY: the handle is open while the connection is borrowed, and no other thread uses it.
     unsafe { ffi::sqlite3_set_last_insert_rowid(connection.handle(), rowid) }
 }
 

@@ -1,5 +1,5 @@
-//! Executes requests of Hrana, the libSQL protocol, over HTTP. All requests of a call run on one
-//! session. The protocol is specified at
+//! Executes requests in Hrana, the libSQL protocol, over HTTP. All Hrana requests in one HTTP
+//! request run in the same session. The protocol is specified at
 //! <https://github.com/tursodatabase/libsql/blob/main/docs/HRANA_3_SPEC.md>.
 
 use std::collections::HashMap;
@@ -235,7 +235,7 @@ fn run(
     }
     drop(found);
     // SQLite re-prepares a statement if the schema changed before its first step, so the columns
-    // are final only now.
+    // must be read after the statement has run.
     let cols = statement.columns().map(|column| Col {
         name: Some(column.name().to_owned()),
         decltype: column.decl_type().map(str::to_owned),

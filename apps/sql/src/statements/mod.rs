@@ -1,7 +1,8 @@
 //! Executes client statements in SQLite and turns their changes into commands.
 //!
-//! A call that contains a whole transaction goes to its database's [`writer`], which batches many
-//! calls into one SQLite transaction. Any other call gets its own [`session`].
+//! A request that contains a whole transaction is passed to its database's [`writer`], which
+//! batches many requests into one SQLite transaction. Any other request runs in its own
+//! [`session`].
 
 pub mod call;
 pub mod change;
@@ -39,16 +40,17 @@ use crate::failure::Failure;
 /// pool.
 pub const READERS: usize = 2;
 
-/// The maximum number of threads for new sessions of one database, so that others are not starved.
+/// The maximum number of threads for new sessions of one database, so that other databases are not
+/// starved of threads.
 const THREADS: usize = 256;
 
-/// The limit on concurrent backups of one database, separately for the operator and for other
-/// clients. Each can need the database's size on disk.
+/// The maximum number of concurrent backups of one database. The limit applies separately to the
+/// operator and to other clients. Each backup may use as much disk space as the database itself.
 const BACKUPS: usize = 4;
 
 /// The queues and statistics that the clients of one database share.
 pub struct ClientQueues {
-    /// The calls that are waiting for the writer.
+    /// The requests that are waiting for the writer.
     pub writes: writer::Queue,
     /// One permit per concurrent reader.
     pub readers: Semaphore,

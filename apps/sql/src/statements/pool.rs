@@ -10,14 +10,15 @@ use crate::files::write_queue::lock;
 use crate::statements::READERS;
 use crate::statements::client::{Client, HookState, end_snapshot, has_snapshot, set_read_only};
 
-/// The maximum age for reuse, so that new connections pick up the results of `ANALYZE`.
+/// The maximum age at which a connection is reused. Older connections are replaced, so that the
+/// results of `ANALYZE` take effect.
 const AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The idle connections of one database.
 #[derive(Default)]
 pub struct Pool {
-    /// These have never written, so `changes()` and similar functions reveal nothing about other
-    /// clients.
+    /// Connections that have never written, so `changes()` and similar functions reveal nothing
+    /// about other clients.
     readers: Mutex<Vec<Client>>,
     writer: Mutex<Vec<Client>>,
     /// Every connection that can hold a read snapshot, whether it is idle or in use.
@@ -59,8 +60,9 @@ impl Pool {
         Ok(client)
     }
 
-    /// Aborts the statements and transactions whose snapshot is older than `age`. It does not wait
-    /// for a connection that is in use, because its session may be waiting for the caller.
+    /// Aborts the statements and transactions whose snapshot is older than `age`. This method does
+    /// not wait for a connection that is in use, because the connection's session may be waiting
+    /// for the caller.
     pub fn abort_readers(&self, age: Duration) {
         let all = lock(&self.all_readers).clone();
         for (connection, watched) in all {

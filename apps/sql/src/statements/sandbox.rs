@@ -1,5 +1,5 @@
-//! Restrictions on untrusted SQL, in statements or in the schema of an uploaded file. It may access
-//! its database, but no other files or memory.
+//! Restrictions on untrusted SQL, both in client statements and in the schema of an uploaded file.
+//! Such SQL may access its own database, but not other files or process memory.
 
 use std::path::Path;
 
@@ -15,10 +15,11 @@ use crate::files::pages;
 const PATTERN_BYTES_MAX: i32 = 5_000;
 /// The denied functions. SQLite itself rejects `load_extension`, with the same error as sqld.
 const FORBIDDEN_FUNCTIONS: &[&str] = &[
-    // Reads and sets function pointers. No setting disables that for bound parameters.
+    // This function reads and sets function pointers. No SQLite setting disables that behavior when
+    // the arguments are bound parameters.
     "fts3_tokenizer",
     "sqlite_log",
-    // Debugging functions. A view can make the first one recurse until the stack overflows.
+    // Debugging functions. A view can make `rtreecheck` recurse until the stack overflows.
     "rtreecheck",
     "rtreedepth",
     "rtreenode",
@@ -35,8 +36,8 @@ const MODULES: &[&str] = &[
     "rtree",
     "rtree_i32",
 ];
-/// The allowed pragmas, which only read or affect just the connection. Others could break
-/// replication.
+/// The allowed pragmas, which are read-only or affect only the connection. Other pragmas could
+/// break replication.
 const PRAGMAS: &[&str] = &[
     "analysis_limit",
     "application_id",

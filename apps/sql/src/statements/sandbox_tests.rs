@@ -35,7 +35,7 @@ fn statements_cannot_access_function_pointers() {
     assert!(code(&mut client, "INSERT INTO f VALUES ('simple')").is_some());
 }
 
-/// A new SQLite version may add more such functions.
+/// A new SQLite version may add more direct-only functions.
 #[test]
 fn direct_only_functions_are_denied() {
     const DIRECT_ONLY: u32 = 0x8_0000;
@@ -149,7 +149,8 @@ fn only_the_first_statement_is_prepared() {
     assert_eq!(inserted[0]["code"], "SQLITE_CONSTRAINT");
 }
 
-/// Such a lock would block the state machine, and with it all other databases.
+/// A write lock acquired without the write permit would block the state machine, and therefore all
+/// other databases too.
 #[test]
 fn write_lock_requires_a_turn() {
     let database = Database::new();

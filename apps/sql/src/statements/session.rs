@@ -30,12 +30,13 @@ pub struct Session {
     has_written: bool,
 }
 
-/// Whether a session needs a read barrier to see everything that was committed before its call.
+/// Whether a session needs a read barrier to see all changes that were committed before the current
+/// request arrived.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Freshness {
     /// A read barrier is needed.
     Unknown,
-    /// The replica has passed a read barrier since the call arrived.
+    /// The replica has completed a read barrier since the request arrived.
     CaughtUp,
     /// The client accepts stale data and only reads.
     Stale,
@@ -82,10 +83,10 @@ impl Session {
         })
     }
 
-    /// Begins a call, whose statements are interrupted if `caller` disconnects.
+    /// Starts handling a request. The request's statements are interrupted if `caller` disconnects.
     ///
     /// # Errors
-    /// If the database is deleted.
+    /// If the database has been deleted.
     pub fn begin_call(&mut self, caller: Caller, origin: Origin) -> Result<(), Failure> {
         let time = self
             .service
@@ -97,14 +98,15 @@ impl Session {
         Ok(())
     }
 
-    /// Ends a call. Other clients may commit before the next one.
+    /// Finishes handling a request. Other clients may commit changes before this session's next
+    /// request, so that request needs a new read barrier.
     pub fn end_call(&mut self) {
         if self.freshness == Freshness::CaughtUp {
             self.freshness = Freshness::Unknown;
         }
     }
 
-    /// Returns whether the client of the current call has disconnected.
+    /// Returns whether the client of the current request has disconnected.
     pub fn is_canceled(&self) -> bool {
         self.client.watched.is_canceled()
     }
@@ -134,7 +136,7 @@ impl Session {
         self.transaction.is_some() && connection.is_autocommit()
     }
 
-    /// Prepares a statement against the state that it will see.
+    /// Prepares a statement against the database state in which the statement will run.
     fn prepare<'a>(
         &self,
         connection: &'a Connection,
@@ -150,7 +152,7 @@ impl Session {
         }
         let caught_up = self.catch_up(connection);
         match prepare() {
-            // The end of a script or of a transaction needs no leader.
+            // Reaching the end of a script and ending a transaction do not require a leader.
             Ok(None) => Ok(None),
             Ok(Some(prepared)) if matches!(prepared.seen.kind, Kind::Commit | Kind::RollBack) => {
                 Ok(Some(prepared))
@@ -193,7 +195,7 @@ impl Session {
             .expect("SQL should contain a statement"))
     }
 
-    /// Executes a statement, and refines its error if it fails.
+    /// Executes a statement, and replaces its error with a more specific error where possible.
     fn run<T: Default>(&mut self, prepared: Prepared<'_>, run: Run<'_, T>) -> Result<T, Failure> {
         self.admit(&prepared)?;
         let result = self.dispatch(prepared, run);
@@ -305,12 +307,12 @@ impl Session {
         if !connection.is_autocommit() {
             return result;
         }
-        // Some errors roll back the whole transaction, and so does the state machine when it
+        // Some errors roll back the whole transaction. The state machine also rolls it back when it
         // preempts a writer.
         let failure = result.err().unwrap_or_else(Failure::write_permit_lost);
         if failure.is_constraint {
-            // The client requested this with `OR ROLLBACK`, and continues in autocommit mode as in
-            // SQLite.
+            // The client requested the rollback with `OR ROLLBACK`, so the session continues in
+            // autocommit mode, as SQLite does.
             self.transaction = None;
         }
         Err(failure)
@@ -329,7 +331,7 @@ impl Session {
         }
         match result {
             Ok(result) => self.commit(connection, writes).map(|()| result),
-            // `OR FAIL` keeps the rows before the failing one.
+            // `OR FAIL` keeps the changes that were made before the failing row.
             Err(failure) if failure.is_constraint => {
                 self.commit(connection, writes).and(Err(failure))
             }

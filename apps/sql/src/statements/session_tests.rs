@@ -196,7 +196,7 @@ fn rolled_back_transaction_does_not_continue() {
         assert_eq!(code(&mut client, sql), Some("SQLITE_BUSY"), "{sql}");
     }
     assert!(database.rows().is_empty());
-    // The client has seen the error and can start over.
+    // The client has received the error and can start a new transaction.
     assert_eq!(code(&mut client, "INSERT INTO t VALUES (3)"), None);
     assert_eq!(database.rows(), [3]);
 }
@@ -313,7 +313,7 @@ fn transaction_sees_schema_changes_before_its_first_read() {
 fn read_waits_for_a_committed_but_unapplied_table() {
     let database = Database::new();
     let service = &database.service;
-    // A leader passes one read barrier before its first request.
+    // A leader performs one read barrier before it serves its first request.
     database.call(&["SELECT 1"]);
     let command = database.command("CREATE TABLE n (x)");
     // This lock keeps the replica from applying.

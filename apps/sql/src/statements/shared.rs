@@ -1,9 +1,9 @@
-//! Runs one call inside a SQLite transaction that it shares with other clients' calls (group
-//! commit).
+//! Runs one request inside a SQLite transaction that is shared with the requests of other clients
+//! (group commit).
 //!
-//! The call runs under a savepoint, and its own `BEGIN` and `COMMIT` only delimit its work. If a
-//! call could observe or affect another client, it exits the group: it is rolled back to its
-//! savepoint and retried separately.
+//! The request runs under a savepoint, and its own `BEGIN` and `COMMIT` statements only delimit its
+//! work. If a request could observe or affect another client, it exits the shared transaction: its
+//! changes are rolled back to the savepoint, and the request is retried separately.
 
 use std::time::Duration;
 
@@ -19,13 +19,14 @@ use crate::statements::ffi::{has_broken_foreign_keys, set_last_insert_rowid};
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::keywords::Verb;
 
-/// The time limit for a statement while other calls are waiting for their commit.
+/// The timeout for a statement while other requests are waiting for the shared transaction to
+/// commit.
 const BUDGET: Duration = Duration::from_millis(50);
 
-/// Where a call is retried after it exits the shared transaction.
+/// Where a request is retried after it exits the shared transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// In a writer transaction of its own, because it is slow or changes the schema.
+    /// In a separate writer transaction, because the request is slow or changes the schema.
     Alone,
     /// In its own session.
     Session,
@@ -46,11 +47,12 @@ pub struct SharedTransaction<'a> {
     pub is_alone: bool,
 }
 
-/// The result of a call that stayed in the group. It is valid once the shared transaction commits.
+/// The result of a request that stayed in the shared transaction. The result is valid only once
+/// that transaction commits.
 pub struct Answer {
     /// The response body.
     pub body: Bytes,
-    /// Whether the call has left changes in the transaction.
+    /// Whether the request has left changes in the shared transaction.
     pub has_written: bool,
 }
 
@@ -63,18 +65,18 @@ struct GroupMember<'a> {
     is_read_only: bool,
     /// Whether the client's current transaction has written.
     is_writing: bool,
-    /// Whether one of the call's transactions has written and committed. The savepoint cannot roll
-    /// back a second one without also undoing the first.
+    /// Whether one of the request's transactions has written and committed. The savepoint cannot
+    /// roll back a second transaction without also undoing the first.
     has_committed: bool,
     exit: Option<Exit>,
 }
 
 impl SharedTransaction<'_> {
-    /// Runs a call. SQLite may roll back the whole transaction, which leaves the connection in
-    /// autocommit mode.
+    /// Runs a request. SQLite may roll back the whole shared transaction, which leaves the
+    /// connection in autocommit mode.
     pub fn run(self, call: &Call) -> Result<Answer, Exit> {
-        // An interrupt rolls back every call in the group, so a disconnect interrupts only a call
-        // that runs alone.
+        // An interrupt rolls back every request in the shared transaction, so a client disconnect
+        // interrupts a request only if that request runs alone.
         let (caller, time) = if self.is_alone {
             (Some(call.caller.clone()), self.statement_max)
         } else {
@@ -102,8 +104,8 @@ impl SharedTransaction<'_> {
 }
 
 impl GroupMember<'_> {
-    /// Runs a savepoint statement. If it fails, the transaction's contents are unknown, so it is
-    /// rolled back.
+    /// Runs a savepoint statement. If the statement fails, the contents of the shared transaction
+    /// are unknown, so the transaction is rolled back.
     fn own(&mut self, sql: &str) {
         let connection = self.shared.connection;
         let run = || connection.prepare_cached(sql)?.execute([]);
@@ -113,7 +115,8 @@ impl GroupMember<'_> {
         }
     }
 
-    /// Marks the call as exiting. The returned failure never reaches a client.
+    /// Marks the request as exiting the shared transaction. The returned failure never reaches a
+    /// client.
     fn leave(&mut self, exit: Exit) -> Failure {
         self.exit.get_or_insert(exit);
         Failure::write_permit_lost()
@@ -152,7 +155,8 @@ impl GroupMember<'_> {
                 self.after_statement(result.as_ref().err());
                 return result;
             }
-            // A session produces the correct result or error for everything else.
+            // All other statements are retried in a session, which produces the correct result or
+            // error.
             _ => return Err(self.leave(Exit::Session)),
         }
         Ok(T::default())
@@ -164,10 +168,11 @@ impl GroupMember<'_> {
         if is_interrupted && !self.shared.is_alone {
             self.leave(Exit::Alone);
         } else if is_rolled_back && !is_interrupted || failure.is_some_and(Failure::is_corrupt) {
-            // `OR ROLLBACK` rolls back the whole transaction, and so may a full database.
+            // `OR ROLLBACK` rolls back the whole transaction, and a "database is full" error may do
+            // the same.
             self.leave(Exit::Session);
         } else if !self.in_transaction {
-            // `OR FAIL` keeps the rows before the failing one.
+            // `OR FAIL` keeps the changes that were made before the failing row.
             if failure.is_none_or(|failure| failure.is_constraint) {
                 self.commit()
             } else {
@@ -177,7 +182,7 @@ impl GroupMember<'_> {
     }
 
     fn commit(&mut self) {
-        // Another client's insert must not satisfy this client's foreign key.
+        // A row inserted by another client must not satisfy this client's foreign key constraint.
         if self.is_writing && has_broken_foreign_keys(self.shared.connection) {
             self.leave(Exit::Session);
         }

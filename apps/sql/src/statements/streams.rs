@@ -30,14 +30,16 @@ struct IdleStream {
 }
 
 impl IdleStream {
-    /// A session does not survive a repair, which waits for it to close its file.
+    /// Returns whether the session is still valid. A repair invalidates all sessions, and waits for
+    /// them to close their files.
     fn is_current(&self) -> bool {
         self.session.database.check_current().is_ok()
     }
 }
 
 impl Streams {
-    /// Creates a store for at most `count_max` sessions, of which one database may use half.
+    /// Creates a store for at most `count_max` sessions. A single database may use at most half of
+    /// this capacity.
     pub fn new(count_max: usize) -> Self {
         Self {
             count_max,
@@ -91,9 +93,9 @@ impl Streams {
         let baton = format!("{:032x}", rand::random::<u128>());
         let since = Instant::now();
         let mut waiting = lock(&self.waiting);
-        // If there is no room, the session is dropped. The client still gets a baton, because it
-        // would otherwise send the rest of its transaction to a new session. One database never
-        // takes more slots than it leaves free for the others.
+        // If the store is full, the session is dropped. The client still receives a baton, because
+        // without one it would send the rest of its transaction to a new session. A database never
+        // uses more slots than it leaves free for the other databases.
         let own = waiting
             .values()
             .filter(|stream| stream.session.database.id == session.database.id);

@@ -37,7 +37,8 @@ fn random_value(rng: &mut StdRng) -> Value {
     }
 }
 
-/// Equal encodings imply equal bits, because a float is printed with all digits that identify it.
+/// Encodes a value as JSON. Floats are printed with enough digits to round-trip, so values with
+/// equal encodings have identical bits.
 fn encode(value: &Value) -> String {
     match value {
         Value::Null => r#"{"type":"null"}"#.to_owned(),

@@ -1,8 +1,8 @@
-//! Group commit. A database's writer runs the pending calls of all clients in one transaction,
-//! proposes their pages as one entry, and responds to all of them after the commit, so that they
-//! share one fsync.
+//! Group commit. A database's writer runs the pending requests of all clients in one transaction,
+//! proposes the changed pages as one log entry, and responds to the requests after that entry
+//! commits. The requests therefore share one fsync.
 //!
-//! Writes need no read barrier, because the entry names the state that it is based on and is
+//! Writes need no read barrier, because the entry identifies the state that it is based on, and is
 //! rejected if that state is outdated.
 
 use std::collections::VecDeque;
@@ -27,14 +27,14 @@ use crate::statements::client::Client;
 use crate::statements::pool::Role;
 use crate::statements::shared::{Answer, Exit, SharedTransaction};
 
-/// The time after which no more calls join a transaction.
+/// The time after which no more requests are added to a shared transaction.
 const JOINING: Duration = Duration::from_millis(20);
 /// The maximum total size of the responses in one entry's receipts.
 const ANSWERS_BYTES_MAX: usize = 2 << 20;
-/// The maximum number of retries for a call that conflicts with changes from other replicas.
+/// The maximum number of retries for a request that conflicts with changes from other replicas.
 const CONFLICTS_MAX: u32 = 10;
 
-/// The calls that are waiting for a database's writer.
+/// The requests that are waiting for a database's writer.
 #[derive(Default)]
 pub struct Queue(Mutex<Calls>);
 
@@ -51,11 +51,11 @@ struct QueuedCall {
     conflicts: u32,
 }
 
-/// The response to a call, or `None` if the call had no effect and needs a session.
+/// The response to a request, or `None` if the request had no effect and must be run in a session.
 type Outcome = Result<Option<Bytes>, Failure>;
 
-/// Runs a call on the database's writer. Returns its response, or `None` if the call had no effect
-/// and needs a session.
+/// Runs a request on the database's writer. Returns the response, or `None` if the request had no
+/// effect and must be run in a session.
 ///
 /// # Errors
 /// If the transaction was not committed, or its outcome is unknown.
@@ -78,22 +78,23 @@ pub async fn write(service: &Arc<Service>, database: &Arc<Database>, call: Arc<C
 }
 
 impl Queue {
-    /// Enqueues a call. Returns whether a writer must be started.
+    /// Enqueues a request. Returns whether a writer must be started.
     fn add(&self, call: QueuedCall) -> bool {
         let mut calls = lock(&self.0);
         calls.waiting.push_back(call);
         !std::mem::replace(&mut calls.has_writer, true)
     }
 
-    /// Returns whether the writer must continue. If not, the next call starts a new writer.
+    /// Returns whether more requests are waiting for the writer. If none are, the writer exits, and
+    /// the next request starts a new writer.
     fn has_more(&self) -> bool {
         let mut calls = lock(&self.0);
         calls.has_writer = !calls.waiting.is_empty();
         calls.has_writer
     }
 
-    /// Dequeues the next call if it satisfies `fits`. Calls whose clients have disconnected are
-    /// dropped.
+    /// Dequeues the next request if it satisfies `fits`. Requests whose clients have disconnected
+    /// are dropped.
     fn next_if(&self, fits: impl FnOnce(&mut QueuedCall) -> bool) -> Option<QueuedCall> {
         let waiting = &mut lock(&self.0).waiting;
         while waiting
@@ -136,9 +137,10 @@ struct Group {
 
 /// The result of the writer's local transaction, before it is proposed.
 enum LocalOutcome {
-    /// The index of the base state and the written pages, which are empty if no call wrote.
+    /// The log index of the base state, and the written pages. There are no pages if no request
+    /// wrote anything.
     Written(u64, Vec<Page>),
-    /// A call that exited has rolled back the whole transaction.
+    /// The whole shared transaction was rolled back because of a request that exited it.
     RolledBack,
     /// The written pages could not be read.
     Failed(Failure),
@@ -148,8 +150,8 @@ impl Writer {
     fn run(&self) {
         let queue = &self.database.traffic.writes;
         while queue.has_more() {
-            // A panic must not leave the database without a writer. The affected calls fail with an
-            // unknown outcome.
+            // A panic must not leave the database without a writer. The affected requests fail with
+            // an unknown outcome.
             let serve = AssertUnwindSafe(|| self.serve_group());
             if let Ok(Err(failure)) = catch_unwind(serve) {
                 let waiting = std::mem::take(&mut lock(&queue.0).waiting);
@@ -168,7 +170,7 @@ impl Writer {
         let mut group = Group::default();
         let ending = self.run_group(&file, &client, &turn, &mut group);
         roll_back(&lock(&client.connection));
-        // If the state machine has taken the turn, any statement may have been interrupted.
+        // If the state machine has preempted the writer, any statement may have been interrupted.
         let ending = if turn.end_writing() {
             ending?
         } else {
@@ -187,7 +189,7 @@ impl Writer {
                 self.answer(calls, &outcome);
             }
             LocalOutcome::RolledBack => self.run_again(calls, |_| {}),
-            // One of the calls may be the cause, so retry each one alone.
+            // One of the requests may have caused the failure, so retry each request separately.
             LocalOutcome::Failed(_) if calls.len() > 1 => {
                 self.run_again(calls, |queued| queued.is_alone = true)
             }
@@ -261,8 +263,8 @@ impl Writer {
                 .service
                 .commit(&self.database, change, term, receipts(calls));
         }
-        // Without an entry, nothing proves that the calls saw the latest state, so a read barrier
-        // is needed.
+        // No log entry is proposed, so a read barrier is needed to confirm that the requests saw
+        // the latest state.
         self.service.catch_up()?;
         if self.service.record(&self.database)?.stamp.index <= base {
             Ok(())
@@ -299,7 +301,8 @@ impl Writer {
     }
 }
 
-/// A call that wrote nothing needs no receipt, because it is safe to retry.
+/// Returns the receipts for the forwarded requests. A request that wrote nothing needs no receipt,
+/// because it is safe to retry.
 fn receipts(calls: &[(QueuedCall, Answer)]) -> Vec<Receipt> {
     let mut room = ANSWERS_BYTES_MAX;
     let receipt = |(waiting, answer): &(QueuedCall, Answer)| {

@@ -1,4 +1,4 @@
-//! Tests that clients are isolated when their calls share one transaction.
+//! Tests that clients are isolated from each other when their requests share one transaction.
 
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -10,7 +10,7 @@ use crate::statements::session_tests::{Database, ask};
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
 
 impl Database {
-    /// Queues these calls for the writer in order. Returns their results and the number of log
+    /// Queues these requests for the writer in order. Returns their results and the number of log
     /// entries used.
     fn together(&self, calls: &[&[&str]]) -> (Vec<Vec<Value>>, u64) {
         let commits = || self.service.commits.load(Ordering::Relaxed);
@@ -42,7 +42,7 @@ impl Database {
     }
 }
 
-/// Returns the code of each call's first error.
+/// Returns the code of each request's first error.
 fn codes(calls: &[Vec<Value>]) -> Vec<Option<&str>> {
     let code = calls
         .iter()
@@ -68,7 +68,8 @@ fn queued_calls_share_an_entry() {
     let constraint = Some("SQLITE_CONSTRAINT");
     assert_eq!(codes(&results), [None, None, constraint, constraint]);
     assert_eq!(database.rows(), [1, 2, 3, 6]);
-    // A busy host may close a group early.
+    // On a busy host, the writer may end a shared transaction before all requests have been added
+    // to it.
     assert!(entries < 3, "{entries}");
 }
 
@@ -87,8 +88,8 @@ fn rollback_does_not_affect_other_calls() {
         ],
         &["INSERT INTO s VALUES (3), ('text')"],
         &["INSERT INTO t VALUES (4), (4) RETURNING zeroblob(40000000)"],
-        // The second transaction moves this call to a session, after the first one has run in the
-        // group.
+        // The request's second transaction moves it to a session, after its first transaction has
+        // already run in the shared transaction.
         &["INSERT INTO t VALUES (5)", "INSERT INTO t VALUES (6)"],
     ]);
     let failures = [Some("SQLITE_CONSTRAINT"), Some("RESPONSE_TOO_LARGE")];
@@ -224,7 +225,7 @@ fn statement_cache_is_invalidated_by_schema_changes() {
 fn no_op_write_sees_the_latest_state() {
     let database = Database::new();
     let service = &database.service;
-    // A leader passes one read barrier before its first request.
+    // A leader performs one read barrier before it serves its first request.
     database.call(&["SELECT 1"]);
     // The entry is committed, but the replica cannot apply it yet.
     let (command, (hold, held)) = (

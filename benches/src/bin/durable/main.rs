@@ -1,6 +1,6 @@
-//! Measures the durable write latency of a three-process cluster on loopback. It is compared with
-//! the hardware's lower bound, measured in the same run: a raw TCP round trip plus a raw write and
-//! sync, while two other processes do the same.
+//! Measures the durable write latency of a three-process cluster on loopback, and compares it with
+//! a lower bound for the hardware. The lower bound is measured in the same run as a raw TCP round
+//! trip plus a raw write and fsync, performed by three processes concurrently.
 //!
 //! `durable [--rounds 35] [--seconds 0.4] [--dir path] [--json]`
 
@@ -15,7 +15,7 @@ use little_raft_benches::{
 };
 
 const BAR: f64 = 2.5;
-/// The numbers of concurrent clients. Each has one write in flight.
+/// The client counts to measure. Each client has one write in flight at a time.
 const CLIENTS: [u64; 3] = [1, 64, 256];
 
 fn main() -> ExitCode {
@@ -23,8 +23,8 @@ fn main() -> ExitCode {
     floor::run_probe_if_child();
     let options = Options::from_command_line();
     let rounds: usize = options.or("--rounds", 35);
-    // The rounds are short, so that the write and the lower bound are measured under the same
-    // conditions.
+    // Keep the rounds short, so that the write latency and its lower bound are measured under the
+    // same conditions.
     let time = Duration::from_secs_f64(options.or("--seconds", 0.4));
     let dir = options.find("--dir");
     let mut floor = Floor::prepare(dir.clone());

@@ -41,7 +41,8 @@ impl Archive {
         let name = format!("{TIMELINES_DIR}/write-check");
         let written = bucket.write(&name, &[], PutMode::Create);
         written.map_err(|error| ArchiveError::NotWritable(error.into()))?;
-        // A restore does not need permission to delete, and readers ignore the object.
+        // A failed deletion is only a warning, because a restore does not need permission to delete
+        // and readers ignore the test object.
         if let Err(error) = bucket.delete([name.clone()]) {
             tracing::warn!("cannot delete the empty test object {name} from the archive: {error}");
         }

@@ -95,8 +95,8 @@ impl Candidate {
         })
     }
 
-    /// Returns the newest snapshot, or the newest before `since` if that is set. It never goes back
-    /// across a gap.
+    /// Returns the newest snapshot, or the newest snapshot before `since` if that is set. Snapshots
+    /// before the last gap are never returned.
     fn newest_snapshot(&self, since: Option<SystemTime>) -> SnapshotName {
         let mut newest = self.snapshots[self.snapshots.len() - 1];
         for earlier in self.snapshots.iter().rev() {
@@ -123,8 +123,8 @@ impl Candidate {
             && !self.snapshots.is_empty()
     }
 
-    /// Returns whether this timeline was created by a restore after `other` had ended. An idle
-    /// cluster counts as ended only once its next segment is overdue.
+    /// Returns whether this timeline was created by a restore after `other` had ended. The timeline
+    /// of an idle cluster is considered to have ended only once its next segment is overdue.
     pub fn was_restored_after(&self, other: &Self, now: SystemTime) -> bool {
         let timeline = &self.end.timeline;
         timeline.origin.is_some()
@@ -137,8 +137,9 @@ impl Candidate {
         self.ended() + 2 * Duration::from_nanos(self.end.idle_interval)
     }
 
-    /// Returns whether a segment that covers a recent time is expected soon. Only that segment can
-    /// prove that the cluster was idle, rather than unable to archive its writes.
+    /// Returns whether a segment that covers a recent target time is expected soon. Until that
+    /// segment exists, an idle cluster cannot be distinguished from a cluster that is failing to
+    /// archive its writes.
     pub fn will_reach<M>(&self, wanted: &RecoveryTarget<M>, now: SystemTime) -> bool {
         matches!(*wanted, RecoveryTarget::At(time) if self.ended() < time && time <= now)
             && (now..now + WAIT_MAX).contains(&self.overdue_at())

@@ -22,7 +22,8 @@ impl Archive {
     /// state.
     ///
     /// # Errors
-    /// Returns an error if a request to the store fails, or unless exactly one timeline matches.
+    /// Returns an error if a request to the store fails, or if no timeline or more than one
+    /// timeline matches.
     pub fn wall_clock(&self) -> Result<WallClock> {
         Ok(self.choose(&RecoveryTarget::<()>::Newest)?.from.clock)
     }
@@ -33,7 +34,8 @@ impl Archive {
             return self.origin(find(&timelines, id)?);
         }
         loop {
-            // Read the time first, so that the listing proves inactivity up to that time.
+            // Read the clock before listing the segments, so that the listing includes every
+            // segment that was written before `now`.
             let now = (self.wall)();
             let all = self.candidates(&timelines, wanted)?;
             match self.matching(&all, wanted, now)[..] {
@@ -42,7 +44,8 @@ impl Archive {
                     .iter()
                     .any(|candidate| candidate.will_reach(wanted, now)) => {}
                 [] => return Err(self.target_not_found(&all, wanted)),
-                // Only one will match if the others stay inactive a little longer.
+                // Keep waiting, because only one timeline will match if the other timelines add no
+                // segment for a little longer.
                 _ if self.matching(&all, wanted, now + WAIT_MAX).len() == 1 => {}
                 ref several => return Err(self.ambiguous(several)),
             }
@@ -70,8 +73,9 @@ impl Archive {
         all.iter().filter(is_match).collect()
     }
 
-    /// Returns whether the user may intend `other`, although only `chosen` contains the target. For
-    /// example, the cluster may have been restarted with empty disks by accident.
+    /// Returns whether the user may have meant the timeline `other`, although only `chosen`
+    /// contains the target. For example, the cluster may have been restarted with empty disks by
+    /// accident.
     fn rivals<M>(
         &self,
         other: &Candidate,
@@ -130,8 +134,8 @@ impl Archive {
     }
 
     fn candidate(&self, id: TimelineId) -> Result<Option<Candidate>> {
-        // List the snapshots first, so that the end cannot precede a snapshot while the cluster is
-        // writing.
+        // List the snapshots before reading the end of the timeline. Otherwise, if the cluster is
+        // still writing, the list could include a snapshot that is newer than that end.
         let mut snapshots = self.bucket.snapshots(id)?;
         snapshots.retain(|snapshot| self.before.is_none_or(|before| *snapshot < before));
         let Some(end) = self.bucket.end(id)? else {
@@ -203,8 +207,8 @@ fn find(timelines: &[Timeline], id: TimelineId) -> Result<&Timeline> {
     found.ok_or(ArchiveError::TimelineNotFound(id))
 }
 
-/// Returns the cluster that covers the target: the given one, or the ancestor from which it was
-/// later restored.
+/// Returns the cluster whose timelines cover the target. This is either `cluster` or, if the target
+/// predates a restore, the cluster from which it was restored.
 fn ancestor<M>(timelines: &[Timeline], mut cluster: u64, wanted: &RecoveryTarget<M>) -> u64 {
     let is_later = |timeline: &&Timeline| match *wanted {
         RecoveryTarget::At(time) | RecoveryTarget::ClusterTime(time) => {

@@ -1,4 +1,5 @@
-//! Loads the snapshot from which a replay starts, or an older one if it is corrupt.
+//! Loads the snapshot from which a replay starts, falling back to an older snapshot if that
+//! snapshot is corrupt.
 
 use std::io;
 
@@ -53,7 +54,8 @@ impl Bucket {
     }
 }
 
-/// Returns whether the snapshot itself is at fault, rather than the store or the local disk.
+/// Returns whether the error was caused by a corrupt snapshot, rather than by the store or the
+/// local disk.
 fn is_corruption(error: &ArchiveError) -> bool {
     match error {
         ArchiveError::Snapshot { source, .. } => source.kind() == io::ErrorKind::InvalidData,

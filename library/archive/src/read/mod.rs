@@ -19,13 +19,14 @@ use crate::TimelineId;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum RecoveryTarget<M> {
-    /// The end of the only timeline that is not superseded by another.
+    /// The newest archived state. Exactly one timeline must exist that has not been superseded by
+    /// another timeline.
     Newest,
     /// A time on the leader's wall clock. The state includes every command that was acknowledged
-    /// before this time, and none that was proposed after it. While the wall clock differs from
-    /// cluster time, this is accurate to about a second.
+    /// before this time, and no command that was proposed after it. While the wall clock differs
+    /// from cluster time, the cutoff is accurate to about a second.
     ///
-    /// For a time in the last few seconds, a replay waits until the archive covers it.
+    /// For a time in the last few seconds, a replay waits until the archive covers that time.
     At(SystemTime),
     /// A [cluster time](little_raft::status::Status::time), which is unambiguous even if the wall
     /// clock has jumped.
@@ -33,8 +34,8 @@ pub enum RecoveryTarget<M> {
     /// The last state for which the function returns this revision. See
     /// [`Archive::write_with_revisions`](crate::Archive::write_with_revisions).
     ///
-    /// This requires two replays, because the first has to find the entry that increased the
-    /// revision.
+    /// This target requires two replays. The first replay finds the entry that increases the
+    /// revision beyond the target, and the second stops just before that entry.
     Revision(u64, fn(&M) -> u64),
     /// The starting point of a timeline that a restore has created. Use it to restore the remaining
     /// members of that cluster.

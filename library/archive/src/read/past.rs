@@ -24,7 +24,7 @@ pub struct PastState<M> {
     pub(super) replay: Replay<M>,
     pub(crate) snapshot: SnapshotName,
     pub(super) clock: WallClock,
-    /// The timeline that starts at this point, if the target was its starting point.
+    /// The timeline that starts at this point, if the recovery target was the start of a timeline.
     pub(super) begun: Option<Timeline>,
     pub(super) bucket: Bucket,
 }

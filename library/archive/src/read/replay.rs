@@ -28,7 +28,8 @@ enum Goal<M> {
     /// The end of the chain.
     ChainEnd,
     Time(u64),
-    /// The first entry that increases the revision beyond this one, or else the end of the chain.
+    /// The first entry that increases the revision beyond the given value, or the end of the
+    /// segment chain if there is no such entry.
     Revision(u64, fn(&M) -> u64),
     Index(u64),
 }
@@ -37,9 +38,9 @@ impl Archive {
     /// Replays a new, empty state machine up to a recovery target. This reads and verifies all
     /// required objects, and does not modify the archive.
     ///
-    /// `new` creates the state machine. It is called again, after the previous one has been
-    /// dropped, to fall back from a corrupt snapshot to an older one, and for a
-    /// [revision](RecoveryTarget::Revision) target.
+    /// `new` creates the state machine. It is called again if the replay falls back from a corrupt
+    /// snapshot to an older snapshot, or if the target is a [revision](RecoveryTarget::Revision).
+    /// The previous state machine is dropped first.
     ///
     /// # Errors
     /// Returns an error if the target is not in the archive or is ambiguous, if a request to the
@@ -72,8 +73,8 @@ impl Archive {
         };
         let (mut replay, mut snapshot, until) = pass(&goal)?;
         if let Goal::Revision(wanted, read) = goal {
-            // A revision includes the later entries that do not increase it, such as permission
-            // changes.
+            // The state at a revision includes any subsequent entries that do not increase the
+            // revision, such as permission changes.
             if goal.is_met_by(&replay) {
                 let last = Goal::Index(replay.position().index.saturating_sub(1));
                 drop(replay);
@@ -218,8 +219,8 @@ struct Segments<'a> {
     bucket: &'a Bucket,
     timeline: TimelineId,
     expected: SegmentName,
-    /// The hours that have not been listed yet. The next two queues hold the segments that have not
-    /// been fetched or consumed yet.
+    /// The hourly directories that have not been listed yet. `listed` holds the segments that have
+    /// not been fetched yet, and `fetched` holds the segments that have not been consumed yet.
     hours: VecDeque<String>,
     listed: VecDeque<SegmentName>,
     fetched: VecDeque<Result<Segment>>,

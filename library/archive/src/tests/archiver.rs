@@ -77,8 +77,8 @@ fn follower_reports_a_leader_that_archives_elsewhere() {
     let [leader, follower] = leader_and_follower();
     let follower = Member::of(follower, &archive, QUICK);
     let start = |archive: &Archive| archive.write(&leader, QUICK).expect("start");
-    // The leader starts without an archive, and then alternates between the right one and a
-    // different one.
+    // The leader starts without an archive, and then alternates between the follower's archive and
+    // a different archive.
     for (target, is_behind) in [
         (None, true),
         (Some(&archive), false),
@@ -107,7 +107,7 @@ fn stop_retries_until_the_store_recovers() {
     let all = member.list();
     std::thread::scope(|scope| {
         let stopping = scope.spawn(|| member.stop());
-        // The flush and the first attempt to drain account for fewer rejections.
+        // Wait for more rejected writes than the flush and the first attempt to drain can cause.
         until("several attempts", || {
             stopping.is_finished()
                 || store

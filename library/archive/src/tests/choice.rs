@@ -1,4 +1,5 @@
-//! Timeline selection. A replay never guesses which timeline is intended, and never overlooks one.
+//! Tests of timeline selection. A replay must consider every timeline, and must fail if more than
+//! one matches.
 
 use little_raft_tools::restore::Restoration;
 use object_store::ObjectStoreExt;

@@ -64,7 +64,8 @@ fn clock_is_sampled_between_segments() {
     let (_, mut archive) = archive();
     archive.wall = || SystemTime::now() + HOUR * IS_AHEAD.load(Ordering::SeqCst).into();
     let _member = Member::start(alone().storage(MemoryStorage::new()), &archive, LAZY).flushed();
-    // The end of the flush may trigger one more step, which could detect the first jump.
+    // The writer may run one more step after the flush returns, and that step could detect the
+    // first jump.
     for (jumps, is_ahead) in [(1, true), (2, false)] {
         IS_AHEAD.store(is_ahead, Ordering::SeqCst);
         await_jumps(&archive, jumps);

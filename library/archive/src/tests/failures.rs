@@ -162,7 +162,7 @@ fn long_outage_allows_compaction_and_reports_gap() {
 
 #[test]
 fn deleted_bucket_is_refilled_without_blocking_writes() {
-    // Some stores recreate a missing bucket, so that no write fails.
+    // Some stores automatically recreate a missing bucket, in which case no write fails.
     for fault in [Fault::NoBucket, Fault::None] {
         let (store, archive) = archive();
         let member = Member::alone(&archive);

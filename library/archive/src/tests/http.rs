@@ -74,7 +74,8 @@ fn send_object(connection: &mut Connection) -> io::Result<()> {
 fn transient_failures_are_retried() {
     let bucket = bucket(serve(|number, connection| match number {
         0 => send_head(connection, 503, 0),
-        // The connection is closed before the response, and then in the middle of it.
+        // The server closes the connection before the first response, and in the middle of the
+        // second response.
         1 => Ok(()),
         2 => send_head(connection, 200, 1),
         // The server hangs until the client disconnects.
@@ -147,7 +148,8 @@ fn upload_slowly<const BYTES: usize, const STEP_BYTES: usize>() {
 
 #[test]
 fn slow_upload_outlasts_the_idle_timeout() {
-    // The payload exceeds what the slow steps and the socket buffers can absorb together.
+    // The payload is larger than the data read in the slow steps plus the capacity of the socket
+    // buffers.
     upload_slowly::<{ 48 << 20 }, { 256 << 10 }>();
 }
 

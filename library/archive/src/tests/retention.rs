@@ -1,5 +1,5 @@
-//! Expired objects are deleted automatically, but never one that is needed within the retention
-//! period.
+//! Tests that expired objects are deleted automatically, and that objects needed for a restore
+//! within the retention period are kept.
 
 use super::*;
 

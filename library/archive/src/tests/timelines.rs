@@ -151,7 +151,8 @@ fn wiped_cluster_with_same_id_gets_new_timeline() {
         old.replica.status().last,
     );
     old.stop();
-    // Its log is compacted, so it cannot show that this is a different cluster.
+    // The new cluster's log is compacted, so comparing log entries cannot reveal that it is a
+    // different cluster.
     let new = alone()
         .storage(MemoryStorage::new())
         .start(List::default)
@@ -190,7 +191,8 @@ fn concurrent_copies_of_cluster_get_separate_timelines() {
             .success()
     );
 
-    // Both find the end of the timeline in their logs, and then try to write the same segment.
+    // Both copies of the replica find the timeline's last entry in their logs, and then try to
+    // write the same segment.
     store.fail(store::Fault::Slow);
     let copies = dirs.each_ref().map(|copy_dir| start(copy_dir));
     until("both to take over", || {

@@ -1,8 +1,8 @@
 //! Archives the remaining writes when a current or former leader stops.
 //!
 //! There may be no quorum, so draining only continues a timeline whose last entry is in this
-//! replica's log, and never creates one. If several members drain concurrently, only one can create
-//! each segment.
+//! replica's log, and never creates a new timeline. If several members drain concurrently,
+//! conditional writes ensure that each segment is created by only one member.
 
 use std::thread;
 use std::time::Duration;
@@ -33,8 +33,8 @@ impl<M: RawStateMachine> Job<M> {
     }
 
     fn try_drain(&self, applied: u64) -> Result<()> {
-        // If there is no such timeline, another member has archived more, or a new snapshot is
-        // needed.
+        // If no timeline can be continued, either another member has already archived later
+        // entries, or the archive needs a new snapshot.
         let Some((timeline, end)) = self.find_continuable()? else {
             return Ok(());
         };

@@ -33,14 +33,15 @@ use crate::clock::ClockSample;
 use crate::error::{ArchiveError, Result};
 use crate::time::cluster_time;
 
-/// How long a stopping archiver waits for a quorum, whose members may already have stopped.
+/// How long a stopping archiver waits for a quorum. The wait is limited because the other members
+/// may already have stopped.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
-/// How much longer a stopping archiver waits for the store.
+/// How long a stopping archiver waits for the store, in addition to [`FLUSH_TIMEOUT`].
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The interval for polling leadership and the progress of a flush.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The maximum interval between two clock readings. At ten seconds, the gradual correction of
-/// cluster time would look like a jump.
+/// The maximum interval between two clock readings. With an interval of ten seconds, the gradual
+/// correction of cluster time would be mistaken for a clock jump.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The settings of an archiver. Use the same values on all replicas.
@@ -67,7 +68,7 @@ impl Default for Settings {
 }
 
 /// A background task that writes the archive whenever its replica is the leader. Each replica of a
-/// cluster needs one. It stops when it is dropped.
+/// cluster needs its own archiver. Dropping the archiver stops it.
 pub struct Archiver<M: RawStateMachine> {
     replica: Replica<M>,
     progress: Arc<Progress>,
@@ -181,9 +182,9 @@ impl<M: RawStateMachine> Archiver<M> {
         true
     }
 
-    /// Archives the remaining writes, and stops the archiver. Call it after the last write and
-    /// before the replica stops. If the store takes more than 17 seconds, it logs a warning and
-    /// returns.
+    /// Archives the remaining writes, and stops the archiver. Call this method after the last write
+    /// and before the replica stops. If archiving takes more than 17 seconds, the method logs a
+    /// warning and returns.
     pub fn stop(&self) {
         if self.stopping.is_cancelled() {
             return;
@@ -215,7 +216,8 @@ impl<M: RawStateMachine> Job<M> {
                 self.lead();
             }
         }
-        // A former leader cannot rely on its successor, which may be stopping too.
+        // A former leader cannot rely on the new leader to archive the remaining writes, because
+        // the new leader may be stopping too.
         if has_led {
             self.drain();
         }
@@ -245,8 +247,8 @@ impl<M: RawStateMachine> Job<M> {
                 self.sleep(backoff.advance(), || self.progress.wanted() != wanted);
             }
         }
-        // Without a successor, no other replica would archive the last writes. If this attempt
-        // fails, it is retried when the archiver stops.
+        // If there is no new leader, no other replica will archive the last writes. If this attempt
+        // to archive them fails, it is retried when the archiver stops.
         let status = self.replica.status();
         if status.stopped.is_none()
             && (status.leader.is_none() || self.stopping.is_cancelled())
@@ -292,7 +294,8 @@ impl<M: RawStateMachine> Job<M> {
         }
     }
 
-    /// Sleeps for `duration`, until `is_over`, or until this replica stops writing.
+    /// Sleeps until `duration` has elapsed, `is_over` returns `true`, or this replica stops writing
+    /// the archive.
     fn sleep(&self, duration: Duration, is_over: impl Fn() -> bool) {
         let begun = Instant::now();
         while begun.elapsed() < duration && self.is_writing() && !is_over() {
@@ -300,7 +303,8 @@ impl<M: RawStateMachine> Job<M> {
         }
     }
 
-    /// Waits for a read barrier. A stop ends the wait, because there may be no quorum.
+    /// Waits for a read barrier. The wait is canceled when the archiver stops, because there may be
+    /// no quorum.
     fn barrier(&self) -> Result<()> {
         let barrier = self.replica.read(|_| ());
         let passed =
@@ -320,8 +324,8 @@ impl<M: RawStateMachine> Job<M> {
         self.settings.max_lag.saturating_mul(count)
     }
 
-    /// Returns the interval between segments, which is half of `max_lag`. The other half is for the
-    /// upload.
+    /// Returns the interval between segments. It is half of `max_lag`, which leaves the other half
+    /// for uploading the segment.
     fn interval(&self) -> Duration {
         (self.settings.max_lag / 2).max(Duration::from_millis(5))
     }

@@ -1,7 +1,8 @@
 //! Checks on a follower that its applied entries reach the archive.
 //!
-//! The follower reads the store instead of querying the leader, so it also detects a leader that
-//! has a different URL, no URL, or the same path on another file system.
+//! The follower reads the store instead of querying the leader. It therefore also detects if the
+//! leader is configured with a different archive URL, with no URL, or with a path that refers to
+//! another file system.
 
 use std::io;
 use std::sync::Arc;
@@ -35,7 +36,8 @@ pub(super) struct Monitor<M: RawStateMachine> {
     interval: Duration,
     /// The cluster's timeline and its last known segment.
     known: Option<(TimelineId, ChainEnd)>,
-    /// The time of the last search, the delay until the next one, and the error if it failed.
+    /// The time of the last search, the delay until the next search, and the error if the last
+    /// search failed.
     searched: Option<(Instant, Duration, Option<String>)>,
     backoff: Backoff,
 }
@@ -133,8 +135,8 @@ impl<M: RawStateMachine> Monitor<M> {
         index <= self.known.as_ref().map_or(0, |(_, end)| end.last.0.index)
     }
 
-    /// Follows the known timeline up to `index`. This takes three requests, or one if the timeline
-    /// has not advanced.
+    /// Reads the known timeline forward until it covers `index`. This takes three requests, or one
+    /// request if the timeline has not advanced.
     fn advance(&mut self, index: u64) -> Result<()> {
         while let Some((timeline, end)) = &mut self.known
             && end.last.0.index < index
@@ -148,8 +150,8 @@ impl<M: RawStateMachine> Monitor<M> {
         Ok(())
     }
 
-    /// Finds the timeline that this cluster wrote most recently. An earlier cluster may have had
-    /// the same id, but not the same data directories.
+    /// Finds the timeline that this cluster wrote most recently. Data directory ids are compared as
+    /// well, because an earlier cluster may have had the same cluster id.
     fn search(&mut self) -> Result<()> {
         let (members, cluster) = (
             self.replica.status().members,

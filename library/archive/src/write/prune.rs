@@ -33,8 +33,9 @@ pub(super) fn prune(
         let Some(end) = bucket.end(other.id)? else {
             continue;
         };
-        // An empty cluster that was started by mistake must not delete the only copy of a cluster
-        // that stopped long ago.
+        // Delete `other` only if `own` was also created more than a retention period ago.
+        // Otherwise, an empty cluster that was started by mistake could delete the only backup of a
+        // cluster that stopped long ago.
         if end.until.max(own.opened) < now.saturating_sub(end.retention) {
             bucket.delete(
                 bucket
@@ -73,8 +74,8 @@ fn remove_before(
     for dir in dirs.iter().filter(|name| **name < timeline.parts_of(begun)) {
         bucket.delete_dir(dir)?;
     }
-    // Keep the last sample before the first segment, because it has the offset at the segment's
-    // start.
+    // Keep the last sample before the first segment, because it records the clock offset at the
+    // start of that segment.
     let mut samples = bucket.samples(timeline)?;
     samples.retain(|sample| sample.cluster <= first.from);
     samples.pop();

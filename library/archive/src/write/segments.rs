@@ -15,14 +15,15 @@ use crate::time::cluster_time;
 use crate::time::duration_nanos;
 use crate::timeline::Timeline;
 
-/// The idle interval as a multiple of `max_lag`, and its upper limit, which applies unless
-/// `max_lag` is even longer.
+/// The idle interval is `IDLE` times `max_lag`, capped at `IDLE_MAX`. It is never shorter than
+/// `max_lag`.
 const IDLE: u32 = 10;
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
 impl<M: RawStateMachine> Job<M> {
-    /// Returns the interval at which an idle cluster writes an empty segment, as proof that it is
-    /// running and nothing has changed. Restores may have to wait for that segment.
+    /// Returns the interval at which an idle cluster writes an empty segment. The empty segment
+    /// records that the cluster is running and that nothing has changed, so a restore to a recent
+    /// time may have to wait for it.
     pub(super) fn idle_interval(&self) -> Duration {
         self.lag_multiple(IDLE)
             .min(IDLE_MAX)
@@ -59,7 +60,8 @@ impl<M: RawStateMachine> Job<M> {
         let status = self.replica.status();
         let index = status.applied.min(status.durable);
         let last = match self.entries(index, 0) {
-            // The log starts right after that entry, so no later writer will find it either.
+            // The entry at `index` has been compacted, so later writers cannot compare it with
+            // their logs either, and its timestamp is not needed.
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
                 Some((Position::new(index, status.term), 0))
             }

@@ -1,5 +1,5 @@
-//! Manages the snapshots of one run of segments. They are uploaded concurrently, so that segments
-//! never wait for them.
+//! Manages the snapshots of one run of segments. Snapshots are uploaded in the background, so that
+//! they never delay the upload of segments.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ const RETRY_MAX: u32 = 300;
 
 #[derive(Default)]
 pub(super) struct Snapshots {
-    /// The newest snapshot. Without one, the segments cannot be restored.
+    /// The newest snapshot. Nothing can be restored from the segments until a snapshot exists.
     pub newest: Option<SnapshotName>,
     next: Next,
     /// The time of the last failure, and the backoff after it.
@@ -38,8 +38,8 @@ enum Next {
     #[default]
     NotStarted,
     Uploading(Task<io::Result<Manifest>>),
-    /// The parts are uploaded. The manifest waits until the chain reaches the snapshot's time and
-    /// the index that was applied at that time.
+    /// The snapshot's parts have been uploaded. The manifest is written once the segments cover the
+    /// snapshot's time and the index that was applied at that time.
     Uploaded(SnapshotName, Manifest, u64),
 }
 
@@ -85,7 +85,7 @@ impl Snapshots {
         is_old && self.failed.is_none_or(|(at, pause)| at.elapsed() >= pause)
     }
 
-    /// Writes the manifest of the uploaded snapshot, once the chain has reached its time.
+    /// Writes the manifest of the uploaded snapshot, once the segments cover the snapshot's time.
     pub fn publish<M: RawStateMachine>(
         &mut self,
         job: &Job<M>,
@@ -150,8 +150,9 @@ impl<M: RawStateMachine> Job<M> {
         Task::start("archive-snapshot", &self.bucket, upload).map(Next::Uploading)
     }
 
-    /// Names an uploaded snapshot. It is valid only from the current time, so it may contain
-    /// changes that were applied during the upload.
+    /// Assigns a name to an uploaded snapshot. The name contains the current time rather than the
+    /// start of the upload, because the snapshot may contain changes that were applied during the
+    /// upload.
     fn uploaded(&self, manifest: Manifest) -> Result<Next> {
         let name = SnapshotName {
             revision: self.read_revision()?,

@@ -19,9 +19,9 @@ pub(super) const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 pub struct Status {
     /// Whether this replica writes the archive.
     pub is_writer: bool,
-    /// The time up to which the archive is complete, if it lags by more than five times
-    /// [`max_lag`](crate::Settings::max_lag). If a new leader cannot read the store, this is the
-    /// time of its election.
+    /// The time up to which the archive is complete. This is only set if the archive lags by more
+    /// than five times [`max_lag`](crate::Settings::max_lag). If a new leader cannot read the
+    /// store, this is the time at which that leader was elected.
     pub behind_since: Option<SystemTime>,
     /// The time of the newest snapshot since the last gap. Only the leader reports it.
     pub last_snapshot: Option<SystemTime>,
@@ -44,7 +44,7 @@ struct ProgressState {
     fresh_at: Option<Instant>,
     /// The cluster time up to which the archive is complete.
     complete_until: u64,
-    /// The newest restorable time. It lags in an idle cluster.
+    /// The newest restorable time. In an idle cluster, it can be earlier than `complete_until`.
     restorable_time: u64,
     /// The newest restorable index.
     restorable_index: u64,
@@ -108,8 +108,8 @@ impl Progress {
         known.last_snapshot = Some(snapshot);
     }
 
-    /// Records that the archive contained all applied entries at the cluster time `now`, which was
-    /// read at `at`.
+    /// Records that the archive contained all applied entries at cluster time `now`. `at` is the
+    /// instant at which `now` was read.
     pub fn is_up_to_date(&self, now: u64, at: Instant) {
         let mut known = self.known();
         (known.fresh_at, known.error) = (Some(at), None);
@@ -144,8 +144,8 @@ impl Progress {
         known.restorable_time >= time && known.restorable_index >= index
     }
 
-    /// Logs warnings while the archive lags. The writer cannot do this itself, because a slow store
-    /// blocks it.
+    /// Logs warnings while the archive lags. The writer thread cannot log them, because it may be
+    /// blocked on a slow store.
     pub async fn warn(self: Arc<Self>) {
         let mut warned: Option<Instant> = None;
         loop {

@@ -1,8 +1,9 @@
 //! Finds the timeline that a new writer continues, using only the contents of the store.
 //!
-//! The cluster id is not enough, because a cluster whose data directories were all wiped has the
-//! same id as before, and so does a copy of a whole cluster. If in doubt, the writer creates a new
-//! timeline, which costs only one snapshot.
+//! The cluster id is not enough to identify the timeline, because a cluster keeps its id if all of
+//! its data directories are wiped, and a copy of a cluster also has the same id. If the match is
+//! uncertain, the writer creates a new timeline, which only requires uploading one additional
+//! snapshot.
 
 use little_raft::error::ReadError;
 use little_raft::raw::RawStateMachine;
@@ -50,8 +51,8 @@ impl<M: RawStateMachine> Job<M> {
         perhaps.map_or_else(|| Ok((self.create_timeline(&timelines)?, None)), Ok)
     }
 
-    /// Returns the newest timeline that provably ends with an applied entry. This requires no
-    /// quorum.
+    /// Returns the newest timeline whose last entry matches an entry that this replica has applied.
+    /// This requires no quorum.
     pub(super) fn find_continuable(&self) -> Result<Option<(Timeline, ChainEnd)>> {
         let (timelines, cluster) = (self.bucket.timelines()?, self.replica.status().cluster_id);
         for timeline in timelines

@@ -38,9 +38,9 @@ pub(super) struct Writer<'a, M: RawStateMachine> {
 }
 
 impl<'a, M: RawStateMachine> Writer<'a, M> {
-    /// Resumes from the state in the store. If this replica's `former` writer failed in the same
-    /// run, its snapshot upload continues, because otherwise a large snapshot might never complete
-    /// on an unreliable store.
+    /// Resumes from the state in the store. If this replica's `former` writer failed while writing
+    /// the same run of segments, its snapshot upload is continued. Otherwise, a large snapshot
+    /// might never complete on an unreliable store.
     pub fn take_over(job: &'a Job<M>, former: &mut Option<Self>) -> Result<Self> {
         let (timeline, end) = job.find_timeline()?;
         let end = match end {
@@ -58,7 +58,8 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         former: &mut Option<Self>,
     ) -> Result<Self> {
         if job.bucket.find(&timeline.path())?.is_none() {
-            // The parts of an unfinished snapshot may have disappeared along with the record.
+            // The timeline's record has disappeared from the store, so the parts of an unfinished
+            // snapshot may have disappeared too.
             *former = None;
             job.bucket.create(&timeline.path(), &timeline)?;
         }
@@ -130,8 +131,8 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         self.append_applied(now)
     }
 
-    /// Writes a segment of applied entries, which must include all that were acknowledged before
-    /// `now`.
+    /// Writes a segment of applied entries. All entries that were acknowledged before `now` must
+    /// already be applied.
     fn append_applied(&mut self, now: u64) -> Result<bool> {
         let job = self.job;
         let applied = job.replica.status().applied;
@@ -166,8 +167,8 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         Ok(has_caught_up)
     }
 
-    /// Archives all applied entries. This needs no quorum, because they are committed. Without a
-    /// read barrier, a segment can only end at the time of its last entry.
+    /// Archives all applied entries. This needs no quorum, because applied entries are committed.
+    /// Since there is no read barrier, each segment only covers the time up to its last entry.
     pub fn drain(&mut self) -> Result<()> {
         let applied = self.job.replica.status().applied;
         while self.end.last.0.index < applied {

@@ -76,7 +76,7 @@ impl Codec for Proposal {
     wire_by_default!();
     fn encode_as(&self, format: Format, out: &mut BytesMut) {
         self.kind.encode(out);
-        // A checksum would leak information about the command.
+        // The flight recorder omits the checksum, which would leak information about the command.
         let checksum = if format == Format::Wire {
             self.checksum
         } else {

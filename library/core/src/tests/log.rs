@@ -329,8 +329,8 @@ fn appending_with_a_gap_panics() {
     with(&[1]).append(entry(3, 1, 0));
 }
 
-/// A new leader's clock may be behind, but timestamps must not decrease even after the entries have
-/// been evicted.
+/// Entry timestamps must not decrease, even if a new leader's clock is behind and the earlier
+/// entries have been evicted from the cache.
 #[test]
 fn p57_latest_timestamp_survives_eviction() {
     let mut log = empty();

@@ -48,7 +48,8 @@ impl World {
     }
 
     /// Checks that a committed entry is durable on a majority, or on both majorities of a joint
-    /// configuration. Only leaders are checked, because only they count replicas.
+    /// configuration. The check runs only for leaders, because only leaders commit entries by
+    /// counting replicas.
     fn check_durable(&self, raft: &Raft, position: Position) {
         if raft.state() != State::Leader {
             return;
@@ -102,8 +103,8 @@ impl World {
     }
 }
 
-/// Returns whether `holds` is true for a majority of the voters, independently of the code under
-/// test.
+/// Returns whether `holds` is true for a majority of the voters. The implementation is independent
+/// of the code under test.
 fn has_majority(
     members: &Membership,
     role: fn(&Member) -> Option<Role>,

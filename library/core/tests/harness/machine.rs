@@ -91,9 +91,9 @@ pub struct Machine {
     pub disk: Disk,
     /// Writes that are not synced yet, each with the reply to send after its sync.
     pub writes: VecDeque<(Write, Option<Box<Message>>)>,
-    /// The latest such reply whose write has been synced.
+    /// The most recent acknowledgment whose write has been synced.
     pub acknowledgement: Option<Box<Message>>,
-    /// The number of startups, including those with other disks.
+    /// The number of times that the replica has started, including startups with a different disk.
     pub starts: u64,
     pub is_disk_hung: bool,
     /// Whether to postpone taking the outputs after the next input.
@@ -104,7 +104,7 @@ pub struct Machine {
     pub unreported: VecDeque<u64>,
     /// The queries that the state machine has not responded to yet.
     pub asked: VecDeque<LeaderQuery>,
-    /// When a snapshot was last sent to each follower that needs one.
+    /// The time at which a snapshot was last sent to each follower that needs a snapshot.
     snapshots_sent: BTreeMap<ReplicaId, u64>,
     /// The commit index last shown in the transcript.
     pub shown_committed: u64,

@@ -53,8 +53,8 @@ pub fn kind(body: &Body) -> &'static str {
     }
 }
 
-/// Returns the description of an event, if it needs one. The dashboard already shows followers and
-/// pre-candidates.
+/// Returns the description of an event, or `None` if the event needs no description. Transitions to
+/// follower and pre-candidate are already visible on the dashboard.
 pub fn event(event: &RaftEvent) -> Option<(Kind, Text)> {
     let (en, zh) = match event {
         RaftEvent::Leadership { term, state, .. } => match state {

@@ -22,7 +22,8 @@ pub struct Recorder {
     /// The events since the last frame.
     events: Vec<PageEvent>,
     messages: Vec<Sent>,
-    /// Whether to show pre-votes. Most elections are shown as in the paper, without them.
+    /// Whether to show pre-votes. Most recordings omit them, so that elections look like those in
+    /// the paper.
     has_pre_votes: bool,
 }
 
@@ -45,7 +46,8 @@ impl Recorder {
         }
     }
 
-    /// Returns the frames, each with the messages that are in flight at its time.
+    /// Returns the frames. Each frame includes the messages that are in flight at that point in the
+    /// recording.
     fn into_frames(self) -> Vec<Frame> {
         let mut frames = self.frames;
         let messages = self.messages.into_iter();
@@ -76,7 +78,7 @@ impl Recorder {
 
 /// Recording hooks. They do nothing unless a recording is in progress.
 impl World {
-    /// Shows a note for long enough to read it.
+    /// Displays a note long enough for the viewer to read it.
     pub fn record_note(&mut self, kind: Kind, text: Text) {
         let Some(film) = &mut self.film else { return };
         let until = film.now + NOTE_MS + LETTER_MS * text.en.len() as f64;

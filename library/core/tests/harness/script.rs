@@ -33,7 +33,7 @@ pub fn play(text: &str) -> String {
     played.join("\n") + "\n"
 }
 
-/// Appends a step's transcript. A step without effects needs none, but may have the line
+/// Appends a step's transcript. A step without effects may omit the transcript, or use the line
 /// `(nothing)` with an optional explanation.
 fn close_step(played: &mut Vec<String>, is_step: bool, expected: &[&str], happened: Vec<String>) {
     if !is_step || (happened.is_empty() && expected.is_empty()) {

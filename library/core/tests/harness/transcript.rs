@@ -209,7 +209,8 @@ pub fn event(event: &RaftEvent) -> String {
     }
 }
 
-/// Formats a rejection without proposal numbers, which mean nothing to the reader.
+/// Formats a rejection. Proposal numbers are omitted, because they are not meaningful in a
+/// transcript.
 pub fn rejection(rejection: &Rejection) -> String {
     match rejection {
         Rejection::Gap(_) => "Gap".into(),

@@ -55,7 +55,7 @@ pub struct World {
     /// The term of each committed entry and the leader of each term, as first observed.
     pub(super) committed: BTreeMap<u64, u64>,
     pub(super) leaders: BTreeMap<u64, u64>,
-    /// The replica that still has committed entries that all others have lost.
+    /// The replica that still has committed entries that all other replicas have lost.
     pub(super) keeps_lost_entries: Option<u64>,
     /// Whether a mutant is being recorded, which disables the checks in `checks.rs`.
     pub(super) skips_safety_checks: bool,
@@ -300,7 +300,8 @@ impl World {
         }
     }
 
-    /// Delivers the selected pending messages, link by link. Returns whether there were any.
+    /// Delivers the selected pending messages, link by link. Returns whether any message was
+    /// delivered.
     pub fn deliver_all(&mut self, wanted: impl Fn(&Message) -> bool) -> bool {
         let mut delivered = false;
         for link in self.links.keys().copied().collect::<Vec<_>>() {

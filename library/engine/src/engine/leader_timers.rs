@@ -11,8 +11,8 @@ use crate::machine::digests::DigestCommand;
 use crate::raw::RawStateMachine;
 use crate::{after, is_due};
 
-/// The delay between a member's return and the digest comparison, so that one comparison can cover
-/// several members.
+/// The delay between a member reconnecting and the digest comparison, so that one comparison can
+/// cover several members.
 const COMPARE_AFTER: Duration = Duration::from_millis(500);
 /// The delay before a wake-up is proposed again. The earlier proposal may have been lost, or may
 /// not be applied yet.
@@ -22,8 +22,8 @@ const WAKE_AGAIN: Duration = Duration::from_millis(500);
 pub(super) struct LeaderTimers {
     /// The time of the next digest comparison, or `None` if the state machine has no digest.
     digest_at: Option<u64>,
-    /// Whether a member has returned since the last comparison, which forces one even if nothing
-    /// was applied.
+    /// Whether a member has reconnected since the last comparison. If so, the next comparison runs
+    /// even if no entry has been applied.
     has_member_back: bool,
     /// The last wake-up that was proposed.
     woken: Option<ProposedWake>,
@@ -32,7 +32,7 @@ pub(super) struct LeaderTimers {
 #[derive(Clone, Copy)]
 struct ProposedWake {
     cluster_time: u64,
-    /// The monotonic time at which it may be proposed again.
+    /// The monotonic time at which the wake-up may be proposed again.
     retry_at: u64,
 }
 
@@ -87,8 +87,8 @@ impl<M: RawStateMachine> Engine<M> {
         self.leader_timers = Some(timers);
     }
 
-    /// Schedules a digest comparison, because a returning member may have been restored from a copy
-    /// of its data directory.
+    /// Schedules a digest comparison, because a member that reconnects may have been restored from
+    /// a copy of its data directory.
     pub(super) fn schedule_digest_comparison(&mut self, now: Now) {
         if let Some(timers) = self.leader_timers.as_mut().filter(|_| self.has_digests) {
             timers.has_member_back = true;
@@ -96,8 +96,8 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Proposes an internal entry without waiting for the outcome. If it is lost, a later one
-    /// replaces it.
+    /// Proposes an internal entry without waiting for the outcome. If the proposal is lost, a later
+    /// proposal replaces it.
     pub(super) fn propose_internal(&mut self, now: Now, kind: EntryKind, payload: Bytes) {
         let proposal = Proposal::new(kind, crc32c::crc32c(&payload), payload);
         let number = self.numbers.take();

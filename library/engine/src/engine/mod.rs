@@ -1,5 +1,4 @@
-//! The engine, which connects the Raft core to pending requests. This file has the main loop, and
-//! the submodules have the details.
+//! The engine, which connects the Raft core to pending requests. This file contains the main loop.
 
 mod leader_timers;
 mod setup;
@@ -61,15 +60,15 @@ pub struct Engine<M: RawStateMachine> {
     changes: Changes,
     transfers: Vec<TransferRequest>,
     deadlines: Deadlines,
-    /// Numbers for everything except user commands: leader queries, membership changes and internal
-    /// entries.
+    /// Generates request numbers for everything except user commands: leader queries, membership
+    /// changes and internal entries.
     numbers: NumberGenerator,
 
     /// The last observed term and leader.
     leadership: (u64, Option<ReplicaId>),
     /// Set while this replica is the leader.
     leader_timers: Option<LeaderTimers>,
-    /// The last rejection by another replica. Cleared when a leader is known.
+    /// The last rejection of this replica's connection by a peer. Cleared when a leader is known.
     rejected: Option<Rejected>,
     /// The last index that was passed to the applier. `applied` is the applier's last report.
     applying: u64,
@@ -245,8 +244,8 @@ impl<M: RawStateMachine> Engine<M> {
         });
     }
 
-    /// Passes a batch to the applier. A slow batch is split at the indices of pending reads, so
-    /// that later entries do not delay them.
+    /// Passes a batch to the applier. A batch that will take long to apply is split at the indices
+    /// of pending reads, so that later entries do not delay those reads.
     fn apply_between_reads(&mut self, apply: Apply) {
         let (Some(last), Some(slice)) = (apply.last(), self.backlog.entries_per_slice()) else {
             return self.apply(apply);
@@ -271,7 +270,7 @@ impl<M: RawStateMachine> Engine<M> {
     /// Passes committed entries and their waiters to the applier.
     fn apply(&mut self, apply: Apply) {
         let Some(last) = apply.last() else { return };
-        assert!(last > self.applying, "entry {last} is applied twice");
+        assert!(last > self.applying, "entry {last} was applied twice");
         self.applying = last;
         let last = Position::new(last, self.raft.term_at(last).unwrap_or(0));
         let waiters = self.proposals.committed(last, &self.raft);

@@ -13,8 +13,7 @@ use crate::snapshots::compaction::ActiveFollower;
 use crate::snapshots::files::StoredChunk;
 use crate::snapshots::snapshot_sender::{SenderAction, SnapshotRead};
 
-/// The time without progress after which the log is no longer retained for a follower, in
-/// nanoseconds.
+/// How long log entries are retained for a follower that makes no progress, in nanoseconds.
 const PROGRESS_TIMEOUT: u64 = 60_000_000_000;
 
 impl<M: RawStateMachine> Engine<M> {
@@ -43,7 +42,7 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Acknowledges a stored chunk, and installs the snapshot after the last one.
+    /// Acknowledges a stored chunk, and installs the snapshot if that was the last chunk.
     pub(super) fn chunk_stored(&mut self, now: Now, chunk: StoredChunk) {
         let StoredChunk { from, base, reply } = chunk;
         let is_intact = reply.outcome == SnapshotOutcome::Received;

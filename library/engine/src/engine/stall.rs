@@ -1,8 +1,9 @@
-//! Detects a stalled state machine, and moves leadership away from it.
+//! Detects that the leader's state machine has stalled, and transfers leadership to another
+//! replica.
 //!
-//! A stall alone is no reason for a transfer, because a slow command is slow on every replica.
-//! The leader waits until a voter has completed the work that the leader is stuck in, and has held
-//! that lead for a substantial time.
+//! A stall alone does not justify a transfer, because a slow command is slow on every replica. The
+//! leader therefore waits until another voter has applied the entries on which the leader is
+//! stalled, and has stayed ahead for several election timeouts.
 
 use std::mem;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use super::Engine;
 use crate::event::Event;
 use crate::raw::RawStateMachine;
 
-/// A state machine is stalled after this many election timeouts without progress. It is also the
-/// minimum time by which a successor must be ahead.
+/// A state machine is considered stalled after this many election timeouts without progress. A
+/// successor must also have been ahead of the leader for at least this long.
 const STALL_TIMEOUTS: u64 = 5;
 /// The minimum number of election timeouts between an election or a transfer and the next transfer.
 const TRANSFER_TIMEOUTS: u64 = 10;
@@ -34,8 +35,9 @@ pub(super) struct Stall {
 struct Work {
     /// When the applier received the work, or last made progress.
     since: u64,
-    /// The last index that the applier had received by then. It may be stuck in any entry up to
-    /// this one, so a follower with a lower applied index may be stuck in the same entry.
+    /// The last index that the applier had received at the time `since`. The applier may be stalled
+    /// on any entry up to this index, so a follower with a lower applied index may be stalled on
+    /// the same entry.
     end: u64,
     /// When a follower first reported that it has applied `end`.
     overtaken_at: Option<u64>,
@@ -51,8 +53,9 @@ impl<M: RawStateMachine> Engine<M> {
         });
     }
 
-    /// Reports the start or end of a stall to the algorithm, so that no leader selects a stalled
-    /// replica as its successor. It needs no deadline, because it runs before any reply is sent.
+    /// Reports the start or end of a stall to the Raft core, so that no leader selects a stalled
+    /// replica as its successor. No timer is needed, because this check runs before any reply is
+    /// sent.
     pub(super) fn report_stall(&mut self, now: Now) {
         let limit = STALL_TIMEOUTS * self.election_nanos();
         let work = self.stall.work.as_ref();
@@ -62,7 +65,8 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Transfers leadership to the sender of `reply` if it is substantially ahead in applying.
+    /// Transfers leadership to the sender of `reply` if the sender's state machine is substantially
+    /// ahead of the leader's.
     pub(super) fn transfer_if_stalled(
         &mut self,
         now: Now,
@@ -85,7 +89,7 @@ impl<M: RawStateMachine> Engine<M> {
             return;
         }
         let overtaken_at = *work.overtaken_at.get_or_insert(now.monotonic);
-        // The leader gets at least twice the time that the follower needed.
+        // Allow the leader at least twice as long as the follower took to apply the same entries.
         let lead = (STALL_TIMEOUTS * election).max(overtaken_at.saturating_sub(work.since));
         let allowed_at = self.stall.last_transfer + TRANSFER_TIMEOUTS * election;
         if now.monotonic < allowed_at.max(overtaken_at + lead) {

@@ -1,4 +1,4 @@
-//! Accepts user requests, and completes those that the applier does not answer.
+//! Accepts user requests, and completes the requests that are not answered by the applier.
 
 use std::mem;
 use std::time::Duration;
@@ -56,7 +56,8 @@ impl<M: RawStateMachine> Engine<M> {
             .rejected(now, number, rejection, &self.raft, ended);
     }
 
-    /// Accepts a read that must observe `index`, or the current commit index if there is none.
+    /// Accepts a read that must observe the entry at `index`, or the current commit index if
+    /// `index` is `None`.
     pub(super) fn read(&mut self, now: Now, index: Option<u64>, task: Box<dyn ReadTask<M>>) {
         if self.reads.open() >= self.config.reads_count_max {
             return self.reject_read(task);
@@ -190,8 +191,8 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Stops the engine, and returns the completions of all pending requests. A request only fails
-    /// with a definite error if it cannot take effect any more.
+    /// Stops the engine, and returns the completions of all pending requests. A request that may
+    /// still take effect fails with an unknown outcome.
     pub fn stop(&mut self, is_removed: bool) -> Completions {
         self.end(is_removed, false)
     }

@@ -16,7 +16,8 @@ pub(super) struct VersionReporter {
     applied: Versions,
     /// The last term in which this replica, as leader, considered setting the initial version.
     initial_term: u64,
-    /// The last report, and the time at which it is considered lost.
+    /// The last version report that was proposed, and the time at which that proposal is considered
+    /// lost.
     proposed: Option<(Report, u64)>,
 }
 
@@ -40,7 +41,8 @@ impl<M: RawStateMachine> Engine<M> {
         }
         if raft.state() == State::Leader {
             reporter.initial_term = raft.term();
-            // A membership entry has fixed the version, even if it is not applied here yet.
+            // Once the log contains a membership change, the initial version can no longer be set,
+            // even if this replica has not applied that entry yet.
             if reporter.applied.is_unset() && raft.membership().version == 1 {
                 let command = VersionCommand::Initial(reporter.binary);
                 self.propose_internal(now, EntryKind::Version, command.to_bytes());
@@ -54,7 +56,8 @@ impl<M: RawStateMachine> Engine<M> {
         let (reporter, config) = (&self.versions, self.raft.config());
         let applied = &reporter.applied;
         let report = applied.missing_report(config.id, config.directory_id, reporter.binary)?;
-        // After a restart, the replica replays states that are long out of date.
+        // After a restart, the replica reapplies old entries, so its applied state may be far out
+        // of date.
         let is_current = self.raft.term_at(self.applied.index) == Some(self.raft.term());
         let repeated = reporter.proposed.filter(|(last, _)| *last == report);
         (is_current && self.raft.leader().is_some()).then(|| repeated.unwrap_or((report, 0)))
@@ -69,7 +72,7 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Requests a read index if the next proposal waits for one.
+    /// Requests a read index if the next proposal is blocked on a version barrier.
     pub(super) fn request_version_barrier(&mut self, now: Now) {
         if self.raft.leader().is_some() && self.proposals.needs_version_barrier() {
             let ticket = self.reads.request_index(now, &mut self.raft);

@@ -25,7 +25,7 @@ const CORRUPTION_HINT: &str = "this replica's votes and entries can no longer be
      directory aside and add it as a new member; otherwise keep all data directories, and \
      recover the cluster or restore a backup";
 
-/// A rejection of this replica by another replica.
+/// A peer's rejection of a connection from this replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejected {
     /// The replica that rejected this one.
@@ -38,7 +38,7 @@ impl std::fmt::Display for Rejected {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "replica {} rejects this replica: {}",
+            "replica {} rejected the connection from this replica: {}",
             self.by, self.reason
         )
     }
@@ -51,7 +51,8 @@ pub enum ReadError {
     /// No leader confirmed the read before the timeout.
     #[error("no leader confirmed the read before the timeout; retry when a majority is up")]
     NoLeader,
-    /// No leader was found before the timeout, and another replica rejects this one.
+    /// No leader was found before the timeout, and a peer rejected the connection from this
+    /// replica.
     #[error("no leader was found in time, and {0}")]
     Rejected(Rejected),
     /// The index was not applied locally before the timeout. Either this replica is lagging, or the
@@ -117,8 +118,8 @@ impl Abandoned for ReadError {
     }
 }
 
-/// An error returned by a leadership transfer. Except for [`TimedOut`](Self::TimedOut), the
-/// transfer was not started.
+/// An error returned by a leadership transfer. Unless the error is [`TimedOut`](Self::TimedOut),
+/// the transfer was not started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TransferError {
@@ -163,13 +164,13 @@ impl Abandoned for TransferError {
 fn leader_hint(leader: Option<ReplicaId>) -> String {
     match leader {
         Some(id) => format!("send the request to replica {id}"),
-        None => "no leader is known, retry after an election".into(),
+        None => "no leader is known, so retry after an election".into(),
     }
 }
 
 /// An error returned by a membership change.
 ///
-/// Except for [`NotCaughtUp`](Self::NotCaughtUp), [`Undone`](Self::Undone) and
+/// Unless the error is [`NotCaughtUp`](Self::NotCaughtUp), [`Undone`](Self::Undone) or
 /// [`Unknown`](Self::Unknown), the change has not taken effect and never will.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -179,7 +180,7 @@ pub enum MembersError {
     Empty,
     /// A new member has the invalid id 0.
     #[error(
-        "0 is not a valid replica id; nothing was changed, use a positive id that has never been \
+        "0 is not a valid replica id; nothing was changed; use a positive id that has never been \
          used"
     )]
     ZeroId,
@@ -190,23 +191,23 @@ pub enum MembersError {
         address: String,
     },
     /// No leader was found before the timeout.
-    #[error("no leader was found in time; nothing was changed, retry when a majority is up")]
+    #[error("no leader was found in time; nothing was changed; retry when a majority is up")]
     NoLeader,
     /// Too many proposals are pending.
-    #[error("too many proposals are pending; nothing was changed, try again later")]
+    #[error("too many proposals are pending; nothing was changed; try again later")]
     Busy,
     /// The leader's disk is full.
-    #[error("the leader's disk is full; nothing was changed, free up disk space on the leader")]
+    #[error("the leader's disk is full; nothing was changed; free up disk space on the leader")]
     DiskFull,
-    /// Another membership change was in progress until the timeout.
+    /// Another membership change was still in progress when the request timed out.
     #[error(
-        "another membership change is still in progress; nothing was changed, retry when it has \
-         finished"
+        "another membership change is still in progress; nothing was changed; retry when that \
+         change has finished"
     )]
     InProgress,
     /// The membership version differs from the expected one.
     #[error(
-        "the membership is at version {found}, expected {expected}; nothing was changed, read the \
+        "the membership is at version {found}, expected {expected}; nothing was changed; read the \
          membership again"
     )]
     OtherVersion {
@@ -219,16 +220,18 @@ pub enum MembersError {
     #[error("{}; nothing was changed", describe(.0))]
     Rejected(ChangeError),
     /// The replica has stopped.
-    #[error("the replica has stopped; nothing was changed, see its status for the reason")]
+    #[error(
+        "the replica has stopped; nothing was changed; see the replica's status for the reason"
+    )]
     Stopped,
     /// The replica is repairing corrupt data.
-    #[error("the replica is repairing corrupt data; nothing was changed, try another replica")]
+    #[error("the replica is repairing corrupt data; nothing was changed; try another replica")]
     Repairing,
     /// The new members were added, but did not catch up before the timeout. They become voters once
     /// they have caught up. Until then, any members that they replace keep voting.
     #[error(
-        "{} joined, but did not catch up in time ({}); it becomes a voter once it has caught up, \
-         remove it if it cannot",
+        "{} joined, but did not catch up in time ({}); it becomes a voter once it has caught up; \
+         remove it if it cannot catch up",
         list(.members),
         describe(.why)
     )]
@@ -246,8 +249,9 @@ pub enum MembersError {
         /// The new members.
         members: Vec<ReplicaId>,
     },
-    /// The change may have taken effect, or may still do so. The request timed out, the replica
-    /// stopped, or a snapshot replaced the entries that show the outcome.
+    /// The change may have taken effect, or may take effect later. The request timed out, the
+    /// replica stopped, or the replica received a snapshot instead of the log entries from which it
+    /// could determine the outcome.
     #[error("the outcome is unknown: check the membership before you retry")]
     Unknown,
 }
@@ -274,8 +278,8 @@ fn describe(error: &ChangeError) -> String {
         ChangeError::NoQuorum(absent) => {
             let absent = list(absent);
             format!(
-                "there would be no quorum without {absent} (currently unreachable); bring it \
-                 back, or remove it first"
+                "there would be no quorum without {absent} (currently unreachable); restore \
+                 connectivity, or remove unreachable members first"
             )
         }
         ChangeError::NoEligibleLeader => {
@@ -347,7 +351,7 @@ pub enum StorageError {
     Fatal(Arc<str>),
 }
 
-/// Treats every I/O error as a failure of the disk, and none as corruption.
+/// Treats every I/O error as a disk failure, never as corruption.
 impl From<std::io::Error> for StorageError {
     fn from(error: std::io::Error) -> Self {
         match error.kind() {
@@ -389,7 +393,7 @@ pub enum StopReason {
     )]
     RoleMismatch,
     /// The leader is missing entries that this replica has committed. The replica keeps its log and
-    /// refuses to start again, because it may have the last copy.
+    /// refuses to start again, because it may have the only remaining copy of those entries.
     #[error(
         "the other replicas have lost committed entries: their log differs at {at}, most likely \
          because one of them was restored from an older copy of its data directory; this replica \
@@ -409,7 +413,7 @@ pub enum StopReason {
     /// The newest snapshot is corrupt, and was not repaired. The log is intact.
     #[error("{0}; {CORRUPTION_HINT}")]
     CorruptSnapshot(Arc<str>),
-    /// The state machine reported that its state is corrupt, and it was not repaired.
+    /// The state machine reported that its state is corrupt, and the state was not repaired.
     #[error("the state is corrupt: {0}")]
     CorruptState(Arc<str>),
     /// The replica moved its corrupt data aside, but then failed to start.
@@ -423,8 +427,8 @@ pub enum StopReason {
     /// The state machine reported an error.
     #[error("the state machine failed: {0}")]
     Machine(Arc<str>),
-    /// The cluster version is higher than this binary supports. The replica has applied nothing
-    /// under that version, and continues when it is restarted with a newer binary.
+    /// The cluster version is higher than this binary supports. The replica has not applied any
+    /// entry at that version, and resumes when it is restarted with a newer binary.
     #[error(
         "this binary supports version {binary_version} of the state machine, but the cluster is at \
          version {cluster_version}; upgrade this replica"
@@ -440,8 +444,8 @@ pub enum StopReason {
         "the state diverged from the majority at index {index}; possible causes: members restored \
          from different points in time, a non-deterministic state machine, an incomplete \
          snapshot, different state machine versions, or faulty memory; this replica may hold \
-         entries that no other has, so save its data directory first, then remove it and add a \
-         new one"
+         entries that no other replica has, so save its data directory first, then remove the \
+         replica and add a new one"
     )]
     Diverged {
         /// The index at which the states were compared.
@@ -459,7 +463,7 @@ pub enum StopReason {
     /// The replica has applied an entry that the cluster has skipped.
     #[error(
         "this replica applied entry {entry}, which the cluster has skipped, so its state has \
-         diverged; remove it and add a new one"
+         diverged; remove this replica and add a new one"
     )]
     NotSkipped {
         /// The skipped entry.

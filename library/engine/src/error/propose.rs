@@ -7,8 +7,8 @@ use crate::pending::Abandoned;
 
 /// An error returned by a proposal.
 ///
-/// Except for [`Unknown`](Self::Unknown), this attempt was not applied and never will be. An
-/// earlier attempt at the same command may have been applied; see
+/// Unless the error is [`Unknown`](Self::Unknown), this attempt was not applied and never will be.
+/// An earlier attempt at the same command may have been applied; see
 /// [`Session`](crate::session::Session) for how to retry safely.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -16,31 +16,31 @@ pub enum ProposeError {
     /// No leader accepted the command before the timeout: there was no leader, a leadership
     /// transfer was in progress, or the outcome of earlier commands was still undecided. The
     /// command was not applied; retry when a majority is up.
-    #[error("no leader was found in time; nothing was proposed, retry when a majority is up")]
+    #[error("no leader was found in time; nothing was proposed; retry when a majority is up")]
     NoLeader,
-    /// No leader was found before the timeout, and another replica rejects this one. Nothing was
-    /// proposed.
+    /// No leader was found before the timeout, and a peer rejected the connection from this
+    /// replica. Nothing was proposed.
     #[error("no leader was found in time, and {0}; nothing was proposed")]
     Rejected(Rejected),
     /// The replica is overloaded. Nothing was proposed; retry with backoff.
     ///
-    /// Either too many proposals are uncommitted, or this replica's state machine has a backlog
-    /// that might outlast the proposal's timeout. Under sustained overload, the backlog is limited
-    /// to about half of the timeout.
-    #[error("the replica is overloaded; nothing was proposed, try again later")]
+    /// Either too many proposals are uncommitted, or this replica's state machine has such a large
+    /// backlog that the proposal might time out. Under sustained overload, the backlog is limited
+    /// to the entries that can be applied in about half of the timeout.
+    #[error("the replica is overloaded; nothing was proposed; try again later")]
     Busy,
     /// The leader's disk is full, and no other replica can take over. Nothing was proposed.
-    #[error("the leader's disk is full; nothing was proposed, free up disk space on the leader")]
+    #[error("the leader's disk is full; nothing was proposed; free up disk space on the leader")]
     DiskFull,
-    /// The command cannot be encoded, or its encoding cannot be decoded again. Nothing was
+    /// The command cannot be encoded, or the encoded command cannot be decoded. Nothing was
     /// proposed.
-    #[error("the command does not survive encoding and decoding: {0}; nothing was proposed")]
+    #[error("the command could not be encoded and decoded: {0}; nothing was proposed")]
     InvalidCommand(std::sync::Arc<str>),
     /// The command's [`min_version`](crate::StateMachine::min_version) is not in effect yet.
     /// Nothing was proposed. `Status::upgrade_blockers` lists the members to upgrade or start.
     #[error(
-        "the command needs version {min_version}, but the cluster is at version {cluster_version}; \
-         nothing was proposed, upgrade all members first"
+        "the command needs version {min_version}, but the cluster is at version \
+         {cluster_version}; nothing was proposed; upgrade all members first"
     )]
     UpgradeRequired {
         /// The version that the command needs.
@@ -59,7 +59,7 @@ pub enum ProposeError {
     /// The command was [restricted to one term](crate::proposal::ProposeOptions::in_term), and the
     /// leader is in a different term. It was not applied.
     #[error(
-        "the leader's term is {current}, not {wanted}; the command was not applied, read the \
+        "the leader's term is {current}, not {wanted}; the command was not applied; read the \
          state again"
     )]
     OtherTerm {
@@ -68,10 +68,11 @@ pub enum ProposeError {
         /// The leader's current term.
         current: u64,
     },
-    /// The session was never registered, or was evicted in favor of more recently used ones. This
-    /// attempt was not applied, and the outcome of earlier attempts can no longer be determined.
+    /// The session was never registered, or was evicted to make room for more recently used
+    /// sessions. This attempt was not applied, and the outcome of earlier attempts can no longer be
+    /// determined.
     #[error(
-        "session {session} has expired or was never registered; this attempt was not applied, \
+        "session {session} has expired or was never registered; this attempt was not applied; \
          register a new session"
     )]
     SessionExpired {
@@ -79,8 +80,8 @@ pub enum ProposeError {
         session: u64,
     },
     /// The cached response has been discarded, because the client acknowledged it or the session
-    /// has had too many pending commands since. This attempt was not applied; an earlier one may
-    /// have been.
+    /// has since exceeded its limit of pending commands. This attempt was not applied, but an
+    /// earlier attempt may have been.
     #[error(
         "the response to command {number} of the session is no longer cached; this attempt was \
          not applied"
@@ -89,20 +90,21 @@ pub enum ProposeError {
         /// The command's sequence number.
         number: u64,
     },
-    /// An earlier attempt with this sequence number had different bytes, so this attempt was not
-    /// applied. A retry must encode identically, which a rebuilt `HashMap` does not.
+    /// An earlier attempt used this sequence number for a command with a different encoding, so
+    /// this attempt was not applied. A retry must encode to the same bytes. For example, a rebuilt
+    /// `HashMap` may encode its entries in a different order.
     #[error(
         "sequence number {number} was already used for a different command; this command was not \
-         applied, use a new number"
+         applied; use a new number"
     )]
     NumberTaken {
         /// The command's sequence number.
         number: u64,
     },
-    /// The command made the state machines fail, and an operator has skipped it. No attempt was
-    /// applied.
+    /// An operator has skipped the command because it caused the state machines to fail. No attempt
+    /// at the command was applied.
     #[error(
-        "the command was skipped because it made the replicas fail; it was not applied, do not \
+        "the command was skipped because it made the replicas fail; it was not applied; do not \
          propose it again"
     )]
     Skipped,
@@ -112,16 +114,18 @@ pub enum ProposeError {
     )]
     NoSessions,
     /// The replica has stopped. Nothing was proposed.
-    #[error("the replica has stopped; nothing was proposed, see its status for the reason")]
+    #[error(
+        "the replica has stopped; nothing was proposed; see the replica's status for the reason"
+    )]
     Stopped,
     /// The replica is repairing corrupt data. Nothing was proposed.
-    #[error("the replica is repairing corrupt data; nothing was proposed, try another replica")]
+    #[error("the replica is repairing corrupt data; nothing was proposed; try another replica")]
     Repairing,
-    /// The command may have been applied, or may still be. Check the state before proposing it
-    /// again.
+    /// The command may have been applied, or may be applied later. Check the state before proposing
+    /// it again.
     ///
-    /// A leader failure alone does not cause this error, because the replica then finds the outcome
-    /// in the log.
+    /// A leader failure alone does not cause this error, because the replica can then determine the
+    /// outcome from the log.
     #[error(
         "the outcome is unknown, because {0}: the command may have been applied, or may still be"
     )]
@@ -133,7 +137,8 @@ pub enum ProposeError {
 pub enum UnknownCause {
     /// The proposal timed out after it was sent to a leader.
     Timeout,
-    /// The replica lagged, and received a snapshot instead of the entries that show the outcome.
+    /// The replica was lagging, and received a snapshot instead of the log entries from which it
+    /// could determine the outcome.
     Snapshot,
     /// The replica that received the proposal has stopped.
     Stopped,

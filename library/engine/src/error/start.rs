@@ -69,7 +69,7 @@ pub enum StartError {
          member"
     )]
     NoClusterToJoin(String),
-    /// A joining replica has neither an address nor an entry in the members.
+    /// No address was configured for a joining replica, and the replica is not in the member list.
     #[error("replica {id} has no address; set its host:port with `address`")]
     NoAddress {
         /// The id of this replica.
@@ -125,7 +125,7 @@ pub enum StartError {
     /// The state machine could not be restored.
     #[error("the state machine could not be restored: {0}")]
     Machine(io::Error),
-    /// The snapshot or state that the log continues from is missing or corrupt.
+    /// The snapshot or persisted state that precedes the first log entry is missing or corrupt.
     #[error(
         "{0}; if another member has the state, self-healing repairs this replica, or you can \
          remove it from the cluster, move its data aside and add it as a new member; otherwise \
@@ -135,7 +135,8 @@ pub enum StartError {
     /// The state of a durable state machine is corrupt, and was not repaired.
     #[error("{0}")]
     CorruptState(String),
-    /// A durable state machine has no directory, because the storage is a custom one.
+    /// A durable state machine needs a data directory, but none was set because a custom storage is
+    /// used.
     #[error("a durable state machine needs a directory; set `data_dir`")]
     NoDataDir,
     /// The data directory used to be a mounted volume, and is not mounted now.
@@ -150,7 +151,8 @@ pub enum StartError {
         /// The member file next to it.
         member_file: PathBuf,
     },
-    /// The data directory is empty, but it belonged to a member of a cluster that is unreachable.
+    /// The data directory is empty, but it previously belonged to a cluster member, and no other
+    /// member of that cluster is reachable.
     #[error(
         "the data directory is empty, but it belonged to member {id} of cluster {cluster:016x}, \
          and no other member is reachable; restart when one is up, or delete {} to bootstrap a \

@@ -32,12 +32,13 @@ pub enum Event {
     /// A complete snapshot at the given position was received from the given replica.
     SnapshotReceived(ReplicaId, Position),
     /// The log cannot grow, because the disk is full or the process has too many open files.
-    /// Nothing is proposed until it can grow again. Also reported while applying is paused.
+    /// Proposals are paused until the log can grow again. This event is also reported when a full
+    /// disk pauses the state machine.
     DiskFull,
     /// The log can grow again.
     DiskFree,
-    /// This leader is transferring leadership, because its state machine is stuck in work that
-    /// another voter completed long ago.
+    /// This leader is transferring leadership, because its state machine has stalled on entries
+    /// that another voter applied long ago.
     ApplyStalled {
         /// The last index that the state machine has applied.
         applied: u64,
@@ -48,17 +49,18 @@ pub enum Event {
     },
     /// A repair of this replica has started, or has finished if [`Repair::ended`] is set.
     Healing(Repair),
-    /// An operation failed that the replica will retry or does not depend on. The text describes
-    /// the failure.
+    /// An operation failed, but the replica will retry it or can continue without it. The text
+    /// describes the failure.
     Warning(String),
     /// A batch of writes has completed a stage, and spent the given time in it.
     Stage(Stage, Duration),
     /// The latency of one write to the log, including the fsync.
     Flushed(Duration),
-    /// The round-trip time from this leader to the given follower, as the minimum over one second.
+    /// The minimum round-trip time from this leader to the given follower, measured over one
+    /// second.
     RoundTrip(ReplicaId, Duration),
-    /// The given number of bytes is about to be sent to the given replica. They are dropped if it
-    /// is unreachable.
+    /// The given number of bytes is about to be sent to the given replica. The data is dropped if
+    /// that replica is unreachable.
     Sent(ReplicaId, usize),
     /// The given number of bytes was received from the given replica.
     Received(ReplicaId, usize),
@@ -72,14 +74,14 @@ pub enum Event {
 /// One of the consecutive stages that make up the latency of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Stage {
-    /// From the call to `propose` until the Raft core accepts the proposal, including any wait for
-    /// a leader.
+    /// The time from the call to `propose` until the Raft core accepts the proposal, including any
+    /// wait for a leader.
     Queued,
-    /// Until the entry is written and synced to this replica's log.
+    /// The time until the entry is written and synced to this replica's log.
     Flushed,
-    /// Until the entry is durable on a quorum. Only the leader reports this stage.
+    /// The time until the entry is durable on a quorum. Only the leader reports this stage.
     Committed,
-    /// Until this replica's state machine has applied the entry.
+    /// The time until this replica's state machine has applied the entry.
     Applied,
 }
 
@@ -155,7 +157,8 @@ impl Observer {
             Event::Raft(
                 RaftEvent::Removed | RaftEvent::Diverged(_) | RaftEvent::WitnessMismatch,
             ) => {}
-            // A partitioned replica campaigns repeatedly, and the others reject it every time.
+            // These events are frequent, because a partitioned replica campaigns repeatedly and its
+            // peers reject every vote request.
             Event::Raft(
                 RaftEvent::VoteRejected(..)
                 | RaftEvent::Campaigns(Campaign::Silence(None, _))

@@ -130,8 +130,8 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
         RaftEvent::Replaced(version) => write!(
             f,
             "the membership (version {version}) records a different data directory for this \
-             replica, so this one was wiped or replaced; the replica cannot vote or lead until \
-             the cluster has re-admitted it"
+             replica, so the current directory was wiped or replaced; the replica cannot vote or \
+             lead until the cluster has re-admitted it"
         ),
         RaftEvent::Diverged(at) => write!(
             f,
@@ -147,7 +147,7 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
             f,
             "replica {member} has lost entries up to {at} that it had acknowledged: its data \
              directory was restored from an older copy, or its disk loses synced writes; the \
-             leader is resending them, but you should replace this member"
+             leader is resending the entries, but you should replace this member"
         ),
         RaftEvent::WitnessMismatch => f.write_str(
             "this replica is a witness in the membership but was started as a full \
@@ -196,15 +196,16 @@ pub(crate) fn explain(reason: IgnoreReason) -> &'static str {
              addresses"
         }
         IgnoreReason::SenderDirectoryId => {
-            "its data directory is not the one recorded in the membership; an empty directory is \
-             re-admitted automatically unless self-healing is off; otherwise remove it from the \
-             cluster, move its directory aside and add it as a new member"
+            "its data directory is not the one recorded in the membership; a replica with an \
+             empty directory is re-admitted automatically unless self-healing is off; otherwise \
+             remove the sender from the cluster, move its directory aside and add it as a new \
+             member"
         }
         IgnoreReason::RecipientDirectoryId => {
-            "it has recorded another data directory for this replica; an empty directory is \
-             re-admitted automatically unless self-healing is off; otherwise remove this replica \
-             from the cluster, move its directory aside and add it as a new member; if most \
-             members were wiped, that replica may have the only copy of the data: stop all \
+            "it has recorded another data directory for this replica; a replica with an empty \
+             directory is re-admitted automatically unless self-healing is off; otherwise remove \
+             this replica from the cluster, move its directory aside and add it as a new member; \
+             if most members were wiped, the sender may have the only copy of the data: stop all \
              members, and recover the cluster from its directory"
         }
         IgnoreReason::StaleIncarnation => {

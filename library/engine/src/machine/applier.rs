@@ -51,18 +51,18 @@ pub struct Applier<M: RawStateMachine> {
     asked: Vec<(u64, Answer<u64, ReadError>)>,
     /// The newest saved snapshot. Always `None` for a durable state machine.
     newest: Option<SnapshotMeta>,
-    /// The size of applied entries that triggers the next snapshot, in bytes.
+    /// The total size of applied entries, in bytes, at which the next snapshot is taken.
     due_bytes: usize,
     /// The index of the last snapshot installed into a durable state machine. The snapshot is
     /// removed once that index is durable.
     received: Option<u64>,
     /// The index of the last snapshot, or the durable index of a durable state machine. A skipped
-    /// entry can be compacted once this has reached it.
+    /// entry can be compacted once this index has reached the entry's index.
     covered: u64,
     /// The index of the last snapshot that was installed since startup, or zero.
     installed: u64,
-    /// Reads that wait for a snapshot to be installed. `Some` while the next entries have been
-    /// compacted and the snapshot that replaces them is pending.
+    /// Reads that wait for a snapshot to be installed. This is `Some` if the next entries to apply
+    /// have been compacted and the snapshot that replaces them has not been installed yet.
     until_install: Option<Vec<Box<dyn ReadTask<M>>>>,
     /// The versions that the engine last received.
     reported_versions: Versions,
@@ -79,8 +79,8 @@ pub struct ApplierConfig {
     /// the threshold is the size of the last snapshot, so that a large state is not rewritten after
     /// a few commands.
     pub snapshot_bytes: (usize, usize),
-    /// The maximum number of sessions, beyond which the least recently used one is evicted. It must
-    /// be the same on every replica.
+    /// The maximum number of sessions, beyond which the least recently used session is evicted. The
+    /// limit must be the same on every replica.
     pub sessions_max: usize,
 }
 
@@ -107,11 +107,11 @@ pub enum ApplyWork<M: RawStateMachine> {
     /// Find or create a snapshot for a follower.
     Source(SourceRequest),
     /// Find or create a snapshot for a member that fetches it before startup. The sender is dropped
-    /// if there is none.
+    /// if no snapshot is available.
     Fetch(SourceRequest, mpsc::Sender<Source<M::Snapshot>>),
     /// Take a snapshot of the applied state, at a user's request.
     Snapshot(Answer<u64, ReadError>),
-    /// Report the result of saving a snapshot, which allows the next one to be taken.
+    /// Report the result of saving a snapshot, so that the next snapshot can be taken.
     Saved(Result<SnapshotMeta, Arc<str>>),
     /// Export entries or a view of the state.
     Export(Export<M>),
@@ -157,7 +157,7 @@ pub struct Applied {
 pub struct SourceRequest {
     /// The follower.
     pub to: ReplicaId,
-    /// The id for the snapshot, if one has to be created.
+    /// The id to assign if a new snapshot has to be created.
     pub number: u64,
     /// The minimum index that the snapshot must cover.
     pub index_min: u64,
@@ -237,8 +237,8 @@ impl<M: RawStateMachine> Applier<M> {
     }
 
     /// Like [`run`](Self::run), but interrupts a batch after any entry for which `should_yield`
-    /// returns `true`. The applied part is committed and answered, and the
-    /// [rest](ApplyOutcome::rest) is returned.
+    /// returns `true`. The entries applied so far are committed, their waiters are answered, and
+    /// the [rest](ApplyOutcome::rest) of the batch is returned.
     ///
     /// # Errors
     ///
@@ -274,8 +274,8 @@ impl<M: RawStateMachine> Applier<M> {
                 Some(waiting) => waiting.push(task),
                 None => self.serve(task),
             },
-            // Only a former leader can be waiting for a snapshot, so the answer is no longer
-            // needed.
+            // A replica that is waiting for a snapshot is no longer the leader, so the query does
+            // not need an answer.
             ApplyWork::LeaderQuery(_) if self.until_install.is_some() => {}
             ApplyWork::LeaderQuery(query) => {
                 let answer = self.state.machine.answer(&query);
@@ -314,8 +314,8 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(done)
     }
 
-    /// Runs the tasks that remain at shutdown, until `is_late` returns `true`. It also stops at a
-    /// snapshot that is not installed yet, because later tasks depend on it.
+    /// Runs the tasks that remain at shutdown, until `is_late` returns `true`. Also stops if a
+    /// snapshot has not been installed yet, because later tasks depend on that snapshot.
     ///
     /// # Errors
     ///
@@ -347,8 +347,8 @@ impl<M: RawStateMachine> Applier<M> {
         self.shared_applied.clone()
     }
 
-    /// Returns a shared handle to the last index at which this replica's digest matched a majority,
-    /// or zero if it never has.
+    /// Returns a shared handle to the last index at which this replica's digest matched the digests
+    /// of a majority. The index is zero if there has been no match.
     pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
         self.state.last_matching_digest()
     }
@@ -406,7 +406,8 @@ impl<M: RawStateMachine> Applier<M> {
         if first <= self.state.last_skipped() {
             return Err(StorageError::Compacted("an entry was skipped".into()));
         }
-        // The log may not have been reset yet, and still hold entries that never committed.
+        // After a snapshot is installed, the log may not have been reset yet, so it may still
+        // contain entries that were never committed.
         if first <= self.installed {
             return Err(StorageError::Compacted(
                 "a snapshot replaced the entry".into(),
@@ -490,8 +491,8 @@ impl<M: RawStateMachine> Applier<M> {
         Some(Batch { apply, waiters })
     }
 
-    /// Applies consecutive entries, commits them and answers their waiters. Returns whether it
-    /// yielded.
+    /// Applies consecutive entries, commits them and answers their waiters. Returns whether the
+    /// batch was interrupted.
     fn apply_entries(
         &mut self,
         runs: &[Arc<[LogEntry]>],
@@ -604,8 +605,8 @@ impl<M: RawStateMachine> Applier<M> {
         Some(durable)
     }
 
-    /// Removes a received snapshot that only refers to staged data. Once that data has become the
-    /// live state, the snapshot must not be mistaken for a copy of it.
+    /// Removes a received snapshot that only refers to staged data. Once the staged data has become
+    /// the live state, the snapshot is no longer a usable copy of the state.
     fn remove_staged(&mut self) {
         if self.received.is_none() {
             return;
@@ -619,8 +620,9 @@ impl<M: RawStateMachine> Applier<M> {
 
     /// Removes the received snapshot if the state machine has persisted it.
     ///
-    /// Call this only at startup or after a batch, which both prove that the durable log covers
-    /// the snapshot. Until then, a restart needs it to explain why the state is ahead of the log.
+    /// Call this only at startup or after applying a batch, because the durable log is then known
+    /// to cover the snapshot. Before that, the state may be ahead of the log, and startup accepts
+    /// such a state only if the snapshot still exists.
     fn remove_received(&mut self, durable: u64) {
         if self.received.take_if(|at| *at <= durable).is_some() {
             if let Err(error) = self.snapshots.remove_to(durable) {
@@ -631,7 +633,7 @@ impl<M: RawStateMachine> Applier<M> {
         }
     }
 
-    /// Sets the threshold for the next snapshot from the size of the newest one.
+    /// Sets the threshold for the next snapshot based on the size of the newest snapshot.
     fn plan_next(&mut self) {
         let newest = self.newest.as_ref();
         let stream = newest.and_then(|base| self.snapshots.open(base.position).ok());

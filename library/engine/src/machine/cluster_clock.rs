@@ -3,7 +3,8 @@
 
 use little_raft_core::Now;
 
-/// Cluster time is slewed toward the wall clock by at most the elapsed time divided by this.
+/// Limits the rate at which cluster time is slewed toward the wall clock. The correction is at most
+/// the elapsed time divided by this value.
 const CORRECTION: u64 = 10;
 /// The difference between elapsed wall-clock and monotonic time that counts as a jump, in
 /// nanoseconds.
@@ -11,12 +12,12 @@ const JUMP: u64 = 1_000_000_000;
 
 /// The cluster time, which advances at the rate of the monotonic clock.
 ///
-/// A replica starts from its wall clock. Followers adopt the time in the leader's messages, so that
-/// the next leader continues from it. The wall clock therefore only takes effect directly when the
-/// whole cluster restarts.
+/// At startup, a replica initializes the cluster time from its wall clock. Followers adopt the time
+/// in the leader's messages, so that the next leader continues from the same time. The cluster time
+/// is therefore only reset to the wall clock when the whole cluster restarts.
 pub(crate) struct ClusterClock {
-    /// The cluster time in nanoseconds since the Unix epoch. `at` holds both local clocks at that
-    /// instant.
+    /// The cluster time in nanoseconds since the Unix epoch. `at` holds the wall-clock and
+    /// monotonic times at the same instant.
     time: u64,
     at: Now,
 }
@@ -64,7 +65,7 @@ impl ClusterClock {
             let seconds = jump / 1_000_000_000;
             tracing::warn!(
                 "the wall clock has jumped {way} by {seconds} s; command timestamps will converge \
-                 at a tenth of the elapsed time"
+                 on it by at most 100 ms per second"
             );
         }
     }

@@ -1,6 +1,6 @@
 //! Detects diverged replicas by comparing state digests at the same index. This catches
-//! non-deterministic state machines and faulty memory. A replica that differs from the majority
-//! stops.
+//! non-deterministic state machines and faulty memory. A replica stops if its digest differs from
+//! that of the majority.
 //!
 //! The leader periodically proposes [`Take`](DigestCommand::Take). Each replica that applies this
 //! entry reports its digest through the log, so that all replicas evaluate the same reports. A
@@ -38,8 +38,9 @@ codec_struct! {
     DigestReport { index, digest }
 }
 
-/// The maximum number of comparisons of an unchanged state. Retries cover lost reports and
-/// unavailable members, and the limit keeps an idle cluster from writing forever.
+/// The maximum number of digest comparisons while the state is unchanged. A comparison is repeated
+/// in case reports were lost or members were unavailable. The limit ensures that an idle cluster
+/// eventually stops writing to its log.
 const ATTEMPTS: u32 = 3;
 
 /// The state of the latest digest comparison.
@@ -55,8 +56,8 @@ pub struct Digests {
 }
 
 impl Digests {
-    /// Returns a shared handle to the last index at which this replica's digest matched a majority,
-    /// or zero if it never has.
+    /// Returns a shared handle to the last index at which this replica's digest matched the digests
+    /// of a majority. The index is zero if there has been no match.
     pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
         self.last_matching_digest.clone()
     }

@@ -66,8 +66,8 @@ impl<M: RawStateMachine> Replicated<M> {
         }
     }
 
-    /// Returns a shared handle to the last index at which this replica's digest matched a majority,
-    /// or zero if it never has.
+    /// Returns a shared handle to the last index at which this replica's digest matched the digests
+    /// of a majority. The index is zero if there has been no match.
     pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
         self.digests.last_matching_digest()
     }
@@ -194,7 +194,7 @@ impl<M: RawStateMachine> Replicated<M> {
             new.index >= old.index,
             "a snapshot at {new} would roll back a state machine at {old}"
         );
-        // Only the state machine's errors are retried. Those of the storage keep their type.
+        // Only errors from the state machine are retried. Storage errors are returned unchanged.
         let restore = || match open() {
             Ok(stream) => stream::restore(&mut self.machine, stream).map(Ok),
             Err(error) => Ok(Err(error)),
@@ -396,7 +396,8 @@ fn session_key(entry: &LogEntry) -> Option<Once> {
     }
 }
 
-/// The proposing replica has decoded the command, so this replica's binary must be older.
+/// Returns the error for a command that cannot be decoded. The proposing replica was able to decode
+/// the command, so this replica must be running an older binary.
 fn needs_upgrade(error: io::Error) -> io::Error {
     let message = format!("cannot decode the command, so this replica needs an upgrade: {error}");
     io::Error::new(io::ErrorKind::Unsupported, message)
@@ -468,7 +469,7 @@ mod tests {
         }
     }
 
-    /// Replicas use these terms to detect conflicting committed entries.
+    /// Replicas use the term boundaries in a snapshot to detect conflicting committed entries.
     #[test]
     fn snapshot_records_the_start_of_each_term() {
         let mut state = Replicated::new(Clock(0), SnapshotMeta::default(), Sessions::default(), 1);
@@ -483,8 +484,8 @@ mod tests {
         assert_eq!(state.base().terms, [positions[0], positions[2]]);
     }
 
-    /// A leader whose log starts with a snapshot and whose wall clock is slow can assign earlier
-    /// timestamps.
+    /// A leader can assign a timestamp earlier than that of the previous entry if its log starts
+    /// with a snapshot and its wall clock is slow.
     #[test]
     fn state_machine_time_never_decreases() {
         let new = || Replicated::new(Clock(0), SnapshotMeta::default(), Sessions::default(), 1);

@@ -10,7 +10,8 @@ pub trait Pause: Send + Sync {
     fn resume(&mut self);
 }
 
-/// Retries operations if it has a [`Pause`]. Otherwise, as in a replay, it returns the first error.
+/// The retry policy. With a [`Pause`], failed operations are retried. Without one, for example
+/// during a replay, the first error is returned.
 #[derive(Default)]
 pub(crate) struct Retry(pub(crate) Option<Box<dyn Pause>>);
 
@@ -45,7 +46,7 @@ pub(super) fn is_disk_full(error: &io::Error) -> bool {
     )
 }
 
-/// Returns whether the error is anything but corruption, which no retry can fix.
+/// Returns `true` unless the error indicates corruption, which retrying cannot fix.
 pub(super) fn is_not_corruption(error: &io::Error) -> bool {
     error.kind() != ErrorKind::InvalidData
 }

@@ -14,8 +14,8 @@ use crate::session::Once;
 
 /// The maximum number of cached responses per session.
 const ANSWERED_MAX: usize = 1_024;
-/// The maximum total size of cached responses. It is small because a durable state machine stores
-/// them with every batch.
+/// The maximum total size of cached responses. The limit is small because a durable state machine
+/// stores the responses with every batch.
 const BYTES_MAX: usize = 1 << 20;
 /// The overhead that is counted for each response, in bytes.
 const OVERHEAD_BYTES: usize = 16;
@@ -42,8 +42,8 @@ pub struct Sessions {
     bytes: usize,
     /// The latest entry timestamp.
     time: u64,
-    /// The skipped entries, in log order. There are few, because each requires an operator's
-    /// action.
+    /// The skipped entries, in log order. The list is short, because only an operator can skip an
+    /// entry.
     skipped: Vec<Skipped>,
     /// The cluster version.
     pub versions: Versions,
@@ -86,8 +86,8 @@ impl Sessions {
         self.time
     }
 
-    /// Registers a session at `index`. Beyond `most` sessions, the least recently used one is
-    /// evicted.
+    /// Registers a session at `index`. If there are then more than `most` sessions, evicts the
+    /// least recently used session.
     pub fn register(&mut self, index: u64, most: usize) {
         let known = SessionState {
             used: index,
@@ -115,8 +115,8 @@ impl Sessions {
         self.skipped.last().map_or(0, |skipped| skipped.index)
     }
 
-    /// Records an attempt at a command by the entry at `index`. Returns the cached response for a
-    /// retry, or `None` for the first attempt.
+    /// Records that the entry at `index` is an attempt to apply a session command. Returns the
+    /// cached response for a retry, or `None` for the first attempt.
     ///
     /// # Errors
     ///
@@ -188,7 +188,8 @@ impl SessionState {
         self.answered.values().map(CachedResponse::bytes).sum()
     }
 
-    /// Discards the responses below `number`, and returns their size in bytes.
+    /// Discards the responses whose sequence number is below `number`, and returns their total size
+    /// in bytes.
     fn settle(&mut self, number: u64) -> usize {
         self.settled = self.settled.max(number);
         let kept = self.answered.split_off(&self.settled);

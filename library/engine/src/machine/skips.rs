@@ -20,7 +20,8 @@ codec_enum! {
     SkipCommand as "skip command" { Agree(entry, replica) = 0, Decide(entry) = 1 }
 }
 
-/// The progress of the agreement to skip one entry, built by scanning the committed log after it.
+/// The progress of the agreement to skip one entry. It is computed by scanning the committed log
+/// after that entry.
 pub struct Agreement {
     entry: EntryId,
     /// The index of the next entry to read.
@@ -56,9 +57,11 @@ impl Agreement {
         }
     }
 
-    /// Returns the command that replica `us`, which has agreed, still has to propose.
+    /// Returns the command, if any, that replica `us` still has to propose. That replica must
+    /// already have been configured to skip the entry.
     pub fn missing(&self, us: ReplicaId, members: &[Member]) -> Option<SkipCommand> {
-        // A witness applies nothing, so it cannot know whether the entry fails.
+        // A witness does not apply entries, so it cannot determine whether applying this entry
+        // fails.
         let full = members.iter().filter(|member| !member.witness);
         let full = Membership {
             members: full.cloned().collect(),

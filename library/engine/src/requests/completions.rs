@@ -2,8 +2,8 @@
 
 /// Completed requests and their outcomes, in the order in which their callers are woken.
 ///
-/// Waking runs user and executor code, so it is done at the end of a step, with no lock held. That
-/// code must not block, because it would block the replica.
+/// Waking a caller runs user and executor code, so callers are woken at the end of a step, with no
+/// lock held. That code must not block, because it would block the replica.
 #[derive(Default)]
 pub struct Completions(Vec<Box<dyn FnOnce() + Send>>);
 

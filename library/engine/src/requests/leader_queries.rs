@@ -22,15 +22,16 @@ pub struct LeaderQueries {
     asked: BTreeMap<u64, (Bytes, Answer<Bytes, ReadError>)>,
     /// Their total size in bytes.
     bytes: usize,
-    /// The time at which to resend them. A query or its response can be lost, with or without a
-    /// leader failure.
+    /// The time at which to resend the unanswered queries. A query or its response can be lost even
+    /// if the leader does not fail.
     repeat_at: u64,
     /// Queries to this leader that wait for their index to be applied.
     to_answer: VecDeque<LeaderQuery>,
 }
 
 impl LeaderQueries {
-    /// Returns whether one more query is within the limits. A single query always is.
+    /// Returns whether adding `query` would stay within the limits. If no query is pending, a query
+    /// of any size is accepted.
     pub fn has_room_for(&self, query: &[u8], bytes_max: usize) -> bool {
         let is_full = self.bytes > 0 && self.bytes + query.len() > bytes_max;
         self.asked.len() < COUNT_MAX && !is_full

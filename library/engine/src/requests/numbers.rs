@@ -3,14 +3,15 @@
 use little_raft_core::prefix_of;
 
 /// A generator of increasing numbers. The upper 32 bits are a random prefix, and the lower 32 bits
-/// are a counter. If two processes choose the same prefix, the leader rejects the second.
+/// are a counter. If two processes choose the same prefix, the leader rejects the proposals of the
+/// second process.
 pub struct NumberGenerator {
     last: u64,
 }
 
 impl NumberGenerator {
-    /// Returns two generators with different prefixes. `random` must come from the operating
-    /// system, because a disk may be copied or wiped.
+    /// Returns two generators with different prefixes. `random` must come from the operating system
+    /// rather than from stored state, because a disk may be copied or wiped.
     pub fn pair(random: u32) -> (Self, Self) {
         let first = u64::from(random >> 1) << 32;
         (

@@ -1,21 +1,21 @@
-//! Tracks this replica's proposals from submission until commit, so that each has exactly one
-//! outcome.
+//! Tracks this replica's proposals from submission until commit, so that each proposal has exactly
+//! one outcome.
 //!
 //! An *attempt* is one transmission of a command. It has a unique number, and is sent to the leader
 //! of one term. Only that leader may append it, and the entry carries the number (see
-//! `proposals.rs` in the core). The log therefore shows the outcome of an attempt, even after a
-//! leader failure:
+//! `proposals.rs` in the core). The outcome of an attempt can therefore be determined from the log,
+//! even after a leader failure:
 //!
-//! - If an entry with its number and term is committed, the applier answers the caller.
+//! - If an entry with the attempt's number and term is committed, the applier answers the caller.
 //! - If an entry of a later term is committed first, the attempt can never be applied, because
 //!   terms never decrease along the log. The command is then proposed again with a new number.
 //!
 //! A message can also be lost without a leader failure. Each attempt refers to its predecessor, so
-//! the leader rejects the next attempt and reports the gap. If there is no next attempt within an
-//! election timeout, a no-op is sent instead.
+//! the leader rejects the attempt that follows a lost message and reports the gap. If there is no
+//! further attempt within an election timeout, a no-op is sent to detect the loss.
 //!
-//! Commands keep their order, because all attempts after a lost one are also lost, and are resent
-//! in the same order.
+//! Commands keep their order, because all attempts after a lost attempt are also treated as lost,
+//! and are resent in the same order.
 
 use std::collections::VecDeque;
 use std::ops::RangeBounds;
@@ -52,13 +52,14 @@ pub struct Proposals<R> {
     retry_at: u64,
     /// The time at which to send a no-op if the last attempt has not reached the local log.
     noop_at: u64,
-    /// Holds back the first unsent command, and with it all later ones.
+    /// Holds back the first unsent command, and therefore all later commands, while its required
+    /// version is being checked.
     pub(crate) gate: VersionGate,
 }
 
 struct Attempt<R> {
     number: u64,
-    /// The index of its entry, once that has appeared in the local log.
+    /// The index of the attempt's entry, once that entry is in the local log.
     index: Option<u64>,
     submission: Submission<R>,
 }
@@ -178,8 +179,8 @@ impl<R: Send + 'static> Proposals<R> {
         number
     }
 
-    /// Records the index of an entry that was appended to the local log, if it is one of the
-    /// attempts. Returns that attempt's stopwatch, if any.
+    /// If `entry`, which was just appended to the local log, belongs to a pending attempt, records
+    /// its index. Returns that attempt's stopwatch, if any.
     pub fn appended(&mut self, entry: &Entry) -> Option<&Stopwatch> {
         let at = self
             .sent
@@ -220,8 +221,8 @@ impl<R: Send + 'static> Proposals<R> {
         waiting
     }
 
-    /// Handles the rejection of the proposal with this number. Neither it nor its successors will
-    /// be appended.
+    /// Handles the rejection of the proposal with this number. Neither that proposal nor any
+    /// proposal sent after it will be appended.
     pub fn rejected(
         &mut self,
         now: Now,
@@ -259,8 +260,8 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// Handles a snapshot that replaces the entries up to `last`. It does not show which attempts
-    /// were among them.
+    /// Handles a snapshot that replaces the entries up to `last`. The snapshot does not indicate
+    /// which attempts were among those entries, so their outcome is unknown.
     pub fn covered_by_snapshot(&mut self, last: Position, ended: &mut Completions) {
         if last.term >= self.term {
             let first_after = self
@@ -270,8 +271,8 @@ impl<R: Send + 'static> Proposals<R> {
             let unknown = ProposeError::Unknown(UnknownCause::Snapshot);
             self.fail_sent(..first_after.unwrap_or(self.sent.len()), unknown, ended);
         }
-        // A snapshot's last entry is committed, so attempts of an earlier term that follow it are
-        // lost.
+        // A snapshot's last entry is committed, so an attempt from an earlier term that comes after
+        // that entry can never commit.
         if last.term > self.term {
             self.requeue(0);
         }
@@ -282,7 +283,8 @@ impl<R: Send + 'static> Proposals<R> {
         self.retry_at = 0;
     }
 
-    /// Requeues the commands of the attempts from `first_lost` on, which will never be applied.
+    /// Requeues the commands of the attempt at `first_lost` and all later attempts. These attempts
+    /// will never be applied.
     fn requeue(&mut self, first_lost: usize) {
         for Attempt { submission, .. } in self.sent.drain(first_lost..).rev() {
             if submission.waiter.wait().is_over() {
@@ -297,8 +299,8 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// Removes the commands that have timed out. An attempt is kept until it is the oldest, because
-    /// its successor refers to it.
+    /// Removes the commands that have timed out. A command that was already sent is kept until it
+    /// is the oldest attempt, because the next attempt refers to it.
     pub fn forget_expired(&mut self) {
         let mut keep = |submission: &Submission<R>| {
             let is_over = submission.waiter.wait().is_over();

@@ -1,5 +1,5 @@
-//! Pending linearizable reads. Each waits for a read index from the Raft core, and then for that
-//! index to be applied.
+//! Pending linearizable reads. Each read waits for a read index from the Raft core, and then for
+//! that index to be applied.
 
 use std::collections::VecDeque;
 

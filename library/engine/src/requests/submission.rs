@@ -21,9 +21,9 @@ pub struct Submission<R> {
     pub checksum: u32,
     /// If set, only the leader of this term may append the command.
     pub term: Option<u64>,
-    /// The lowest cluster version at which it may be appended.
+    /// The lowest cluster version at which the command may be appended.
     pub min_version: u32,
-    /// The last version barrier that was requested before it arrived.
+    /// The last version barrier that was requested before the command was submitted.
     pub(super) previous_barrier: u64,
     /// The timeout, if it differs from the default.
     pub within: Option<Duration>,

@@ -1,9 +1,9 @@
 //! Keeps commands that need a newer cluster version out of the log.
 //!
-//! The version never decreases, so a command may be proposed as soon as this replica has applied
-//! the version that it needs. A lower version proves nothing, because the replica may be lagging.
-//! The command therefore waits for a read barrier that starts after its arrival, and is rejected
-//! only if the version is still too low then.
+//! The cluster version never decreases, so a command may be proposed as soon as this replica has
+//! applied the required version. If the locally applied version is lower, the replica may simply be
+//! lagging. The command therefore waits for a read barrier that starts after the command was
+//! submitted, and is rejected only if the version is still too low after that barrier.
 
 use crate::error::ProposeError;
 use crate::requests::submission::Submission;
@@ -26,7 +26,7 @@ impl VersionGate {
         submission.previous_barrier = self.requested;
     }
 
-    /// Returns whether it is too early to decide about the command.
+    /// Returns whether the command must wait for a barrier before it can be accepted or rejected.
     pub(super) fn holds<R>(&self, submission: &Submission<R>) -> bool {
         submission.min_version > self.version && self.passed <= submission.previous_barrier
     }

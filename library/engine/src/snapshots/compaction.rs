@@ -14,9 +14,9 @@ const STEP_BYTES: u64 = 4 << 20;
 /// A follower that is making progress.
 #[derive(Clone, Copy)]
 pub(crate) struct ActiveFollower {
-    /// The index up to which its log matches the leader's.
+    /// The index up to which the follower's log matches the leader's.
     pub match_index: u64,
-    /// The number of bytes of its latest snapshot that it has stored.
+    /// The number of bytes of the latest snapshot that the follower has stored.
     pub snapshot_bytes: u64,
 }
 
@@ -91,8 +91,8 @@ impl Compaction {
         }
     }
 
-    /// Records the durable index of a durable state machine, which no longer needs the log before
-    /// it.
+    /// Records the durable index of a durable state machine. The state machine no longer needs the
+    /// entries up to that index.
     pub fn stored(&mut self, index: u64) {
         self.stored = index;
         self.free = self.free.max(self.tail_start(index).min(index));
@@ -101,7 +101,7 @@ impl Compaction {
     /// Returns the index after which the retained tail of the log starts.
     fn tail_start(&self, applied: u64) -> u64 {
         let start = applied.saturating_sub(self.config.tail_entries);
-        // The tail is only an optimization, so it must not keep a full disk full.
+        // Retaining a tail is only an optimization, so retain fewer entries if disk space is low.
         let free_bytes = self.free_bytes.unwrap_or(u64::MAX);
         start.max(self.sample_before(self.config.tail_bytes.min(free_bytes)))
     }
@@ -109,8 +109,8 @@ impl Compaction {
     /// Records a local snapshot at `index`.
     pub fn saved(&mut self, index: u64) {
         self.remember(index);
-        // Compact only up to the older snapshot, so that it remains usable if the newer one is
-        // corrupt.
+        // Compact only up to the older snapshot, so that the replica can fall back to it if the
+        // newer snapshot is corrupt.
         if self.saved.len() == 2 {
             let mut free = self.saved[0];
             if self.config.keeps_tail_before_snapshots {
@@ -126,7 +126,8 @@ impl Compaction {
         self.cut_at(self.cut.max(index));
     }
 
-    /// Returns the index up to which to compact now, if that is worthwhile.
+    /// Returns the index up to which the log should be compacted now, if enough entries can be
+    /// removed.
     ///
     /// Entries that a follower needs to catch up are retained up to a limit, because the follower
     /// would otherwise need one snapshot after another.
@@ -146,13 +147,15 @@ impl Compaction {
         is_due.then(|| self.cut_at(index))
     }
 
-    /// Returns the retention limit for a follower. It grows with the received part of the snapshot,
-    /// because the log grows by at most about as much during the transfer.
+    /// Returns the maximum number of bytes to retain for a follower. The limit increases by the
+    /// number of snapshot bytes that the follower has received, because the log is not expected to
+    /// grow faster than the snapshot is transferred.
     fn held_bytes_max(&self, follower: ActiveFollower) -> u64 {
         let wanted = follower
             .snapshot_bytes
             .saturating_add(self.config.held_bytes_max);
-        // Retaining no more than the remaining free space uses at most half of the total.
+        // Limit the retained entries to the remaining free space, so that they use at most half of
+        // the space that would otherwise be free.
         wanted.min(self.free_bytes.unwrap_or(u64::MAX))
     }
 
@@ -310,7 +313,8 @@ mod tests {
         assert_eq!(log.due(receiving(0).into_iter()), Some(7));
     }
 
-    /// Otherwise, every restart would grow the log by a whole tail.
+    /// If these entries were not counted, every restart would increase the retained log by the size
+    /// of the tail.
     #[test]
     fn entries_from_before_a_restart_count_toward_the_tail() {
         let entry = |index| Entry {

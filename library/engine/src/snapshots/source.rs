@@ -38,7 +38,7 @@ pub struct ChunkReader {
 impl ChunkReader {
     /// Requests the chunk that starts at `offset`.
     pub fn read(&self, offset: u64) {
-        // If the reader has exited, it has already reported why.
+        // If the reader thread has exited, it has already reported the error.
         let _ = self.offsets.send(offset);
     }
 }
@@ -55,8 +55,8 @@ impl<V: Snapshot> Source<V> {
     ///
     /// Returns any error from the stream.
     pub fn kept(base: SnapshotMeta, mut stream: Box<dyn SnapshotStream>) -> io::Result<Self> {
-        // Use the stored checksum. A CRC over all bytes, including that trailer, would be the same
-        // for any content.
+        // Use the checksum that is stored in the trailer. A CRC computed over the whole file,
+        // including the trailer, would be the same for every snapshot.
         let mut trailer = [0; TRAILER_BYTES];
         let place = stream.seek(SeekFrom::End(-(TRAILER_BYTES as i64)))?;
         stream.read_exact(&mut trailer)?;
@@ -145,7 +145,8 @@ impl Write for SkipWriter<'_> {
         if self.skip == 0 {
             return self.out.write(data);
         }
-        // Lets `out` cancel the snapshot, although it receives no data yet.
+        // Flush so that `out` can cancel the snapshot by returning an error, even while all data is
+        // being skipped.
         self.out.flush()?;
         let count = self.skip.min(data.len() as u64);
         self.skip -= count;

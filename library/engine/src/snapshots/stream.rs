@@ -18,8 +18,8 @@ const CHECKSUM_DIFFERS: &str = "the snapshot is corrupt: checksum mismatch";
 /// A view of the whole replicated state.
 ///
 /// The stream consists of a magic number, the length of the sessions, the sessions, the state
-/// machine's bytes, and a CRC-32C of all that for end-to-end verification. Saved and sent snapshots
-/// use the same format.
+/// machine's bytes, and a CRC-32C of all preceding bytes for end-to-end verification. Saved and
+/// sent snapshots use the same format.
 #[derive(Debug)]
 pub struct FullSnapshot<V> {
     /// The encoded sessions.
@@ -77,7 +77,8 @@ pub fn read_with<T>(
         stream.verify()?;
         Ok((sessions, state))
     });
-    // A parser may report a failed read as corruption, or ignore it.
+    // Prefer the stream's own error, because a parser may ignore a failed read or report it as
+    // corruption.
     stream.failure.map_or(parsed, Err)
 }
 
@@ -142,7 +143,7 @@ struct TrailerReader {
     ahead: Vec<u8>,
     at: usize,
     ended: bool,
-    /// The error of the stream, which is not read again afterwards.
+    /// The error that the stream returned, if any. The stream is not read again after an error.
     failure: Option<io::Error>,
     checksum: u32,
 }
@@ -203,16 +204,16 @@ impl Read for TrailerReader {
     }
 }
 
-/// Returns whether a stream with this CRC-32C is intact. All data that ends in its own CRC-32C has
-/// the same checksum.
+/// Returns whether a stream with this CRC-32C is intact. The CRC-32C of any data followed by its
+/// own CRC-32C is a constant.
 pub fn is_intact(checksum: u32) -> bool {
     checksum == 0x4867_4bc7
 }
 
-/// A writer that splits its input into chunks, and passes each to a callback with its offset and
-/// whether it is the last.
+/// A writer that splits its input into chunks. It passes each chunk to a callback, together with
+/// the chunk's offset and whether it is the last chunk.
 ///
-/// A full chunk is only emitted when more data follows, so that the last one can be marked.
+/// A full chunk is only emitted when more data follows, so that the last chunk can be flagged.
 pub struct ChunkWriter<F> {
     chunk: Vec<u8>,
     chunk_bytes: usize,

@@ -16,7 +16,7 @@ use crate::snapshots::stream;
 use crate::startup::validate;
 use crate::storage::{SnapshotFiles, Storage};
 
-/// The open storage of a replica that lacks the state from which its log continues.
+/// The open storage of a replica that is missing the state that precedes its first log entry.
 pub struct MissingState {
     /// The store for the fetched snapshot.
     pub snapshots: Arc<dyn SnapshotFiles>,
@@ -31,7 +31,8 @@ pub enum SnapshotRejected {
     /// There would be a gap between the snapshot and the log.
     #[error("its snapshot ends at {0}, before this member's log begins")]
     TooOld(Position),
-    /// The snapshot may be from a second cluster with the same id, bootstrapped by wiped members.
+    /// The snapshot may be from a second cluster with the same id, which members bootstrapped after
+    /// losing their data.
     #[error("its snapshot does not list this member with this data directory")]
     OtherCluster,
     /// The snapshot conflicts with the log, so one of the two replicas has lost committed entries.
@@ -65,8 +66,8 @@ impl MissingState {
 
     /// Returns the minimum index that a snapshot must cover.
     pub fn index_min(&self) -> u64 {
-        // The storage keeps the two newest snapshots even if they are corrupt, and would
-        // immediately delete an older one.
+        // The storage keeps the two newest snapshots even if they are corrupt, so a fetched
+        // snapshot that is older than both would be deleted immediately.
         let oldest = self
             .snapshots
             .positions()
@@ -104,8 +105,8 @@ impl MissingState {
         if !is_bound || !base.is_plausible() {
             return Err(SnapshotRejected::OtherCluster);
         }
-        // If the newest entry that both have committed matches, so do all earlier ones (Log
-        // Matching, Raft §5.3).
+        // If the snapshot and the log agree on the newest entry that is committed in both, they
+        // also agree on all earlier entries (Log Matching, Raft §5.3).
         let committed = self.log.hard_state.committed;
         let shared = base.position_at(committed.min(base.position.index));
         match shared.filter(|at| {

@@ -22,7 +22,7 @@ pub struct Reconciled {
     pub at: SnapshotMeta,
     /// The sessions at that position.
     pub sessions: Sessions,
-    /// A write that resets the log. It must be appended before any other.
+    /// A write that resets the log. It must be appended before any other write.
     pub reset: Option<Write>,
 }
 
@@ -83,10 +83,11 @@ pub fn recover<M: RawStateMachine>(
     })
 }
 
-/// Checks that there is a valid reason why the log lacks the last entry of the state at `at`.
+/// Checks that the log has not lost entries, given that it does not contain the last applied entry
+/// `at`.
 ///
 /// A replica applies an entry only after syncing it to its own log, so the state must have come
-/// from a snapshot or from the replica's previous log. Otherwise the log has lost entries, and
+/// from a snapshot or from the replica's previous log. Otherwise the log has lost that entry, and
 /// possibly later entries and a vote as well, so the replica must not vote.
 fn check_no_entries_lost(at: &SnapshotMeta, opened: &Opened) -> Result<(), StorageError> {
     let (identity, log) = (&opened.identity, &opened.restored);
@@ -108,8 +109,8 @@ fn check_no_entries_lost(at: &SnapshotMeta, opened: &Opened) -> Result<(), Stora
     Err(StorageError::Corrupt(text.into()))
 }
 
-/// Describes the corruption of the snapshot that the log continues from, which the storage has
-/// skipped.
+/// Describes why the snapshot that precedes the first log entry is corrupt. The storage skipped
+/// that snapshot when it was opened.
 fn describe_corruption(files: &dyn SnapshotFiles, position: Position) -> String {
     let opened = files.open(position).map_err(|error| error.to_string());
     let read = opened.and_then(|mut stream| {
@@ -147,8 +148,8 @@ fn snapshot_needed<M: RawStateMachine>(machine: &M, own: &SnapshotMeta, opened: 
     let log = &opened.restored;
     let own_is_in_log = own.position.index >= log.base.position.index;
     let log_reaches = log.term_at(newest.position.index) == Some(newest.position.term);
-    // A snapshot that ends before the log starts is useless. Leave the state machine unchanged for
-    // the restart after a repair.
+    // A snapshot that ends before the log starts cannot be used. In that case, leave the state
+    // machine unchanged, because it is reused when the replica restarts after the repair.
     let is_followed = newest.position.index >= log.base.position.index;
     ahead && is_followed && (M::Kind::durable(machine).is_none() || !own_is_in_log || !log_reaches)
 }

@@ -126,7 +126,7 @@ impl StartingReplica {
     }
 }
 
-/// Checks that the replica is started as the kind of member that it joined as: a witness or a full
+/// Checks that the replica is started in the role that it has in the membership: witness or full
 /// replica.
 fn check_role<M: RawStateMachine>(opened: &Opened) -> Result<(), StartError> {
     let id = opened.identity.replica;

@@ -7,7 +7,8 @@ use crate::storage::LogReader;
 /// The number of bytes of entries that are read at once.
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// Checks the version after the entries that are known to be committed but are not applied yet.
+/// Checks that this binary supports the cluster version that results from applying all entries that
+/// are known to be committed.
 pub(super) fn check_log(
     recovery: &Reconciled,
     reader: &dyn LogReader,
@@ -25,7 +26,7 @@ pub(super) fn check_log(
         }
         next += entries.len() as u64;
         if entries.iter().any(|entry| versions.apply(entry).is_none()) {
-            // The applier reports the entry when it reaches it.
+            // The applier reports the invalid entry when it tries to apply it.
             break;
         }
     }

@@ -2,7 +2,7 @@
 
 use little_raft_core::RaftEvent;
 
-/// The maximum number of reported faults. It is only reached with forged messages.
+/// The maximum number of reported faults. This limit can only be reached if messages are forged.
 const REPORTED_MAX: usize = 64;
 
 /// The faults that were reported.

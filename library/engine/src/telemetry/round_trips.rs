@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use little_raft_core::ReplicaId;
 
-/// The sampling period in nanoseconds. The minimum is reported, because other replies may have
-/// waited for the follower's disk.
+/// The sampling period in nanoseconds. The minimum round-trip time of each period is reported,
+/// because slower replies may include time spent waiting for the follower's disk.
 const PERIOD: u64 = 1_000_000_000;
 
 /// The current sampling period of each follower.
@@ -23,7 +23,8 @@ impl RoundTrips {
     /// Records a reply to a message that was sent at `sent`. Returns the minimum at the end of each
     /// period.
     pub(crate) fn add(&mut self, now: u64, from: ReplicaId, sent: u64) -> Option<Duration> {
-        // A send time of zero or in the future can only be forged.
+        // Ignore a send time that is zero or in the future, because only a forged message can
+        // contain such a time.
         let time = now.checked_sub(sent).filter(|_| sent > 0)?;
         let period = self.0.entry(from).or_insert(Period {
             start: now,

@@ -20,7 +20,7 @@ enum Timer {
     Entry(Stopwatch),
 }
 
-/// The last index at the end of each stage.
+/// The last index that has completed each stage.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Reached {
     pub(crate) last: u64,
@@ -119,7 +119,8 @@ impl Stages {
     }
 }
 
-/// Adds a batch that ends at `last`. At the limit, it is merged into the previous batch.
+/// Adds a batch that ends at `last`. If the maximum number of batches is already being tracked, the
+/// new batch is merged into the previous one.
 fn enter(waiting: &mut VecDeque<(u64, Timer)>, last: u64, now: u64) {
     if waiting.len() < BATCHES_MAX {
         let at = waiting.partition_point(|(index, _)| *index <= last);

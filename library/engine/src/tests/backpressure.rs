@@ -28,7 +28,8 @@ fn burst(cluster: &mut Cluster, node: usize, count: usize) -> Vec<Proposal> {
     (0..count).map(|_| cluster.nodes[node].propose()).collect()
 }
 
-/// Offers `factor` times the capacity for 12 seconds, spread over `nodes`, with reads on them.
+/// Proposes commands at `factor` times the cluster's capacity for 12 seconds, spread over `nodes`.
+/// Also issues reads on those nodes.
 fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
     cluster.set_cost(COST);
     let (mut proposals, mut reads) = (Vec::new(), Vec::new());
@@ -39,7 +40,7 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
         proposals.extend(burst(cluster, node, factor));
         if step % 20 == 0 {
             reads.push(cluster.nodes[node].read());
-            // One read starts every 100 ms, and none waits much longer than half the timeout.
+            // A read starts every 100 ms, and no read may wait much longer than half the timeout.
             assert!(reads.iter().rev().skip(32).all(Pending::is_ready));
         }
         cluster.pass(COST);
@@ -82,7 +83,8 @@ fn cluster_overloaded_through_all_replicas_keeps_its_throughput() {
     overload(&mut Cluster::start().0, &[0, 1, 2], 5);
 }
 
-/// Returns an idle cluster that has measured its slow state machines, and its leader.
+/// Returns an idle cluster and its leader. The state machines are slow, and each replica has
+/// already measured its apply rate.
 fn measured() -> (Cluster, usize) {
     let (mut cluster, leader, _) = Cluster::start();
     cluster.set_cost(COST);

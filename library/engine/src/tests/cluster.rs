@@ -74,7 +74,7 @@ impl Node {
             .collect()
     }
 
-    /// Runs each slice of work at the time when it would be complete.
+    /// Runs each slice of work once its simulated duration has elapsed.
     fn apply(&mut self) {
         self.spent += TICK;
         while let Some(work) = self.works.front() {
@@ -145,7 +145,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Returns an idle cluster, the position of its leader in `nodes`, and that of a follower.
+    /// Returns an idle cluster, and the indices in `nodes` of the leader and of one follower.
     pub(super) fn start() -> (Self, usize, usize) {
         let mut cluster = Self {
             nodes: [1, 2, 3].map(Node::new),

@@ -309,7 +309,8 @@ fn log_begins_after(engine: &mut Engine<Nothing>, now: Now, index: u64) -> Optio
     Some(base.position.index)
 }
 
-/// The member's state may have changed while it was away, even without new commands.
+/// The member's state may have changed while it was disconnected, even if no new commands were
+/// committed.
 #[test]
 fn returning_member_triggers_a_digest_comparison() {
     let mut engine = engine(Duration::from_secs(60));
@@ -337,7 +338,8 @@ fn returning_member_triggers_a_digest_comparison() {
     assert!(kinds.any(|kind| kind == EntryKind::Digest));
 }
 
-/// Compaction would force a follower that is catching up from the log to take a snapshot.
+/// If the log were compacted, a follower that is catching up from the log would need a snapshot
+/// instead.
 #[test]
 fn log_is_retained_for_a_catching_up_follower() {
     let mut engine = engine_of(Duration::from_secs(60), 20);
@@ -346,7 +348,8 @@ fn log_is_retained_for_a_catching_up_follower() {
         wall: 0,
     };
     lead(&mut engine, now);
-    // Replica 3 has been unreachable for so long that no log is retained for it.
+    // Replica 3 has been unreachable for so long that the leader no longer retains log entries for
+    // it.
     let now = seconds_after(now, 61);
     let reached = |engine: &mut Engine<Nothing>, index| {
         reply_from_2(engine, now, AppendOutcome::Matched(index));
@@ -564,7 +567,8 @@ fn snapshot_may_overtake_the_applier() {
     assert_eq!(applier.applied(), at);
 }
 
-/// The log is reset after a snapshot arrives. Until then, it may hold entries that never committed.
+/// The log is reset only after a snapshot has arrived. Until the reset, the log may contain entries
+/// that were never committed.
 #[test]
 fn entries_below_an_installed_snapshot_are_not_exported() {
     let mut storage = MemoryStorage::new();

@@ -112,7 +112,8 @@ impl Follower {
         self.receive(Body::AppendEntries(append));
     }
 
-    /// Elects a new leader whose log ends at `last`, and delivers its uncommitted first entry.
+    /// Simulates the election of a new leader whose log ends at `last`, and delivers that leader's
+    /// first entry without committing it.
     fn elect(&mut self, last: Position) {
         (self.term, self.last) = (self.term + 1, last);
         let proposal = little_raft_core::Proposal::new(EntryKind::Noop, 0, "".into());
@@ -304,7 +305,8 @@ fn command_covered_by_a_snapshot_is_unknown_and_not_resent() {
     follower.forwarded([]);
 }
 
-/// The cluster is idle afterwards, so no later entry could reveal the loss.
+/// The cluster is idle after the snapshot, so no later entry could reveal that the commands were
+/// lost.
 #[test]
 fn snapshot_of_a_later_term_resends_commands_after_it() {
     let mut follower = Follower::new();

@@ -82,7 +82,8 @@ fn failed_transfer_is_retried_once_per_ten_election_timeouts() {
     }
 }
 
-/// The followers apply the fast command in a batch of its own, so they are ahead all the time.
+/// The followers apply the fast command in a separate batch, so their applied index stays ahead of
+/// the leader's throughout the test.
 #[test]
 fn command_that_is_slow_everywhere_causes_no_transfer() {
     let (mut cluster, leader, _) = Cluster::start();

@@ -17,7 +17,8 @@ use little_raft_engine::error::StartError;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::{Identity, Storage};
 
-/// The bootstrap wait (100 years) of an initial member that must not start without all the others.
+/// The bootstrap timeout of an initial member that must wait for all the other initial members. At
+/// 100 years, it never expires in practice.
 pub(super) const WAIT_FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// An open storage, the identity that it was opened with, and the updated member file.
@@ -99,8 +100,9 @@ impl<M: RawStateMachine> Builder<M> {
     fn identify(&mut self, storage: &dyn Storage) -> Result<(Identity, Option<Mark>), StartError> {
         let mark = self.healing.as_ref().map(Healing::former_mark);
         let mut mark = mark.transpose()?.flatten();
-        // A wiped disk is a new identity. A former member that is now empty may bootstrap only
-        // together with all other members, because any of them may still have the data.
+        // A wiped disk counts as a new identity. A former member whose data directory is empty may
+        // bootstrap only together with all other members, because any of them may still have the
+        // cluster's data.
         self.bootstrap.wait_for_all |= mark.is_some();
         let (cluster, initial_members) = match &mut mark {
             Some(mark) => self.cluster_of_former_member(storage, mark)?,
@@ -125,7 +127,8 @@ impl<M: RawStateMachine> Builder<M> {
         let (id, cluster) = (mark.identity.replica, mark.identity.cluster);
         let joins_again = Ok((cluster, Vec::new()));
         if let Some(recorded) = storage.identity()? {
-            // An earlier start has rejoined the cluster, which overrides the settings.
+            // If the replica rejoined the cluster during an earlier start, that takes precedence
+            // over the settings.
             let has_healed = !mark.repairs.is_empty() && recorded.initial_members.is_empty();
             return if has_healed && recorded.cluster == cluster {
                 joins_again
@@ -155,7 +158,7 @@ impl<M: RawStateMachine> Builder<M> {
         match self.configured_cluster(storage) {
             Err(StartError::NoClusterToJoin(_)) if is_group_up() => joins_again,
             Err(StartError::NoClusterToJoin(_)) if id == self.id => Err(former()),
-            // An operator may have added it to another cluster.
+            // An operator may have added this replica to another cluster.
             described if self.joins => described,
             Ok(described) if waits_for_all_former && described.0 == cluster => Ok(described),
             _ if is_group_up() => joins_again,

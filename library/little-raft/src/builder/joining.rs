@@ -33,8 +33,9 @@ impl<M: RawStateMachine> Builder<M> {
         join(&*self.requester(), &addresses, newcomer.as_ref(), timeout)
     }
 
-    /// Returns a transport for requests that precede startup. TCP is bound only after the storage
-    /// is open, because its handshake needs the replica's identity.
+    /// Returns a transport for the requests that are sent before startup. The TCP transport cannot
+    /// be used yet, because its handshake needs the replica's identity, which is available only
+    /// once the storage is open.
     fn requester(&self) -> Arc<dyn Cluster> {
         #[cfg(feature = "net")]
         let dialer = Dialer::new(self.tls.clone());
@@ -48,7 +49,8 @@ impl<M: RawStateMachine> Builder<M> {
         let own = self.members.iter().find(|member| member.id == self.id);
         let address = self.address.as_ref().or(own.map(|own| &own.address));
         let address = address.ok_or(StartError::NoAddress { id: self.id })?;
-        // A replica that cannot listen must not become a member.
+        // Check that the address can be bound before joining, so that an unreachable replica is not
+        // added to the cluster.
         #[cfg(feature = "net")]
         if self.cluster.is_none() {
             let listen = self.listen.first().unwrap_or(address);

@@ -60,8 +60,8 @@ impl<M: RawStateMachine> Replica<M> {
 pub struct Builder<M> {
     id: ReplicaId,
     members: Vec<Member>,
-    /// Whether the replica joins an existing cluster, whose initial members may differ from
-    /// `members`.
+    /// Whether the replica joins an existing cluster. If so, the cluster's initial members may
+    /// differ from `members`.
     joins: bool,
     /// The addresses of members of the cluster to join.
     join_at: Vec<String>,
@@ -74,12 +74,13 @@ pub struct Builder<M> {
     /// The repair settings, derived from the other fields at startup.
     healing: Option<Healing>,
     layout: Option<Layout>,
-    /// The release that is compared instead of the state machine's version before a diverged state
-    /// is repaired.
+    /// The release of the binary. If set, a diverged state is repaired only if a majority runs the
+    /// same release. Otherwise, the state machine's version is compared.
     release: Option<String>,
     before_repair: Option<Box<dyn FnMut() + Send>>,
     interrupt: Interrupt,
-    /// The owner of the custom transport after startup. `cluster` is then a link to it.
+    /// The owner of the custom transport after startup. From then on, `cluster` is only a handle to
+    /// that transport.
     relay: Option<Relay>,
     listen: Vec<String>,
     #[cfg(feature = "net")]
@@ -431,7 +432,7 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Returns the id and initial members of the cluster to bootstrap. If the stored identity is
-    /// equivalent to the settings, its spelling of the addresses is kept.
+    /// equivalent to the settings, the addresses are returned exactly as they were stored.
     fn cluster_to_bootstrap(&self, storage: &dyn Storage) -> (u64, Vec<Member>) {
         // A read error is reported later, when the storage is opened.
         let recorded = storage.identity().ok().flatten();
@@ -556,8 +557,8 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Calls `hook` before each repair, once the state machine has been dropped. It may block until
-    /// other users of the state's files have closed them.
+    /// Calls `hook` before each repair, once the state machine has been dropped. The hook may block
+    /// until all other code has closed the state's files.
     pub fn before_repair(mut self, hook: impl FnMut() + Send + 'static) -> Self {
         self.before_repair = Some(Box::new(hook));
         self

@@ -32,7 +32,8 @@ struct Transport {
 #[derive(Default)]
 struct CurrentInbox(RwLock<Option<Inbox>>);
 
-/// A handle to the transport. Once started, it receives all incoming traffic until it is dropped.
+/// A handle to the transport. Once the handle is started, it receives all incoming traffic until it
+/// is dropped.
 struct Link {
     shared: Arc<Shared>,
     is_started: bool,
@@ -60,7 +61,8 @@ impl Relay {
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        // Taking the lock waits for any request that an interrupted repair still has in flight.
+        // Acquiring the lock blocks until any in-flight request from an interrupted repair has
+        // completed.
         let transport = write(&self.0.transport).take();
         drop(transport);
     }

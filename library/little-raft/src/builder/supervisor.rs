@@ -36,7 +36,7 @@ pub(super) struct Supervisor<M> {
 }
 
 impl<M: RawStateMachine> Supervisor<M> {
-    /// Starts the replica on the calling thread, and then supervises it on a new one.
+    /// Starts the replica on the calling thread, and then spawns a thread to supervise it.
     pub(super) fn start(
         settings: Builder<M>,
         factory: Factory<M>,
@@ -78,13 +78,13 @@ impl<M: RawStateMachine> Supervisor<M> {
                 replica.serve_clients(crate::serving::answer);
             }
         }
-        // This drops the factory and a custom cluster, which are user code and may panic.
+        // This drops the factory and any custom transport, which are user code and may panic.
         drop(catch_unwind(AssertUnwindSafe(|| drop(self))));
         lifecycle.finish();
     }
 
-    /// Repairs the corruption that ended a runtime, and starts a new one. An error is the final
-    /// stop reason.
+    /// Repairs the corruption that stopped a runtime, and starts a new runtime. If this fails, the
+    /// returned error becomes the replica's final stop reason.
     fn restart(&mut self, reason: StopReason) -> Result<Arc<Runtime<M>>, StopReason> {
         if !Damage::of(&reason).is_some_and(|damage| self.repair(&damage)) {
             return Err(reason);
@@ -100,8 +100,8 @@ impl<M: RawStateMachine> Supervisor<M> {
         }
     }
 
-    /// Starts a runtime. The log and the state may both be corrupt, so each is repaired at most
-    /// once.
+    /// Starts a runtime, repairing corrupt data if necessary. The log and the state may both be
+    /// corrupt, so up to two repairs are attempted, one for each.
     fn start_or_repair(&mut self) -> Result<Started<M>, StartError> {
         let mut repaired = Vec::new();
         loop {

@@ -40,8 +40,8 @@ struct Hub {
 #[derive(Default)]
 struct Links {
     inboxes: BTreeMap<ReplicaId, Inbox>,
-    /// The replica at each address. A replica registers only its own address, so that a lagging
-    /// peer cannot revert it.
+    /// The replica at each address. A replica registers only its own address, so that a peer with
+    /// an outdated membership cannot overwrite the mapping.
     addresses: BTreeMap<String, ReplicaId>,
     cut: BTreeSet<(ReplicaId, ReplicaId)>,
 }

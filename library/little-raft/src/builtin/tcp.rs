@@ -39,8 +39,8 @@ struct Peers {
 }
 
 impl TcpCluster {
-    /// Listens on `address` as the replica in `identity`. The `peers` are dialed when the replica
-    /// starts.
+    /// Creates a transport that listens on `address` for the replica with the given `identity`. The
+    /// `peers` are dialed when the replica starts.
     ///
     /// # Errors
     /// Returns an error if the address cannot be bound.

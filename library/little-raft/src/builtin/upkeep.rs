@@ -8,8 +8,8 @@ use std::thread::{self, JoinHandle};
 
 use little_raft_wal::{AppendError, Maintainer};
 
-/// A runner for WAL maintenance, on either a background thread or the caller's thread. Dropping it
-/// waits for pending work.
+/// A runner for WAL maintenance, on either a background thread or the caller's thread. When
+/// dropped, it waits for pending work to finish.
 pub(super) struct Upkeep {
     task: Arc<Task>,
     thread: Option<(SyncSender<()>, JoinHandle<()>)>,
@@ -49,7 +49,8 @@ impl Drop for Upkeep {
     fn drop(&mut self) {
         if let Some((wake, thread)) = self.thread.take() {
             drop(wake);
-            // A panic on that thread has already been printed, and the log is closing anyway.
+            // If the maintenance thread panicked, the panic has already been printed, and the log
+            // is closing anyway.
             let _ = thread.join();
         }
     }

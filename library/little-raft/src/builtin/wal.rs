@@ -35,7 +35,8 @@ struct OpenWal {
     upkeep: Upkeep,
     wal: Wal,
     snapshots: SnapshotStore,
-    /// The corruption in the newest snapshot, if no intact snapshot reaches the start of the log.
+    /// The corruption found in the newest snapshot. It is set only if no intact snapshot covers the
+    /// compacted part of the log.
     corruption: Option<Corruption>,
     since_upkeep: usize,
     low: bool,
@@ -44,8 +45,9 @@ struct OpenWal {
 }
 
 impl OpenWal {
-    /// Converts the error of a failed write. If the directory has disappeared, a write can fail
-    /// before the periodic check detects it, and this must still count as a lost disk.
+    /// Converts the error of a failed write into a storage error. If the directory has disappeared,
+    /// a write can fail before the periodic file check runs, so the files are checked here too and
+    /// the failure is reported as data loss.
     fn failure(&self, error: AppendError) -> StorageError {
         match self.wal.check_files() {
             Err(ReadError::Corrupt(corruption)) => {
@@ -199,15 +201,15 @@ impl Storage for WalStorage {
 
 /// Returns the newest intact snapshot.
 ///
-/// Newer, corrupt snapshots are removed, so that they do not count toward the two that are
-/// retained. If no intact snapshot reaches `log_base`, they are kept instead, and the corruption in
-/// the newest one is also returned.
+/// Newer snapshots that are corrupt are deleted, so that they do not count toward the two retained
+/// snapshots. If no intact snapshot covers `log_base`, nothing is deleted, and the corruption found
+/// in the newest snapshot is also returned.
 fn newest(
     snapshots: &SnapshotStore,
     log_base: Position,
 ) -> Result<(Option<SnapshotMeta>, Option<Corruption>), StorageError> {
-    // Startup checks whether the snapshot reaches the log, because a durable state machine may not
-    // need one.
+    // Do not require the snapshot to cover the compacted part of the log here. Startup checks that
+    // later, because a durable state machine may not need a snapshot.
     let found = snapshots
         .newest(Position::default())
         .map_err(snapshot_failed)?;
@@ -270,7 +272,8 @@ impl SnapshotFiles for WalSnapshots {
 
     fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError> {
         match (self.store.at(position), &self.corruption) {
-            // The requested snapshot was deleted in favor of newer ones, which are corrupt.
+            // The requested snapshot was deleted when newer snapshots were saved, and those
+            // snapshots are corrupt.
             (Err(SnapshotError::Missing { log_base, .. }), Some(corruption)) => {
                 let corruption = corruption.clone();
                 Err(snapshot_failed(SnapshotError::Unusable {

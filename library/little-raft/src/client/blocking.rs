@@ -18,7 +18,7 @@ use crate::transport::Cluster;
 /// The backoff between two attempts.
 pub(super) const PAUSE: Duration = Duration::from_millis(20);
 
-/// The untyped, blocking core of a client. Threads may share it.
+/// The untyped, blocking core of a client. It can be shared between threads.
 pub(crate) struct BlockingClient {
     pub(super) router: Router,
     session: ClientSession,

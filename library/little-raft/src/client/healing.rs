@@ -9,7 +9,7 @@ use little_raft_core::{Identity, Position, SnapshotMeta};
 use super::blocking::{BlockingClient, after, read};
 use super::request::{About, Request};
 
-/// The timeout after which a replica is considered down.
+/// The time after which an unresponsive replica is considered down.
 const PROBE: Duration = Duration::from_secs(2);
 
 impl BlockingClient {
@@ -37,8 +37,9 @@ impl BlockingClient {
         read(self.router.call(&Request::About, after(PROBE)).ok()?).ok()
     }
 
-    /// Returns whether one replica has applied everything that was committed before this request.
-    /// It requests the membership, because that response waits for a read barrier.
+    /// Returns whether the replica has applied every entry that was committed before this call.
+    /// This is checked by requesting the membership, because the replica responds to that request
+    /// only after a read barrier.
     pub(crate) fn has_everything(&self) -> bool {
         let reply = self.router.call(&Request::Members, after(PROBE));
         reply.is_ok()

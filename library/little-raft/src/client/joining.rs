@@ -15,15 +15,17 @@ use crate::transport::Cluster;
 
 /// The timeout of the request for a replica's cluster id.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout of a join request, which exceeds that of the membership change.
+/// The timeout of a join request. It is longer than the timeout of the membership change that the
+/// request triggers.
 const ADD_TIMEOUT: Duration = JOIN_TIMEOUT.saturating_add(Duration::from_secs(5));
 /// The backoff after all addresses have failed.
 const BACKOFF: Duration = Duration::from_millis(100);
 
-/// Returns the id of the cluster at `addresses`, after the cluster has added `newcomer`, if given.
+/// Returns the id of the cluster at `addresses`. If `newcomer` is given, it is first added to the
+/// cluster.
 ///
-/// Tries each address at least once, and starts no further round after `timeout`. Retries are safe,
-/// because joining is idempotent.
+/// Each address is tried at least once, and no new round of attempts starts after `timeout`.
+/// Retries are safe, because joining is idempotent.
 pub(crate) fn join(
     cluster: &dyn Cluster,
     addresses: &[String],
@@ -76,7 +78,8 @@ fn attempt(
     let Some(newcomer) = newcomer else {
         return Ok(identify()?.map(|about| about.cluster));
     };
-    // The short timeout keeps an unresponsive host from delaying the other addresses.
+    // Probe with a short timeout first, so that an unresponsive host does not delay the attempts at
+    // the other addresses.
     if has_alternatives {
         if let Err(failure) = identify()? {
             return Ok(Err(failure));

@@ -10,7 +10,7 @@ use super::request::{Failure, Request};
 use crate::members::MemberChange;
 use little_raft_engine::error::{ClientError, MembersError};
 
-/// The polling interval while new members catch up.
+/// The interval at which the membership is polled while new members catch up.
 const CATCH_UP: Duration = Duration::from_millis(250);
 
 /// The client's knowledge of a change's outcome.
@@ -18,7 +18,7 @@ const CATCH_UP: Duration = Duration::from_millis(250);
 enum ChangeOutcome {
     /// The change has not been applied.
     NotApplied,
-    /// The response to an attempt at this membership version was lost.
+    /// The change was requested at this membership version, but the response was lost.
     Uncertain(u64),
     /// The change is committed. New voters may still have to catch up.
     Committed,
@@ -43,7 +43,7 @@ pub(super) fn change(
             .all(|step| is_reflected_in(step, &members));
         outcome = infer_outcome(outcome, &members, looks_applied)?;
         if members.is_joint() {
-            // Wait for the change in progress, which may be this one or another.
+            // A membership change is in progress, possibly our own. Wait for it to finish.
         } else if outcome != ChangeOutcome::Committed {
             outcome = attempt(client, change, &members, outcome, end)?;
         } else if !looks_applied {
@@ -66,7 +66,7 @@ pub(super) fn change(
     }
 }
 
-/// Infers the outcome of an attempt whose response was lost from the committed membership.
+/// Uses the committed membership to infer the outcome of an attempt whose response was lost.
 fn infer_outcome(
     outcome: ChangeOutcome,
     members: &Membership,
@@ -77,7 +77,8 @@ fn infer_outcome(
         ChangeOutcome::Uncertain(requested_at)
             if members.version > requested_at && !members.is_joint() =>
         {
-            // The attempt could only have produced the next version, which lacks the change.
+            // A successful attempt would have produced exactly the next membership version. That
+            // version does not contain the change, so the attempt had no effect.
             if members.version == requested_at + 1 {
                 return Ok(ChangeOutcome::NotApplied);
             }

@@ -100,8 +100,8 @@ impl<M: RawStateMachine> Client<M> {
         }
     }
 
-    /// Sets how long this handle retries a request, including its time in the queue. Defaults to 30
-    /// s.
+    /// Sets how long this handle retries a request, including the time that the request spends in
+    /// the queue. Defaults to 30 seconds.
     ///
     /// A request can slightly exceed the timeout if it is waiting for an unresponsive replica or
     /// for a free thread.

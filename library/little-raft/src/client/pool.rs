@@ -39,8 +39,8 @@ impl Pool {
     /// Queues a job, or drops it if the queue is full or no thread can run it.
     pub(super) fn submit(self: &Arc<Self>, bytes: usize, job: Job) -> Result<(), ClientError> {
         let mut state = self.lock();
-        // An empty queue accepts an oversized job, so that it fails with a permanent error instead
-        // of `Busy`.
+        // An oversized job is accepted if the queue is empty, so that the job fails with a
+        // permanent error instead of `Busy`.
         let is_over_bytes = !state.jobs.is_empty() && state.bytes + bytes > QUEUED_BYTES_MAX;
         if state.jobs.len() >= QUEUED_MAX || is_over_bytes {
             return Err(ClientError::Busy);
@@ -71,7 +71,8 @@ impl Pool {
         }
     }
 
-    /// Waits for a job. If it returns `None`, the thread has been deregistered and must exit.
+    /// Waits for the next job. If `None` is returned, the calling thread has been removed from the
+    /// pool and must exit.
     fn next_job(&self) -> Option<Job> {
         let mut state = self.lock();
         state.idle += 1;

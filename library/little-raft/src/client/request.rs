@@ -24,27 +24,28 @@ pub(crate) enum Request {
     Query(Bytes),
     /// Returns the current membership.
     Members,
-    /// Changes the membership if it still has this version.
+    /// Changes the membership, provided that its current version is `version`.
     Change { changes: Vec<Change>, version: u64 },
-    /// Demotes a member to learner, so that it can discard its corrupt data. `last` is its last log
-    /// entry.
+    /// Demotes a member to learner, so that the member can discard its corrupt data. `last` is the
+    /// position of the member's last log entry.
     Renew {
         cluster: u64,
         id: ReplicaId,
-        /// The member must be bound to one of these data directories.
+        /// The ids of the member's data directories. The membership must bind the member to one of
+        /// them.
         directory_ids: Vec<u64>,
         last: Position,
     },
     /// Returns an [`About`].
     About,
-    /// Returns the next snapshot chunk for a member of this cluster. If `index_min` is set, it
-    /// starts a new download of a snapshot that covers that index.
+    /// Returns the next snapshot chunk for a member of this cluster. If `index_min` is set, the
+    /// request starts a new download of a snapshot that covers that index.
     Chunk {
         cluster: u64,
         id: ReplicaId,
         index_min: Option<u64>,
     },
-    /// Adds a new replica, and returns the cluster id once it is a member.
+    /// Adds a new replica, and returns the cluster id once the replica is a member.
     Join(Newcomer),
 }
 
@@ -63,7 +64,7 @@ pub(crate) struct Newcomer {
     pub(crate) id: ReplicaId,
     pub(crate) address: String,
     pub(crate) witness: bool,
-    /// The highest version that its state machine supports.
+    /// The highest version that the joining replica's state machine supports.
     pub(crate) version: u32,
 }
 
@@ -91,7 +92,7 @@ pub(crate) enum Failure {
     /// The request was not executed, but a retry may succeed.
     #[error("{0}")]
     Transient(String),
-    /// The request may have been executed, or may still be.
+    /// The request may have been executed already, or may be executed later.
     #[error("{0}")]
     Unknown(String),
     /// The request was executed, but its response is unavailable for the given reason.

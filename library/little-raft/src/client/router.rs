@@ -1,4 +1,4 @@
-//! Chooses the replica for each attempt at a request.
+//! Selects the replica to which each attempt of a request is sent.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,7 +12,8 @@ use little_raft_core::Codec;
 use super::request::{Failure, Request};
 use crate::transport::Cluster;
 
-/// The timeout of one attempt, after which the client switches away from a partitioned replica.
+/// The timeout of a single attempt. When it expires, the client tries another replica, because the
+/// current one may be partitioned.
 const ATTEMPT: Duration = Duration::from_secs(5);
 /// The additional time that the response may take in transit.
 const TRANSIT: Duration = Duration::from_millis(500);
@@ -70,8 +71,8 @@ impl Router {
         Err(failure)
     }
 
-    /// Returns the first address that responds to a probe. The probe has no side effects, so a
-    /// failed replica cannot make the outcome of the actual request unknown.
+    /// Returns the first address that responds to a probe. Probing first avoids sending the actual
+    /// request to a failed replica, which would leave the outcome of that request unknown.
     fn find_replica(&self, time: Duration) -> Result<String, Failure> {
         let mut errors = Vec::new();
         let known = self.lock().known.clone();
@@ -129,7 +130,7 @@ impl fmt::Debug for Router {
 }
 
 /// Sends an encoded request, and decodes the response. The outer error means that no running
-/// replica has responded, and its kinds are those of [`Cluster::request`].
+/// replica responded. Its error kinds are the same as for [`Cluster::request`].
 pub(super) fn exchange(
     cluster: &dyn Cluster,
     address: &str,

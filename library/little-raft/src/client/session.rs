@@ -32,8 +32,8 @@ impl ClientSession {
         session.map(Session::once)
     }
 
-    /// Returns `true` if the caller must register a session, or `false` if another thread is doing
-    /// so.
+    /// Returns `true` if the caller must register a session, or `false` if another thread is
+    /// already registering one.
     pub(crate) fn begin(&self) -> bool {
         !std::mem::replace(&mut self.lock().is_registering, true)
     }

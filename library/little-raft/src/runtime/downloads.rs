@@ -20,7 +20,7 @@ use little_raft_engine::{ApplyWork, ChunkWriter, Source, SourceRequest};
 /// The time after which a download is abandoned if its next chunk is not requested.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// A request for the next chunk, in the form of its reply channel.
+/// A request for the next chunk, represented by the channel on which the chunk is returned.
 type ChunkRequest = Sender<InstallSnapshot>;
 
 /// The active download of each member, or `None` once the replica has stopped.
@@ -83,7 +83,7 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 }
 
-/// Reads each chunk while the previous one is in transit.
+/// Reads a snapshot in chunks, prefetching each chunk while the previous chunk is in transit.
 fn read_chunks<V: Snapshot>(
     mut source: Source<V>,
     chunk_bytes: usize,

@@ -79,8 +79,8 @@ pub(crate) struct AuxWriters {
 /// A blocking handler for client requests. It returns `None` if the replica has been dropped.
 type RequestHandler = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 
-/// The transport, shared by the Raft thread and the log thread, which acknowledges entries once it
-/// has synced them. Sending never blocks.
+/// The transport. It is shared between the Raft thread and the log thread, because the log thread
+/// acknowledges entries directly after syncing them. Sending never blocks.
 type SharedCluster = Arc<dyn Cluster>;
 
 /// The limits on queued external inputs and on queued stale reads.
@@ -89,10 +89,10 @@ const EXTERNAL_LIMITS: Limits = Limits {
     bytes_max: 64 << 20,
 };
 
-/// The state that a replica's threads share with each other and with its handles.
+/// The state that is shared between a replica's threads and its handles.
 ///
-/// It holds no reference to the storage, because handles outlive the runtime and the storage may be
-/// reopened in the meantime.
+/// The runtime holds no reference to the storage, because a handle can keep a stopped runtime alive
+/// while the storage is being reopened.
 pub(crate) struct Runtime<M: RawStateMachine> {
     inbox: Queue<EngineInput<M>>,
     log: Queue<LogWork>,
@@ -250,7 +250,7 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     /// Reads applied entries starting at `first`, and maps them with `select`. The list is empty if
-    /// none has been applied yet.
+    /// the entry at `first` has not been applied yet.
     pub(crate) fn applied_entries<T: Send + 'static>(
         &self,
         first: u64,
@@ -277,7 +277,8 @@ impl<M: RawStateMachine> Runtime<M> {
         let (answer, pending) = Answer::new();
         let answer = repair::GuardedAnswer::new(answer, self.status.clone());
         let export = move |applier: &Applier<M>| answer.send(export(applier));
-        // If the queue rejects the work, dropping it completes the request with an error.
+        // If the queue rejects the work item, the item is dropped, which completes the request with
+        // an error.
         let _ = self.apply.offer(ApplyWork::Export(Box::new(export)), 0);
         pending
     }
@@ -309,12 +310,13 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn rejected(&self, rejected: error::Rejected) {
-        // If this is dropped, the next rejected connection reports it again.
+        // This input can safely be dropped, because the next rejected connection reports the same
+        // reason.
         let _ = self.inbox.offer(EngineInput::Rejected(rejected), 0);
     }
 
     fn found(&self, peer: ReplicaId, address: &str) {
-        // If this is dropped, the next connection reports it again.
+        // This input can safely be dropped, because the next connection reports the address again.
         let _ = self
             .inbox
             .offer(EngineInput::Found(peer, address.into()), 0);
@@ -325,7 +327,8 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn emit(&self, event: &Event) {
-        // The listener may panic, and unwinding a transport thread would not stop the replica.
+        // The listener may panic. Catch the panic and stop the replica explicitly, because
+        // unwinding a transport thread would leave the replica running.
         let emit = || self.observer.emit(event);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(emit)) {
             self.fail(panicked(&*panic));

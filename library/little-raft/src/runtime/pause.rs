@@ -1,7 +1,7 @@
 //! Pauses the apply thread while the state machine reports an I/O error.
 //!
-//! The replica keeps replicating and voting. It counts as having a full disk, so a leader transfers
-//! leadership, or rejects proposals if no other replica is eligible.
+//! The replica keeps replicating and voting, but behaves as if its disk were full. If it is the
+//! leader, it transfers leadership, or rejects proposals if no other replica is eligible.
 
 use std::io;
 use std::sync::Arc;
@@ -40,10 +40,11 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 }
 
-/// An exponential backoff that publishes the error in the log and the status.
+/// An exponential backoff between retries, which also logs the error and publishes it in the
+/// status.
 pub(super) struct Backoff<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
-    /// The last delay, or `None` while applying is not paused.
+    /// The most recent delay, or `None` if the apply thread is not paused.
     delay: Option<Duration>,
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Queue<T> {
 
 struct State<T> {
     items: VecDeque<T>,
-    /// The number of external items. `bytes` is their total size.
+    /// The number of queued external items. Their total size is in `bytes`.
     count: usize,
     bytes: usize,
     /// Whether the consumer is asleep and must be woken.
@@ -59,7 +59,7 @@ impl<T> Queue<T> {
             count_max,
             bytes_max,
         } = self.limits;
-        // The first item is always accepted, regardless of its size.
+        // The first external item is always accepted, regardless of its size.
         if state.count >= count_max || (state.count > 0 && state.bytes + bytes > bytes_max) {
             return Err(Rejected::Full(item));
         }

@@ -43,7 +43,8 @@ impl<M: RawStateMachine> RaftThread<M> {
             Err(panic) => self.runtime.fail(panicked(&*panic)),
         }
         let runtime = self.runtime.clone();
-        // User code may panic when it is dropped, and waiters must be notified regardless.
+        // User code may panic when it is dropped. Catch the panic, because the callers that are
+        // waiting for the shutdown must still be notified.
         drop(catch_unwind(AssertUnwindSafe(|| self.end())));
         runtime.ended();
     }
@@ -118,8 +119,8 @@ impl<M: RawStateMachine> RaftThread<M> {
         outputs.stop.map_or(Ok(()), Err)
     }
 
-    /// Passes a changed membership to the transport, before anything is sent to a new member.
-    /// Returns whether it has changed.
+    /// Passes the membership to the transport if it has changed, and returns whether it has. This
+    /// must happen before any message is sent to a new member.
     fn update_transport_members(&mut self) -> bool {
         let membership = self.engine.raft().membership();
         let has_changed = self.members_version != membership.version;
@@ -135,7 +136,8 @@ impl<M: RawStateMachine> RaftThread<M> {
         let reason = self.runtime.status.stop_reason();
         self.runtime.reject_inputs();
         let is_removed = reason == Some(StopReason::Removed);
-        // Complete the requests first, because a worker may still be writing a large snapshot.
+        // Complete the pending requests before joining the workers, because a worker may still be
+        // writing a large snapshot.
         if self.runtime.status.is_repairing() {
             self.engine.stop_for_repair().wake_all()
         } else {

@@ -40,8 +40,8 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     /// Reads chunks until no more are requested. Requests are usually sequential, so the next chunk
-    /// is read while the previous one is in transit. An out-of-order request restarts the snapshot
-    /// at its offset.
+    /// is read while the previous chunk is in transit. An out-of-order request restarts reading at
+    /// the requested offset.
     fn read_chunks(
         &self,
         to: ReplicaId,

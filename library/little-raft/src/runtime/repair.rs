@@ -1,4 +1,4 @@
-//! Ends a runtime that a repair will replace. See `builder/supervisor.rs`.
+//! Shuts down a runtime so that it can be replaced after a repair. See `builder/supervisor.rs`.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -14,7 +14,7 @@ use crate::heal::Damage;
 use crate::shared_status::SharedStatus;
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Returns the repair that follows if the runtime ends for this reason.
+    /// Returns the repair to perform if the runtime stops for this reason, if any.
     pub(super) fn repair_for(&self, reason: &StopReason) -> Option<Repair> {
         let damage = Damage::of(reason).filter(|_| self.is_repairable)?;
         Some(Repair::new(damage.to_string(), SystemTime::now()))
@@ -43,8 +43,8 @@ impl<M: RawStateMachine> Runtime<M> {
         self.apply.push(ApplyWork::Export(Box::new(check)));
     }
 
-    /// Discards work that the apply thread will not run. Reads and snapshot requests are rejected,
-    /// and dropping any other work reports an unknown outcome.
+    /// Discards work that the apply thread will not run. Reads and snapshot requests are rejected.
+    /// All other work is dropped, which reports an unknown outcome to its callers.
     pub(super) fn discard(&self, works: impl IntoIterator<Item = ApplyWork<M>>) {
         for work in works {
             match work {
@@ -56,7 +56,7 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 }
 
-/// Returns the error for a read that an ended runtime cannot serve.
+/// Returns the error for a read that cannot be served because the runtime has stopped.
 pub(super) fn closed(status: &SharedStatus) -> ReadError {
     if status.is_repairing() {
         ReadError::Repairing
@@ -65,7 +65,8 @@ pub(super) fn closed(status: &SharedStatus) -> ReadError {
     }
 }
 
-/// A reply handle that reports why the runtime has ended if it is dropped without a result.
+/// A reply handle that completes its request with an error if it is dropped without a result. The
+/// error indicates why the request was dropped.
 pub(super) struct GuardedAnswer<T> {
     answer: Option<Answer<T, ReadError>>,
     status: Arc<SharedStatus>,

@@ -17,7 +17,7 @@ use little_raft_engine::storage::{LogReader, SnapshotFiles};
 /// The number of bytes to read between two pauses, which limits a scan to 10 MB/s.
 const STEP_BYTES: usize = 1_000_000;
 const PAUSE: Duration = Duration::from_millis(100);
-/// The interval between checks of whether the cluster can do without this member.
+/// The interval between checks of whether the cluster can tolerate the loss of this member.
 const SPARE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A scanner for the stored data of one replica.
@@ -28,8 +28,8 @@ pub(super) struct Scrub {
 }
 
 impl Scrub {
-    /// Scans once per interval, and immediately after a read has encountered corruption. Corruption
-    /// ends the runtime.
+    /// Scans the data once per interval, and immediately after a read has encountered corruption.
+    /// If a scan finds corruption, the runtime is stopped.
     pub(super) fn run<M: RawStateMachine>(&self, runtime: &Runtime<M>) -> Result<(), StopReason> {
         while runtime
             .scrub
@@ -54,8 +54,8 @@ impl Scrub {
             .map_err(StopReason::CorruptSnapshot)
     }
 
-    /// Verifies all snapshots. Only the newest is required, so a corrupt older one is simply
-    /// deleted.
+    /// Verifies all snapshots. Only the newest snapshot is required, so an older snapshot that is
+    /// corrupt is simply deleted.
     fn read_snapshots<M: RawStateMachine>(&self, runtime: &Runtime<M>) -> Result<(), Arc<str>> {
         let mut positions = self.snapshots.positions();
         positions.sort_by_key(|position| position.index);
@@ -131,8 +131,8 @@ impl Scrub {
         }
     }
 
-    /// Ends the runtime once the cluster can do without this member. Until then, the replica keeps
-    /// running, because it needs the corrupt data only to restart.
+    /// Stops the runtime once the cluster can tolerate the loss of this member. Until then, the
+    /// replica keeps running, because the corrupt data is only needed for a restart.
     fn stop_when_dispensable<M: RawStateMachine>(
         &self,
         runtime: &Runtime<M>,

@@ -1,9 +1,9 @@
-//! Handles poison entries at startup, which are entries at which the state machine has previously
-//! failed. See [`Agreement`] for the rules.
+//! Handles poison entries at startup. A poison entry is an entry that the state machine has
+//! previously failed to apply. See [`Agreement`] for the rules.
 //!
-//! The apply thread waits until it is decided whether to skip the entry. The algorithm keeps
-//! running in the meantime, so that the cluster can commit that decision. The decision follows the
-//! entry in the log, and is read directly from storage.
+//! The apply thread waits until the cluster has decided whether to skip the entry. The Raft thread
+//! keeps running in the meantime, so that the decision can be committed. The decision comes after
+//! the poison entry in the log, so it is read directly from storage.
 
 use std::io;
 use std::thread;
@@ -16,7 +16,7 @@ use little_raft_engine::error::{StopReason, StorageError};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Agreement, Applier, EngineInput};
 
-/// The interval at which the log and the notes are polled.
+/// The interval at which the log and the skip notes are polled.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// The number of election timeouts that a replica waits for a skip decision before it retries the
 /// entry.
@@ -50,8 +50,8 @@ pub(super) fn prepare<M: RawStateMachine>(
     Ok(true)
 }
 
-/// Writes a note about a panic at `entry`, and returns the stop reason. An operator can skip the
-/// entry only if the note exists.
+/// Writes a skip note that records a panic while applying `entry`, and returns the stop reason. An
+/// operator can skip the entry only if this note exists.
 pub(super) fn failed(notes: &SkipNotes, entry: EntryId, text: &str) -> StopReason {
     match notes.add_failed(entry) {
         Ok(()) => StopReason::Command {
@@ -69,8 +69,8 @@ pub(super) fn failed(notes: &SkipNotes, entry: EntryId, text: &str) -> StopReaso
 enum Outcome {
     /// The cluster has decided to skip the entry.
     Skip,
-    /// There is no decision, and this replica has not agreed to skip the entry. The binary may have
-    /// been fixed.
+    /// The cluster has made no decision, and this replica has not agreed to skip the entry. The
+    /// entry is applied again, because the binary may have been fixed.
     TryAgain,
     /// A snapshot has replaced the entry.
     Overtaken,
@@ -109,8 +109,8 @@ fn wait<M: RawStateMachine>(
             return Ok(Outcome::Skip);
         } else if note != Some(SkipNote::Agreed) {
             let is_over = begun.elapsed() >= RETRY_AFTER_TIMEOUTS * election;
-            // If an operator agrees concurrently, the note is renamed and the removal has no
-            // effect.
+            // If an operator concurrently agrees to skip the entry, the note has been renamed and
+            // removing it has no effect.
             if is_over
                 && (note.is_none() || notes.remove(entry, SkipNote::Failed).map_err(unusable)?)
             {
@@ -132,7 +132,7 @@ fn wait<M: RawStateMachine>(
     Ok(Outcome::Stopped)
 }
 
-/// Reads the log up to `last`, or up to the decision.
+/// Reads the log up to `last`, stopping early if it finds the decision to skip the entry.
 fn read<M: RawStateMachine>(
     applier: &Applier<M>,
     agreement: &mut Agreement,

@@ -1,10 +1,11 @@
-//! Streams an incoming snapshot to the state machine's [`Stager`], so that its data is written only
-//! once.
+//! Streams an incoming snapshot to the state machine's [`Stager`], so that the snapshot data is
+//! written to disk only once.
 //!
 //! The storage receives a small placeholder snapshot, which contains the sessions and the stager's
-//! name for the data. The rest of the library therefore sees an ordinary snapshot, which is durable
-//! before the log is truncated, so that installation stays atomic. The placeholder is never sent to
-//! another replica, because a durable state machine sends only fresh snapshots of its state.
+//! identifier for the staged data. The rest of the library treats the placeholder as an ordinary
+//! snapshot. It is made durable before the log is truncated, so installation stays atomic. The
+//! placeholder is never sent to another replica, because a durable state machine always creates a
+//! new snapshot for sending.
 
 use little_raft_engine::raw::Kind;
 use std::io::{self, Read, Write};
@@ -99,7 +100,8 @@ impl Write for StagingSink {
         let (chunks, _) = self.running.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
         match chunks.send(Bytes::copy_from_slice(data)) {
             Ok(()) => Ok(data.len()),
-            // The thread reads to the end unless it fails.
+            // The stager thread reads the whole stream unless it fails, so a closed channel
+            // indicates an error.
             Err(_) => self.end().and(Err(io::ErrorKind::BrokenPipe.into())),
         }
     }
@@ -117,8 +119,8 @@ impl SnapshotSink for StagingSink {
 }
 
 impl Drop for StagingSink {
-    /// Truncates the stream, which makes the stager delete its partial data, and waits for that so
-    /// that the next snapshot cannot overlap with it.
+    /// Closes the stream early, which makes the stager delete its partial data. Waits for the
+    /// stager to finish, so that the cleanup cannot overlap with the next snapshot.
     fn drop(&mut self) {
         if let Some((chunks, thread)) = self.running.take() {
             drop(chunks);

@@ -24,7 +24,8 @@ use little_raft_engine::event::Event;
 use little_raft_engine::pending::{self, Answer, Pending};
 use little_raft_engine::raw::RawStateMachine;
 
-/// The maximum time that a stopping leader waits for a successor, because none may be available.
+/// The maximum time that a stopping leader waits for a leadership transfer. The wait is limited
+/// because no other replica may be able to take over.
 const TRANSFER_MAX: Duration = Duration::from_millis(500);
 /// The polling interval during a leadership transfer.
 const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -74,8 +75,8 @@ impl<M: RawStateMachine> Runtime<M> {
         }
     }
 
-    /// Transfers leadership before a failure that does not affect the algorithm. Blocks until this
-    /// replica is no longer the leader, for at most [`TRANSFER_MAX`].
+    /// Transfers leadership before the replica stops because of a failure outside the Raft
+    /// algorithm. Blocks until this replica is no longer the leader, for at most [`TRANSFER_MAX`].
     pub(super) fn transfer_leadership_and_wait(&self) {
         let leads = || self.status.get().has_successor();
         if leads() {
@@ -147,12 +148,13 @@ impl<M: RawStateMachine> Runtime<M> {
         self.scrub.close();
         self.apply.close();
         self.downloads.close();
-        // A worker may spawn another one before it exits.
+        // A worker thread may spawn another worker thread before it exits, so loop until none
+        // remain.
         while let Some(worker) = { lock(&self.workers).pop() } {
             let _ = worker.join();
         }
-        // Dropping the work that a failed applier left behind reports an unknown outcome to its
-        // callers.
+        // If the apply thread has failed, work may remain in its queue. Discarding that work
+        // reports an unknown outcome to the callers.
         self.discard(self.apply.drain());
     }
 

@@ -1,4 +1,4 @@
-//! The main loops of the worker threads. Each consumes one queue.
+//! The main loops of the worker threads. Each thread consumes one queue.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,8 +26,8 @@ use little_raft_engine::{
 const RETRY_FULL: Duration = Duration::from_millis(200);
 /// The interval between two calls of [`Storage::maintain`](crate::storage::Storage::maintain).
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
-/// The time without a chunk after which an incoming snapshot is considered abandoned. The sender
-/// times out earlier.
+/// The time after which an incoming snapshot is considered abandoned if no chunk arrives. The
+/// sender's own timeout is shorter.
 const ABANDONED: Duration = Duration::from_secs(120);
 /// How long a stopping replica continues to apply committed entries.
 const STOP_GRACE: Duration = Duration::from_millis(250);
@@ -186,7 +186,8 @@ pub(super) fn apply<M: RawStateMachine>(
     ) {
         runtime.transfer_leadership_and_wait();
     }
-    // Set the reason before the remaining requests fail, because their callers may read it.
+    // Record the stop reason before failing the remaining requests, because their callers may read
+    // it from the status.
     runtime.fail(reason);
     runtime.discard(works);
     Ok(())
@@ -210,7 +211,8 @@ fn apply_all<M: RawStateMachine>(
             report(runtime, snapshots, done);
         }
     }
-    // A graceful shutdown applies a short backlog. The outcome of the remaining entries is unknown.
+    // During a graceful shutdown, committed entries continue to be applied for a short time.
+    // Requests whose entries are still unapplied after that fail with an unknown outcome.
     let is_failure = |reason: StopReason| reason.is_failure();
     if !runtime.status.stop_reason().is_some_and(is_failure) {
         let deadline = Instant::now() + STOP_GRACE;

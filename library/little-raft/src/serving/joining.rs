@@ -22,8 +22,9 @@ pub(super) fn add<M: RawStateMachine>(
         let text = format!("replica belongs to cluster {cluster_id:016x}, not to {wanted:016x}");
         return Some(Err(Failure::Rejected(text)));
     }
-    // A witness or a lagging replica may report an outdated version. The new replica is then added,
-    // and stops when it reaches the newer version in the log.
+    // If this replica is a witness or is lagging, its cluster version may be outdated. In that case
+    // the check passes and the new replica is added, but it stops when it reaches the version
+    // change in the log.
     if !newcomer.witness && newcomer.version < status.cluster_version {
         return Some(Err(Failure::TooOld(status.cluster_version)));
     }
@@ -36,7 +37,8 @@ pub(super) fn add<M: RawStateMachine>(
     let added = match changed.wait() {
         Ok(_) => Ok(()),
         Err(error) if may_be_expected(&error) => {
-            // The leader has a member with this id, but this replica may be lagging.
+            // The leader already has a member with this id, but this replica's membership may not
+            // include that member yet.
             let status = replica()?.runtime().status.clone();
             let checked = status.when(move |latest| check_expected(&latest.members, &member));
             match checked.wait_timeout(JOIN_TIMEOUT) {

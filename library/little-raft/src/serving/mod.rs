@@ -23,8 +23,8 @@ type Reply = Result<Bytes, Failure>;
 /// Executes a request, and blocks until it completes. Returns `None` if the replica has been
 /// dropped.
 ///
-/// It holds a handle only briefly, so that the replica still stops when the user drops the last
-/// one.
+/// This function holds a handle to the replica only briefly, so that the replica still stops when
+/// the user drops the last handle.
 pub(crate) fn answer<M: RawStateMachine>(
     replica: &dyn Fn() -> Option<Replica<M>>,
     request: Bytes,
@@ -129,8 +129,9 @@ fn serve<M: RawStateMachine>(
     })
 }
 
-/// Returns the membership version if `id` is bound to one of these data directories. Any other
-/// directory may be an old copy, or the last copy of a former cluster's data.
+/// Returns the membership version if the member `id` is bound to one of these data directories.
+/// Other directories are rejected, because they may be old copies or may hold the only remaining
+/// data of a former cluster.
 fn check_directory(
     members: &Membership,
     id: ReplicaId,
@@ -146,8 +147,8 @@ fn check_directory(
     }
 }
 
-/// Returns the next snapshot chunk. Only members may download, which bounds the number of
-/// downloads.
+/// Returns the next snapshot chunk. Only members may download snapshots, which limits the number of
+/// concurrent downloads.
 fn chunk<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     id: ReplicaId,
@@ -162,8 +163,8 @@ fn chunk<M: RawStateMachine>(
         if status.applied < index_min {
             return Err("the replica's state is too old");
         }
-        // Use the applied index, because a saved snapshot may predate the entry that binds the
-        // member's directory.
+        // Request a snapshot at the applied index, because a saved snapshot may predate the entry
+        // that binds the member to its data directory.
         let begun = runtime.begin_download(id, status.applied, time);
         begun.ok_or("no snapshot is available")?;
     }

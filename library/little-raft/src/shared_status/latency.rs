@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use little_raft_core::{ReplicaId, Timing};
 
-/// The minimum election timeout in round trips, so that a late heartbeat does not start an
-/// election.
+/// The minimum election timeout, as a multiple of the round-trip time. The margin prevents a late
+/// heartbeat from triggering an election.
 const ROUND_TRIPS: u32 = 10;
-/// The minimum election timeout in fsyncs, because each vote waits for one.
+/// The minimum election timeout, as a multiple of the fsync latency, because each vote requires an
+/// fsync.
 const FLUSHES: u32 = 4;
 /// The ratio of the election timeout to the heartbeat interval, as in the defaults.
 const HEARTBEATS: u32 = 8;
@@ -22,8 +23,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
 pub(crate) struct LatencyTracker {
     /// The round-trip time to each follower, if this replica is the leader.
     pub(crate) round_trips: BTreeMap<ReplicaId, Duration>,
-    /// The maximum fsync latency in the current and the previous window, and the start of the
-    /// current one.
+    /// The maximum fsync latency in the current and the previous window, and the start time of the
+    /// current window.
     flushes: (Duration, Duration, Option<Instant>),
     warned: Option<Instant>,
 }
@@ -42,7 +43,8 @@ impl LatencyTracker {
         self.flushes.0.max(self.flushes.1)
     }
 
-    /// Returns the shortest suitable timeouts, but never less than the defaults.
+    /// Returns the shortest timeouts that suit the measured latencies. The result is never shorter
+    /// than the defaults.
     pub(crate) fn recommended(&self) -> Timing {
         let trip = self.round_trips.values().max().copied();
         let trip = trip.unwrap_or_default() * ROUND_TRIPS;

@@ -45,8 +45,8 @@ pub struct Status {
     pub durable: u64,
     /// The highest index that is known to be committed.
     pub committed: u64,
-    /// The index of the last entry that the state machine has applied. It is not meaningful on a
-    /// witness.
+    /// The index of the last entry that the state machine has applied. This value is not meaningful
+    /// on a witness.
     pub applied: u64,
     /// The term of the last applied entry. It may briefly lag behind [`applied`](Self::applied).
     pub applied_term: u64,
@@ -61,7 +61,7 @@ pub struct Status {
     /// applied index. A witness applies nothing, so it always reports 0.
     pub cluster_version: u32,
     /// The members that prevent the cluster version from increasing, because they run an older
-    /// binary or are down. It is empty unless some member has reported a higher version.
+    /// binary or are down. The list is empty unless some member has reported a higher version.
     pub upgrade_blockers: Vec<ReplicaId>,
     /// The timeouts in effect on this replica.
     pub timing: Timing,
@@ -78,19 +78,20 @@ pub struct Status {
     /// The recommended timeouts for the measured round-trip times and fsync latency. The replica
     /// logs a warning if the [current timeouts](Self::timing) are too short for a follower.
     pub recommended_timing: Timing,
-    /// The latest rejection of this replica by a peer. It is set only while this replica has no
-    /// leader.
+    /// The most recent rejection of this replica's connection by a peer. It is set only while this
+    /// replica has no leader.
     pub rejected: Option<Rejected>,
     /// The last [repair](crate::Builder::healing), which may still be in progress.
     pub repair: Option<Repair>,
-    /// The I/O error that has paused applying, until a retry succeeds.
+    /// The I/O error that is preventing entries from being applied. It is cleared when a retry
+    /// succeeds.
     pub apply_error: Option<ApplyError>,
-    /// The reason why the replica has stopped permanently. A repair does not set it.
+    /// The reason why the replica has stopped permanently. It remains `None` during a repair.
     pub stopped: Option<StopReason>,
 }
 
-/// An I/O error from the state machine that has [paused
-/// applying](crate::raw::RawStateMachine::apply).
+/// An I/O error from the state machine that has [paused the application of
+/// entries](crate::raw::RawStateMachine::apply).
 ///
 /// The replica keeps replicating and voting, but its reads wait and may time out. It behaves as if
 /// its disk were full: a leader transfers leadership or, if no other replica is eligible, rejects
@@ -167,7 +168,8 @@ fn could_lead(member: &Member) -> bool {
     member.role == Some(Role::Voter) && !member.witness
 }
 
-/// The status that a replica's threads publish and its handles read.
+/// The shared status of a replica. The replica's threads write it, and the replica's handles read
+/// it.
 pub(crate) struct SharedStatus {
     inner: Mutex<Inner>,
     applier: ApplierProgress,
@@ -184,7 +186,8 @@ pub(crate) struct ApplierProgress {
     pub(crate) last_matching_digest: Arc<AtomicU64>,
 }
 
-/// A callback that checks a status for a waiter, and returns `true` when the wait is over.
+/// A callback that checks a status on behalf of a waiting caller, and returns `true` when the wait
+/// is over.
 type Condition = Box<dyn FnMut(&Status) -> bool + Send>;
 
 struct Inner {
@@ -195,11 +198,12 @@ struct Inner {
     time_ahead: u64,
     /// The index that precedes the first entry of the log.
     log_base: u64,
-    /// The number of updates for which conditions were evaluated.
+    /// The number of status updates for which the waiters' conditions have been evaluated.
     updates: u64,
     conditions: Vec<Condition>,
     latency: LatencyTracker,
-    /// The repair that follows this runtime's end. It hides the stop reason.
+    /// The repair that is in progress after this runtime has stopped. While it is set, the public
+    /// status omits the stop reason.
     repairing: Option<Repair>,
     /// The status of the runtime that has replaced this one.
     successor: Option<Arc<SharedStatus>>,
@@ -326,10 +330,10 @@ impl SharedStatus {
         self.check(conditions);
     }
 
-    /// Evaluates the conditions, and stores those that are still pending.
+    /// Evaluates the conditions, and stores those that are not yet satisfied.
     ///
-    /// They are user code, so they run without the lock. If the status is updated in the meantime,
-    /// they are evaluated again, because that update may be the last.
+    /// The conditions are user code, so they run without the lock. If the status is updated in the
+    /// meantime, they are evaluated again, because there may be no further update to trigger them.
     fn check(&self, mut conditions: Vec<Condition>) {
         let mut seen = None;
         while !conditions.is_empty() {
@@ -429,8 +433,8 @@ impl SharedStatus {
         }
     }
 
-    /// Publishes the reason why the runtime has ended, or the repair that follows. Only the first
-    /// call has an effect and returns `true`.
+    /// Publishes the reason why the runtime has stopped, or the repair that follows the stop. Only
+    /// the first call has an effect and returns `true`.
     pub(crate) fn stopped(&self, reason: StopReason, repair: Option<Repair>) -> bool {
         let mut inner = self.lock();
         let is_first = inner.status.stopped.is_none();

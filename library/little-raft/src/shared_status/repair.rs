@@ -1,7 +1,8 @@
 //! Keeps a replica's status continuous while a repair replaces its runtime.
 //!
-//! Each runtime has its own [`SharedStatus`]. When one ends because of corruption, its status shows
-//! the repair instead of the stop reason, and its waiters move to the status of the next runtime.
+//! Each runtime has its own [`SharedStatus`]. When a runtime stops because of corruption, its
+//! status shows the repair instead of the stop reason, and its waiters are moved to the status of
+//! the next runtime.
 
 use std::sync::Arc;
 

@@ -105,7 +105,7 @@ fn arrives(
             let length = payload(&arrived).len();
             let found = || format!("a message of {length} bytes was altered");
             ensure(as_sent(&arrived, to) == arrived, UNALTERED, found)?;
-            // A message of a previously tested size may still have been in transit.
+            // Ignore messages of other sizes, which may still be in transit from an earlier step.
             if length == bytes {
                 return Ok(());
             }
@@ -146,7 +146,8 @@ fn payload(message: &Message) -> Bytes {
     }
 }
 
-/// Reconstructs the original of a received message from its number and length.
+/// Reconstructs the message that was originally sent, using the number and length of the received
+/// message.
 fn as_sent(arrived: &Message, to: u64) -> Message {
     let number = match &arrived.body {
         Body::Forward(forward) => forward.number,

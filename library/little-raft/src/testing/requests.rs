@@ -16,7 +16,7 @@ const AT_MOST_ONCE: &str = "a request is delivered at most once";
 const TIMES_OUT: &str = "`request` fails after its timeout";
 const HONEST: &str = "`ConnectionRefused` and `Unsupported` mean that a request was not delivered";
 
-/// The time in which an expected event must occur.
+/// The timeout for an expected event.
 const DEADLINE: Duration = Duration::from_secs(20);
 /// A request that blocks the responder until it is released.
 const HANG: &[u8] = b"hang";
@@ -66,7 +66,8 @@ pub(super) fn check(
     address: &str,
     responder: &Responder,
 ) -> Result<(), Violation> {
-    // An empty response is valid, and a snapshot chunk takes up to half a message.
+    // Test an empty response, which is valid, and the size of a snapshot chunk, which is up to half
+    // the message size limit.
     for length in [100, 0, (cluster.max_message_bytes() / 2).min(1 << 20)] {
         let request: Bytes = (0..length).map(|offset| offset as u8).collect();
         if !round_trip(cluster, address, &request, responder)? {

@@ -58,7 +58,7 @@ where
         let step = Step::new::<M>(number, &command, M::VERSION)?;
         let mut snapshot = snapshot(&one, SNAPSHOT)?;
         let response = step.apply(&mut one, COMMANDS)?;
-        // The snapshot is written after the state has changed, as it is in a replica.
+        // Write the snapshot only after the state has changed, as a real replica would.
         let mut restored = restore(factory(), &mut snapshot, SNAPSHOT)?;
         step.compare_states(SNAPSHOT, &other, &restored)?;
         for (machine, requirement) in [(&mut other, DETERMINISTIC), (&mut restored, SNAPSHOT)] {
@@ -87,7 +87,8 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// Encodes the command with this zero-based number. Commands are one second apart.
+    /// Encodes a command, given its zero-based position in the sequence. The timestamps of
+    /// consecutive commands are one second apart.
     pub(super) fn new<M: RawStateMachine>(
         number: usize,
         command: &M::Command,
@@ -105,7 +106,7 @@ impl Step {
         })
     }
 
-    /// Applies the command, and then the timer if it is due.
+    /// Applies the command, and then fires the timer if it is due.
     pub(super) fn apply<M: RawStateMachine>(
         &self,
         machine: &mut M,

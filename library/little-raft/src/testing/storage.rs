@@ -95,7 +95,8 @@ fn base(index: u64, term: u64) -> SnapshotMeta {
 }
 
 impl StorageCheck<'_> {
-    /// Opens the storage as the same replica, but with a new directory id, which it must ignore.
+    /// Opens the storage as the same replica, but passes a new directory id, which the storage must
+    /// ignore.
     fn start(&mut self) -> Result<(Box<dyn Storage>, Opened), Violation> {
         let mut storage = (self.open)();
         let bootstrap = Identity {
@@ -162,7 +163,8 @@ impl StorageCheck<'_> {
             .map_err(|error| violation(READS, error))?;
         let found = || format!("a limit of 0 bytes returned {} entries", few.len());
         ensure(few == [entry(2, 1)], READS, found)?;
-        // Both writes replace entries, and the second also replaces the end of the first.
+        // Both writes overwrite existing entries, and the second write also overwrites the last
+        // entries of the first write.
         let second = self.write(2, None, vec![entry(4, 2), entry(5, 2), entry(6, 2)]);
         let third = self.write(3, None, vec![entry(5, 3)]);
         append(&mut *storage, &[second, third])?;
@@ -189,7 +191,8 @@ impl StorageCheck<'_> {
         let found =
             || format!("reading a compacted entry returned {gone:?} instead of `Compacted`");
         ensure(is_known, BASE, found)?;
-        // The log never contained this base entry, so all entries are discarded.
+        // The log never contained the last entry of this snapshot, so all existing entries are
+        // discarded.
         let other = self.write(4, Some(base(9, 4)), vec![entry(10, 4)]);
         append(&mut *storage, &[other])?;
         drop(storage);

@@ -13,8 +13,8 @@ const SAME_EFFECT: &str = "both versions behave identically until the cluster ve
                            command that uses a new field has a higher `min_version`, and other \
                            changes depend on `Context::version`";
 const DECLARED: &str = "no command has a `min_version` above the new `VERSION`";
-/// The maximum number of timers fired after the last command, because a timer may reschedule
-/// itself.
+/// The maximum number of timers to fire after the last command. A limit is needed because a timer
+/// may reschedule itself indefinitely.
 const TIMERS_MAX: usize = 1_000;
 const SNAPSHOTS: &str =
     "each version restores the other's snapshots until the cluster version rises";
@@ -90,7 +90,8 @@ where
     Old: RawStateMachine<Response: Debug> + PartialEq + Debug,
     New: RawStateMachine<Response: PartialEq + Debug> + PartialEq + Debug,
 {
-    // The second new replica receives each command as an old replica would have proposed it.
+    // The second instance of the new version receives each command in the form in which an old
+    // replica would have proposed it.
     let (mut old_machine, mut new_machines) = (old(), [new(), new()]);
     let mut last_step = None;
     for (number, command) in commands.into_iter().enumerate() {
@@ -131,7 +132,8 @@ fn reencoded<M: RawStateMachine>(mut step: Step) -> Result<Step, Violation> {
     Ok(step)
 }
 
-/// Compares responses of different types through their encoding, or else as text.
+/// Compares responses of different types by their encoded bytes, or as text if they have no
+/// encoding.
 fn compare_responses<Old, New>(
     step: &Step,
     old: &Old::Response,

@@ -9,7 +9,7 @@ use little_raft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine, Stager,
 };
 
-/// The durable state: a count, and the position up to which it is applied.
+/// The durable state, which consists of a count, the last applied position and the library's state.
 #[derive(Clone, Default)]
 pub struct Disk(Arc<Mutex<(u64, Position, LibraryState)>>);
 

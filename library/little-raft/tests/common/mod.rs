@@ -37,8 +37,8 @@ pub fn timing() -> Timing {
 
 /// A state machine that stores every command and responds with the total count.
 ///
-/// The command `slow` sleeps for `slow`, `stuck` blocks while `stuck` is set, and `panic` panics
-/// unless `mended` is set.
+/// Three commands are special: `slow` sleeps for the duration in the `slow` field, `stuck` blocks
+/// while the `stuck` flag is set, and `panic` panics unless the `mended` flag is set.
 #[derive(Default)]
 pub struct Journal {
     pub commands: Vec<String>,
@@ -130,7 +130,8 @@ impl Watchdog {
         let test = thread::current().name().unwrap_or("a test").to_owned();
         thread::spawn(move || {
             if ended.recv_timeout(LIMIT) == Err(RecvTimeoutError::Timeout) {
-                // `eprintln!` would be captured by the test harness.
+                // Write to stderr directly, because the test harness would capture the output of
+                // `eprintln!`.
                 let _ = writeln!(io::stderr(), "{test} is still running after {LIMIT:?}");
                 std::process::exit(101);
             }

@@ -60,8 +60,8 @@ impl TestCluster {
             .options(|options| {
                 (options.snapshot_entries, options.retained_entries) = (20, Some(20))
             })
-            // Otherwise, a new leader would assume that the lagging replica is reachable and retain
-            // the log for it.
+            // Retain no log for lagging followers. Otherwise, a new leader would assume that the
+            // lagging replica is reachable and postpone compaction.
             .held_log_max(0)
             .options(|options| options.snapshot_rate = Some(2 * STATE_BYTES))
             .adjust(|config| {
@@ -79,8 +79,9 @@ impl TestCluster {
             .expect("replica should start")
     }
 
-    /// Waits until the newest snapshot is saved. A replica takes no other snapshot until then, so
-    /// the two replicas would otherwise take theirs at different positions.
+    /// Waits until the newest snapshot is saved. A replica takes no further snapshot while one is
+    /// being saved, so without this wait the two replicas would take their snapshots at different
+    /// positions.
     fn await_saved(&self, replica: &Replica<Journal>, saved: &mut BTreeSet<OsString>) {
         let taken = outcome(replica.read(|journal| journal.taken.load(Ordering::SeqCst)));
         let taken = taken.expect("read should succeed");
@@ -140,7 +141,8 @@ pub fn fill(cluster: &TestCluster, pair: [Replica<Journal>; 2]) -> [Replica<Jour
             cluster.await_saved(replica, saved);
         }
     }
-    // The log is compacted once the second snapshot is saved, which precedes the third.
+    // The log is compacted once the second snapshot is saved, so a third snapshot implies that
+    // compaction has happened.
     assert!(saved.iter().all(|saved| saved.len() >= 3), "{saved:?}");
     pair
 }

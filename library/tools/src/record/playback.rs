@@ -15,8 +15,8 @@ use little_raft_engine::Frame;
 /// The flight recording of one replica.
 ///
 /// All returned times are on the wall clock of the replica's host. The recording itself uses
-/// cluster time, which every message from the leader sets back by its transit time, so that
-/// messages would appear to arrive instantly.
+/// cluster time, which is unsuitable for display: each message from the leader sets cluster time
+/// back by the message's transit time, so messages would appear to arrive instantly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     /// The data directory, for error messages.
@@ -101,8 +101,9 @@ impl Record {
     }
 }
 
-/// Returns the wall clock's offset from the monotonic clock during a chunk. This is the largest
-/// offset of cluster time, which returns to the wall clock between messages from the leader.
+/// Returns the offset of the wall clock from the monotonic clock during a chunk. The largest offset
+/// of cluster time is used, because cluster time catches up with the wall clock between messages
+/// from the leader.
 fn ahead(mut part: Bytes, last: &mut Now) -> i64 {
     let mut most = i64::MIN;
     while let Some((now, _)) = Frame::take(&mut part, *last) {

@@ -1,8 +1,8 @@
-//! A file format for the recordings of a simulated run. The simulator writes it, and
+//! A file format for the recordings of a simulated run. The simulator writes this format, and
 //! `little-raft replay` reads it.
 //!
-//! The recordings in a data directory are not suitable, because they only have the replica's own
-//! clocks, which the simulator skews on purpose.
+//! The recordings in a data directory cannot be used for this purpose, because their timestamps
+//! come from each replica's own clocks, which the simulator deliberately skews.
 
 use std::path::Path;
 use std::{fs, io};

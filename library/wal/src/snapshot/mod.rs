@@ -49,16 +49,19 @@ pub enum SnapshotError {
         /// The id of the data directory that the file was found in.
         given: u64,
     },
-    /// The newest snapshot is corrupt, and no older one reaches the start of the log.
-    #[error("{corruption}; no older snapshot reaches the log, which begins after {log_base}")]
+    /// The newest snapshot is corrupt, and no older snapshot covers all of the compacted entries.
+    #[error(
+        "{corruption}; no older snapshot covers the entries missing from the log, which \
+         begins after {log_base}"
+    )]
     Unusable {
         /// The corruption in the newest snapshot.
         corruption: Corruption,
         /// The position after which the log begins.
         log_base: Position,
     },
-    /// No snapshot reaches the start of the log.
-    #[error("no snapshot in {} reaches the log, which begins after {log_base}", dir.display())]
+    /// No snapshot covers all of the entries that were compacted from the log.
+    #[error("no snapshot in {} covers the entries missing from the log, which begins after {log_base}", dir.display())]
     Missing {
         /// The snapshots' directory.
         dir: PathBuf,
@@ -108,8 +111,8 @@ pub struct NewestSnapshot {
 impl SnapshotStore {
     /// Opens or creates the store in `dir` for the data directory with the given id.
     ///
-    /// It removes the files of unfinished writers, and syncs the directory in case a killed process
-    /// did not.
+    /// This removes unfinished snapshot files. It also syncs the directory, in case the previous
+    /// process was killed before it could do so.
     ///
     /// # Errors
     ///
@@ -126,8 +129,9 @@ impl SnapshotStore {
         disk.sync_dir(dir).map_err(failed)?;
         let store = Self::existing(disk, dir, directory_id);
         for position in store.list()? {
-            // Check older snapshots too, because a later `finish` would delete one that belongs to
-            // another directory. Corruption is ignored here, because `newest` reports it.
+            // Check older snapshots too, because a later call to `finish` could otherwise delete a
+            // snapshot that belongs to another data directory. Corruption is ignored here, because
+            // `newest` reports it.
             drop(store.read(position)?);
         }
         Ok(store)
@@ -158,8 +162,9 @@ impl SnapshotStore {
         Ok(positions)
     }
 
-    /// Opens and fully verifies the newest intact snapshot that reaches `log_base`, the position
-    /// after which the log starts. A log that has never been compacted needs no snapshot.
+    /// Opens and fully verifies the newest intact snapshot that covers all entries up to
+    /// `log_base`, the position after which the log starts. A log that has never been compacted
+    /// needs no snapshot.
     ///
     /// # Errors
     ///
@@ -339,7 +344,7 @@ impl Drop for Unfinished {
     }
 }
 
-/// A writer for a local or received snapshot. Dropping it before it is finished removes its file,
+/// A writer for a local or received snapshot. Dropping an unfinished writer removes its file,
 /// unless the snapshot is being [received](SnapshotStore::receive).
 pub struct SnapshotWriter {
     store: SnapshotStore,

@@ -14,8 +14,8 @@ use crate::FORMAT_VERSION;
 use crate::disk::{Disk, DiskFile};
 use crate::error::Corruption;
 
-/// A reader that verifies a snapshot's content as it goes. If the content is corrupt, the read that
-/// reaches the end fails with [`io::ErrorKind::InvalidData`].
+/// A reader that verifies a snapshot's content while reading it. If the content is corrupt, the
+/// read that reaches the end fails with [`io::ErrorKind::InvalidData`].
 pub struct SnapshotReader {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) path: PathBuf,
@@ -61,8 +61,8 @@ impl SnapshotReader {
         if filled < label.len() || crc32c::crc32c(&label) != checksum {
             return corrupt(HEADER_BYTES as u64, "header checksum mismatch");
         }
-        // No checksum covers the version, but it must match that of the identity file, which was
-        // read first.
+        // The version is not covered by a checksum, but it must match the version in the identity
+        // file, which has already been read.
         if version != FORMAT_VERSION {
             return corrupt(
                 8,

@@ -1,5 +1,5 @@
-//! Resumable reception of snapshots. A partially received snapshot outlives its writer, so that the
-//! next writer can continue it.
+//! Resumable snapshot transfers on the receiving side. A partially received snapshot is kept when
+//! its writer is dropped, so that a later writer can resume the transfer.
 
 use std::io;
 
@@ -73,8 +73,8 @@ impl SnapshotWriter {
         self.unfinished.is_kept = true;
     }
 
-    /// Resumes from the file's content if it starts with this snapshot's header. Returns whether it
-    /// does.
+    /// Resumes from the file's existing content if the file starts with this snapshot's header.
+    /// Returns whether the header matched.
     fn resume(&mut self) -> io::Result<bool> {
         let mut header = vec![0; self.buffer.len()];
         let filled = self.file.read_at(&mut header, 0)?;

@@ -29,7 +29,8 @@ pub(super) fn history() -> Vec<Write> {
         write(25, 5, 5),
         write(30, 5, 5),
         write(35, 5, 6),
-        // This base conflicts with the entry at its index, so all later entries are discarded too.
+        // This snapshot conflicts with the entry at its index, so all later entries are discarded
+        // too.
         write_with_base(37, 7),
         write(38, 2, 7),
     ]
@@ -50,8 +51,8 @@ fn append_all(disk: &Arc<TestDisk>, writes: &[Write]) -> usize {
     writes.len()
 }
 
-/// Checks the state after a crash: it must contain all acknowledged writes, may contain the one
-/// that was in progress, and must accept new writes.
+/// Checks the log after a crash. The log must contain all acknowledged writes, may contain the
+/// write that was in progress, and must accept new writes.
 fn check_survives(disk: &Arc<TestDisk>, acknowledged: usize, writes: &[Write], at: u64) {
     let (mut wal, recovered) =
         open(disk).unwrap_or_else(|error| panic!("crash at {at}, {acknowledged} writes: {error}"));
@@ -185,7 +186,7 @@ fn p47_byte_corruption_is_detected_or_harmless_after_checkpoint() {
     assert!(rejected > 400, "only {rejected} corruptions were detected");
 }
 
-/// This includes the sector of the newest append.
+/// Any sector may be lost, including the sector that holds the newest append.
 #[test]
 fn p47_sector_loss_is_detected_or_harmless_after_checkpoint() {
     let garbage: fn(&mut u8) = |byte| *byte ^= 0x55;
@@ -315,8 +316,8 @@ fn manifest_missing_a_used_segment_is_corruption() {
     assert!(text.contains("0000000000000002.log"), "{text}");
 }
 
-/// The directory was copied, and both copies were written to. A segment that is spliced from both
-/// must not validate.
+/// The directory is copied, and different data is written to each copy. A segment that combines
+/// batches from both copies must fail validation.
 #[test]
 fn batch_from_a_diverged_copy_does_not_continue_the_chain() {
     let (disk, wal) = finished(&[write(1, 1, 1)]);

@@ -60,8 +60,8 @@ impl Content {
         }
     }
 
-    /// Fails like Linux ("fsyncgate"): the unsynced bytes remain readable, but never reach the
-    /// disk.
+    /// Simulates a failed fsync on Linux ("fsyncgate"): the unsynced bytes remain readable, but
+    /// never reach the disk.
     fn fail_to_flush(&mut self) {
         let differs = |page: &usize| {
             let page = |bytes: &[u8]| {
@@ -128,8 +128,8 @@ impl TestDisk {
         self.copied(|state| &state.durable, |content| content.durable.clone())
     }
 
-    /// Returns the disk after the process is killed, which equals a power loss after all data was
-    /// written back.
+    /// Returns the state of the disk after the process is killed. This is equivalent to a power
+    /// loss after all data has been written back.
     pub(super) fn after_kill(&self) -> Arc<Self> {
         self.copied(|state| &state.live, |content| content.live.clone())
     }

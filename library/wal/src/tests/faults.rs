@@ -77,8 +77,9 @@ fn p46_startup_syncs_data_left_by_a_killed_process() {
     );
 }
 
-/// After any failed operation on the log, its manifest or the next segment, the page cache may
-/// contain bytes that are not on disk, and the next startup relies on them.
+/// After a failed operation on the log, the manifest or the next segment, the page cache may
+/// contain bytes that are not on disk. The next startup must sync these bytes before it relies on
+/// them.
 #[test]
 fn p46_startup_syncs_data_left_by_any_failed_operation() {
     let mut removals = 0;
@@ -412,14 +413,14 @@ fn p48_reads_respect_limits_and_detect_corruption() {
     assert!(matches!(error, ReadError::Corrupt(_)), "{error}");
 }
 
-/// The data that follows distinguishes either fault from a torn write. The same must hold when both
-/// occur together.
+/// Each fault alone is distinguished from a torn write by the data that follows it. The corruption
+/// must also be detected when both faults occur together.
 #[test]
 fn corrupt_first_batch_is_detected_despite_corrupt_next_header() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
-    // Each append fills a segment, so no later batch in the same segment proves that the first one
-    // was synced.
+    // Each append fills a segment, so the segment contains no later batch that would prove that its
+    // first batch was synced.
     for first in (1..400).step_by(40) {
         wal.append(&[&write(first, 40, 1)]).expect("appends");
     }
@@ -446,8 +447,9 @@ fn corrupt_first_batch_is_detected_despite_corrupt_next_header() {
     }
 }
 
-/// The next segment is only preallocated after that sync. Otherwise, this corruption would look
-/// like a torn write.
+/// The next segment is preallocated only after the first batch of the active segment is synced.
+/// Without that guarantee, corruption of the first batch would be indistinguishable from a torn
+/// write.
 #[test]
 fn spare_segment_proves_that_the_previous_first_batch_was_synced() {
     let disk = Arc::new(TestDisk::default());
@@ -532,16 +534,16 @@ fn fill(disk: &TestDisk, wal: &mut Wal) -> Write {
     unreachable!("the disk should fill up")
 }
 
-/// A witness's log fills its disk, and the base that would free space is queued after a write that
-/// does not fit.
+/// A witness's log fills its disk, and the snapshot metadata that would free space is queued after
+/// a write that does not fit.
 #[test]
 fn base_frees_space_for_earlier_writes() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let mut writes = vec![fill(&disk, &mut wal)];
     let last = writes[0].entries[0].position.index;
-    // The base advances in small steps, as when a member catches up. The first steps free no
-    // segment.
+    // The snapshot index advances in small steps, as it does while a member catches up. The first
+    // steps do not free a segment.
     for base in 1.. {
         assert!(base < 100, "space should have been freed");
         writes.push(write_with_base(base, 1));

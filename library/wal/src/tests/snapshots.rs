@@ -1,4 +1,4 @@
-//! Tests that snapshots are stored atomically, and that the older one is used if the newest is
+//! Tests that snapshots are stored atomically, and that the older snapshot is used if the newest is
 //! corrupt.
 
 use std::io::{Read, Seek, SeekFrom};
@@ -255,8 +255,8 @@ fn partial_snapshot_is_removed_by_a_newer_one() {
     }
 }
 
-/// Both orders are dangerous: a newer foreign snapshot would be restored, and an older one would be
-/// deleted.
+/// A snapshot from another data directory is dangerous regardless of its position. If it is newer
+/// than the local snapshot, it would be restored, and if it is older, it would be deleted.
 #[test]
 fn snapshot_from_another_directory_is_rejected_and_kept() {
     for (theirs, ours) in [(20, 10), (10, 20)] {

@@ -1,5 +1,5 @@
-//! Tests of quorum-loss recovery, in which the last replica becomes a new cluster. A crash at any
-//! step must leave either the old or the new cluster.
+//! Tests of quorum-loss recovery, which creates a new cluster from the last surviving replica. A
+//! crash at any step must leave the directory in either the old or the new cluster.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -108,8 +108,8 @@ fn check_recovered(disk: &Arc<TestDisk>, at: &str) {
     assert_eq!(recovered.restored, model(&all), "{at}");
 }
 
-/// Checks that the directory contains either the old cluster and log or the new ones, and that
-/// repeating the recovery completes it.
+/// Checks that the directory contains either the old cluster id and log or the new cluster id and
+/// log, and that running the recovery again completes it.
 fn check_whole(disk: &Arc<TestDisk>, at: &str) {
     let image = disk.after_power_cut();
     let (_wal, recovered) = open(&image).unwrap_or_else(|error| panic!("{at}: {error}"));
@@ -234,8 +234,8 @@ fn inspection_is_read_only_and_takes_the_lock() {
     assert!(empty.paths().is_empty());
 }
 
-/// Both the settings from before the recovery and those that list only the survivor must open the
-/// directory. Any other settings belong to a different replica or cluster.
+/// The directory must open with the settings from before the recovery, and with settings that list
+/// only the survivor. Any other settings belong to a different replica or cluster.
 #[test]
 fn recovered_directory_accepts_only_old_and_new_settings() {
     let disk = written();
@@ -288,8 +288,8 @@ fn recovered_directory_accepts_only_old_and_new_settings() {
     }
 }
 
-/// A recovered cluster can lose its majority again. The newer entries are kept, and the original
-/// settings still open the directory.
+/// A recovered cluster can lose its majority again. A second recovery keeps the newer entries, and
+/// the directory can still be opened with the original settings.
 #[test]
 fn recovered_replica_can_be_recovered_again() {
     let disk = written();
@@ -364,8 +364,8 @@ fn plan_without_its_log_is_corruption() {
     assert!(error.to_string().contains("recovered"), "{error}");
 }
 
-/// Startup could not detect that such a write is already in the log, and would repeat it over newer
-/// entries.
+/// If a plan has no entries, startup cannot detect that its write is already in the log, and would
+/// repeat the write and overwrite newer entries.
 #[test]
 fn p59_plan_without_entries_is_corruption() {
     let disk = written();

@@ -16,8 +16,8 @@ type Fault = fn(&mut Vec<u8>, usize);
 const TRUNCATE: Fault = |bytes, at| bytes.truncate(at);
 const ZERO_TAIL: Fault = |bytes, at| bytes[at..].fill(0);
 
-/// Applies `fault` to each file in turn, at every possible batch boundary and between any two of
-/// them. The log must report corruption or recover one of the `allowed` states.
+/// Applies `fault` to each file in turn, at every possible batch boundary and at an offset between
+/// each pair of boundaries. The log must report corruption or recover one of the `allowed` states.
 fn check_every_tail(disk: &TestDisk, fault: Fault, allowed: &[Restored]) {
     let mut rejected = 0;
     for path in files(disk) {

@@ -92,7 +92,8 @@ pub async fn perf(
         count_only: true,
         ..RangeRequest::default()
     };
-    // Every key with the prefix is deleted afterwards, so none may exist yet.
+    // All keys with the prefix are deleted after the test, so require that the prefix is not in
+    // use.
     if kv.range(found).await?.into_inner().count > 0 {
         let text = format!(
             "--prefix: keys with prefix {:?} already exist; choose another prefix",

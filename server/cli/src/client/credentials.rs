@@ -23,7 +23,8 @@ pub struct Credentials {
     #[arg(long, env = "ETCDCTL_USER", hide_env_values = true, global = true)]
     #[arg(help_heading = "Authentication options")]
     pub user: Option<String>,
-    /// Password for --user, whose whole value is then treated as the name.
+    /// Password for --user. If set, the value of --user is treated as a name even if it contains a
+    /// colon.
     #[arg(long, env = "ETCDCTL_PASSWORD", hide_env_values = true, global = true)]
     #[arg(help_heading = "Authentication options")]
     pub password: Option<String>,

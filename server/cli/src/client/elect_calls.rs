@@ -17,7 +17,8 @@ use super::endpoints::{PAUSE, is_lost, until_answered};
 use super::session::{Session, Signals};
 use super::{ClientError, Endpoints, Kind, Printer, RangeRequest};
 
-/// The session TTL in seconds. If this client fails, another candidate is elected after it expires.
+/// The session TTL in seconds. If this client fails, another candidate is elected once the session
+/// expires.
 const TTL: i64 = 60;
 
 /// The arguments of `elect`.
@@ -92,7 +93,8 @@ async fn observe(
     let without_timeout = endpoints.without_timeout();
     let call = |channel: Connected| {
         let mut request = Request::new(LeaderRequest { name: name.clone() });
-        // A member without a leader would send no events, so have it reject the request instead.
+        // A member without a leader would send no events. With this metadata, such a member rejects
+        // the request instead.
         let yes = "true".parse().expect("literal should be valid metadata");
         request.metadata_mut().insert("hasleader", yes);
         async move {

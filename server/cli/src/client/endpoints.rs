@@ -18,7 +18,8 @@ pub const WRITE_TIMED_OUT: &str = "request timed out; the outcome is unknown";
 
 /// The backoff before retrying all endpoints.
 pub const PAUSE: Duration = Duration::from_millis(500);
-/// The interval between HTTP/2 pings while a request is pending. etcd rejects more frequent pings.
+/// The interval between HTTP/2 pings while a request is pending. etcd closes connections that send
+/// pings too frequently.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for a ping response.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(6);

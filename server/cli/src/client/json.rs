@@ -45,8 +45,8 @@ pub fn txn(of: &TxnResponse) -> Value {
     txn
 }
 
-/// Renames the responses in a transaction to match Go's encoder, which uses the generated names of
-/// the `oneof` and its variants.
+/// Renames the JSON fields of the responses in a transaction to match Go's encoder, which uses the
+/// generated Go names for the `oneof` and its variants.
 fn name_operations(txn: &mut Value) {
     let operations = txn.get_mut("responses").and_then(Value::as_array_mut);
     for operation in operations.into_iter().flatten() {
@@ -65,7 +65,8 @@ fn name_operations(txn: &mut Value) {
     }
 }
 
-/// Converts a watch response. The Go client has its own type for this, which includes zero values.
+/// Converts a watch response to JSON. Zero values are included, because the Go client uses a
+/// separate type for watch responses that does not omit them.
 pub fn watch(answer: &WatchResponse) -> Value {
     let events = answer.events.iter();
     json!({

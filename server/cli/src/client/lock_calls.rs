@@ -27,7 +27,7 @@ pub struct LockArgs {
     /// ETCD_LOCK_KEY and ETCD_LOCK_REV.
     #[arg(trailing_var_arg = true)]
     command: Vec<OsString>,
-    /// Session TTL in seconds. If this client fails, the lock is released after this time.
+    /// Session TTL in seconds. If this client fails, the lock is released when the session expires.
     #[arg(long, default_value_t = 10)]
     ttl: i64,
 }

@@ -39,7 +39,7 @@ pub struct HashArgs {
 pub enum AlarmCommand {
     /// List the alarms of all endpoints.
     List,
-    /// Disarm and print the alarms whose cause has been resolved.
+    /// Disarm the alarms whose cause has been resolved, and print them.
     Disarm,
 }
 

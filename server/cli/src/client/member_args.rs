@@ -15,7 +15,8 @@ use crate::times::seconds;
 /// The subcommands of `member`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum MemberCommand {
-    /// Add a member and print its startup settings. It becomes a voter once it has caught up.
+    /// Add a member and print its startup settings. The member becomes a voter once it has caught
+    /// up with the leader.
     Add(AddArgs),
     /// Remove a member permanently, which also stops its process.
     Remove(IdArgs),
@@ -152,8 +153,8 @@ impl TimingArgs {
 
 fn positive(text: &str) -> Result<Duration, String> {
     if text.ends_with(|c: char| c.is_ascii_digit()) {
-        // A bare number is ambiguous, because `serve` reads it as milliseconds and other client
-        // flags as seconds.
+        // A number without a unit is ambiguous, because `serve` interprets it as milliseconds,
+        // whereas the other client flags interpret it as seconds.
         return Err("missing unit (for example, 50ms)".into());
     }
     let time = seconds(text)?;

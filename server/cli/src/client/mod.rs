@@ -66,7 +66,7 @@ pub enum ClientError {
          correct"
     )]
     Unreachable(String),
-    /// Some endpoints responded, but none can currently serve the request.
+    /// Some endpoints responded, but none of them can currently serve the request.
     #[error("no endpoint can serve the request: {0}")]
     Unable(String),
     /// The request must be sent to the leader, which is not among the endpoints.
@@ -75,7 +75,7 @@ pub enum ClientError {
     /// The server rejected the request.
     #[error("{}{}", .0.message(), tls_hint(.0))]
     Rejected(#[from] tonic::Status),
-    /// The server rejected a request with these arguments.
+    /// The server rejected the request. The error message includes the request's arguments.
     #[error("{}: {arguments}{}", status.message(), hint_for(status))]
     RejectedArguments {
         /// The rejected arguments.

@@ -37,7 +37,8 @@ impl Renewal {
         }
     }
 
-    /// Creates a renewal for a lease that was requested at `asked` and granted for `ttl` seconds.
+    /// Creates the renewal schedule for a lease that was requested at time `asked` and granted with
+    /// a TTL of `ttl` seconds.
     pub fn granted(endpoints: &Endpoints, id: i64, asked: Instant, ttl: i64) -> Self {
         let mut renewal = Self::new(endpoints, id);
         renewal.plan(asked, ttl);

@@ -36,7 +36,7 @@ impl Signals {
     }
 }
 
-/// A lease that is kept alive while one of this type's methods is being awaited.
+/// A lease that is renewed in the course of awaiting any of this type's methods.
 pub struct Session {
     endpoints: Endpoints,
     pub lease: i64,
@@ -108,7 +108,7 @@ impl Session {
     }
 }
 
-/// Renews the lease until that fails, and returns the reason.
+/// Renews the lease periodically until a renewal fails, and returns the reason for the failure.
 async fn lost(mut renewal: Renewal) -> String {
     loop {
         match renewal.next().await {

@@ -51,7 +51,7 @@ impl EchoGuard {
 
 impl Drop for EchoGuard {
     fn drop(&mut self) {
-        // Best effort: a failure cannot be handled here.
+        // Restoring the terminal settings is best effort, because `drop` cannot return an error.
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
     }
 }

@@ -63,7 +63,8 @@ pub struct TlsArgs {
         help_heading = "TLS options"
     )]
     pub insecure_skip_tls_verify: bool,
-    /// Set to `false` to use TLS for endpoints without a scheme, as --cacert and --cert also do.
+    /// Set to `false` to use TLS for endpoints without a scheme. Passing --cacert or --cert has the
+    /// same effect.
     #[arg(
         long,
         env = "ETCDCTL_INSECURE_TRANSPORT",
@@ -151,9 +152,9 @@ pub(super) async fn connect(
 
 /// Waits until the server accepts or rejects the client certificate.
 ///
-/// In TLS 1.3, a rejection arrives after the client has completed the handshake, and would
-/// otherwise look like an ordinary connection loss. A server that accepts the certificate also
-/// sends data immediately.
+/// In TLS 1.3, a rejection arrives after the client has completed the handshake, so without this
+/// wait it would look like an ordinary connection loss. The wait is normally short, because a
+/// server that accepts the certificate sends data immediately.
 async fn await_acceptance(stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
     // On timeout, assume that the certificate was accepted.
     let _ = timeout(REJECTION_TIMEOUT, stream.get_ref().0.readable()).await;

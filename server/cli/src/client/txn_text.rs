@@ -39,8 +39,8 @@ enum Operation {
 /// blank line.
 ///
 /// # Errors
-/// Returns an error if a line is invalid, or if a terminating blank line is missing, because the
-/// input may then be truncated.
+/// Returns an error if a line is invalid. A missing blank line is also an error, because it may
+/// indicate that the input was truncated.
 pub fn parse(text: &str) -> Result<TxnRequest, ClientError> {
     let mut lines = text.lines().map(str::trim);
     let mut part = || {
@@ -111,8 +111,8 @@ pub(super) fn words(line: &str) -> Option<Vec<String>> {
     Some(words)
 }
 
-/// Parses a double-quoted string with Go's common escapes, and returns it with the rest of the
-/// line.
+/// Parses a double-quoted string that may contain Go's common escape sequences. Returns the string
+/// and the rest of the line.
 fn quoted(text: &str) -> Option<(String, &str)> {
     let inner = text.strip_prefix('"')?;
     let mut out = String::new();

@@ -63,7 +63,7 @@ pub struct AddArgs {
     /// Password, if it is not included in the name.
     #[arg(long)]
     new_user_password: Option<String>,
-    /// Create a user without a password, who authenticates with a client certificate.
+    /// Create a user that has no password and authenticates with a client certificate.
     #[arg(long, conflicts_with = "new_user_password")]
     no_password: bool,
     #[command(flatten)]

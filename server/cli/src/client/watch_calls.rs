@@ -142,7 +142,7 @@ struct Stream {
 impl Session<'_> {
     async fn run(mut self) -> Result<(), ClientError> {
         loop {
-            // The server does not respond until the stream has carried a request.
+            // The server does not respond until it has received the first request on the stream.
             while self.watches.is_empty() {
                 let line = next_line(&mut self.lines).await?;
                 self.execute_line(&line)?;
@@ -152,7 +152,7 @@ impl Session<'_> {
         }
     }
 
-    /// Starts all watches on the first available endpoint, retrying until there is one.
+    /// Starts all watches on the first available endpoint, retrying until an endpoint is available.
     async fn open(&mut self) -> Result<Stream, ClientError> {
         let watches = self.watches.values();
         let created = watches.map(|watch| RequestUnion::CreateRequest(watch.request.clone()));
@@ -274,7 +274,8 @@ impl Session<'_> {
 async fn open(channel: Connected, first: Vec<WatchRequest>) -> Result<Stream, Status> {
     let (requests, receiver) = channel_for(first);
     let mut call = Request::new(receiver);
-    // A member without a leader would send no events, so have it reject the request instead.
+    // A member without a leader would send no events. With this metadata, such a member rejects the
+    // request instead.
     let yes = "true".parse().expect("literal should be valid metadata");
     call.metadata_mut().insert("hasleader", yes);
     let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
@@ -322,7 +323,8 @@ async fn run(command: &[OsString], revision: i64, event: &Event) -> Result<(), C
         )
         .env("ETCD_WATCH_KEY", quoted(&kv.key))
         .env("ETCD_WATCH_VALUE", quoted(&kv.value));
-    // Run on a blocking thread so that the connection stays alive.
+    // Run the command on a blocking thread, so that the runtime can keep the connection alive in
+    // the meantime.
     let ended = tokio::task::spawn_blocking(move || child.status()).await;
     let failed = match ended.map_err(io::Error::other).flatten() {
         Ok(status) if status.success() => return Ok(()),

@@ -203,8 +203,8 @@ fn all(prefix: &str, revision: i64) -> RangeRequest {
     }
 }
 
-/// Returns the exclusive end of the range of keys with `prefix`, whose last byte must be less than
-/// 0xff.
+/// Returns the exclusive end of the range of keys that start with `prefix`. The last byte of
+/// `prefix` must be less than 0xff.
 fn prefix_end(prefix: &str) -> Bytes {
     let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {

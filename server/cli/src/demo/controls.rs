@@ -21,7 +21,7 @@ pub enum Action {
     Pause,
     /// Resumes the process with SIGCONT.
     Resume,
-    /// Starts the process, killing it first if it is running.
+    /// Starts the process. If the process is already running, it is killed first.
     Start,
     /// Drops all messages to and from the other replicas.
     CutOff,
@@ -101,7 +101,7 @@ impl DemoState {
             return no_response();
         };
         let mut replicas = self.replicas();
-        // A killed member still occupies its slot and keeps its data.
+        // A member that was killed still occupies its slot, and its data is preserved.
         let is_free = |seat: &usize| {
             let url = format!("http://{}", replicas.peer_address(*seat));
             let is_member = members
@@ -157,8 +157,8 @@ impl DemoState {
         self.add().await.map(removed).map_err(removed)
     }
 
-    /// Returns the first replica except `other_than` that responds with a member list, along with
-    /// that list.
+    /// Requests the member list from each replica except `other_than`. Returns the first replica
+    /// that responds, together with its member list.
     async fn first_responding(&self, other_than: Option<usize>) -> Option<(usize, Vec<Member>)> {
         for which in self.reachable() {
             let asked = self.clients[which].members_within(TIMEOUT);

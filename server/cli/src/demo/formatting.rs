@@ -35,8 +35,8 @@ pub fn last_log_line(log: &Path) -> String {
     line.unwrap_or("the log is empty").trim().into()
 }
 
-/// Returns `path` relative to the current directory if possible, in a form that a shell can
-/// execute.
+/// Returns `path` relative to the current directory if possible, in a form that can be used as a
+/// shell command.
 pub fn shortest(path: &Path) -> PathBuf {
     let here = std::env::current_dir();
     let short = here

@@ -1,5 +1,5 @@
-//! Membership and timing requests. They are safe to retry, even if an earlier attempt took effect
-//! without a response.
+//! Requests that change the membership or the timing settings. These requests are safe to retry,
+//! even if an earlier attempt took effect and its response was lost.
 
 use std::time::Duration;
 

@@ -49,8 +49,8 @@ impl Keys {
         self.before.is_some()
     }
 
-    /// Waits for the next command, which is `q` or a letter followed by a replica number. Never
-    /// completes without a terminal.
+    /// Waits for the next command, which is either `q` or a letter followed by a replica number.
+    /// Never completes if standard input is not a terminal.
     pub async fn next_command(&mut self) -> KeyCommand {
         let mut letter = ' ';
         loop {

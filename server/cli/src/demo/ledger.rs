@@ -6,8 +6,8 @@ use little_raft_api::mvccpb::KeyValue;
 
 use super::client::Outcome;
 
-/// The record of all writes. Each key is written by exactly one attempt, so its version shows how
-/// many times that attempt was applied.
+/// The record of all writes. Each write attempt uses a unique key, so the version of a key shows
+/// how many times the write was applied.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     /// The revision of each acknowledged key.
@@ -76,8 +76,8 @@ impl Ledger {
         found.iter().filter(unknown).count()
     }
 
-    /// Compares the ledger with the keys of each replica, which must all be read at the same
-    /// revision.
+    /// Compares the ledger with the keys stored on each replica. The keys of all replicas must have
+    /// been read at the same revision.
     pub fn check(&self, replicas: &[Vec<KeyValue>]) -> Verdict {
         let mut verdict = Verdict::default();
         for found in replicas {
@@ -117,7 +117,8 @@ impl Ledger {
     }
 }
 
-/// Returns the value to write to `key`. It is unique per key, so that swapped values are detected.
+/// Returns the value to write to `key`. Each key has a unique value, so that a value stored under
+/// the wrong key is detected.
 pub fn value_of(key: &str) -> String {
     format!("the value of {key}, written once")
 }

@@ -99,7 +99,8 @@ async fn play(args: &DemoArgs) -> Result<(), DemoError> {
     stage.replicas().kill_all();
     drop(keys);
     if args.json {
-        // Ignore write errors, because the exit code also reports a failure.
+        // Ignore errors from writing the output, because the exit code also indicates whether the
+        // demo failed.
         let _ = writeln!(
             io::stdout(),
             "{}",

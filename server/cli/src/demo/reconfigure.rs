@@ -10,7 +10,8 @@ use super::tour::{StepResult, Tour};
 
 /// The slot of the member that joins.
 const FOURTH: usize = COUNT;
-/// The slot of its replacement, which needs a different address because IDs are never reused.
+/// The slot of the replica that replaces the fourth one. It needs a different address, because IDs
+/// are derived from addresses and are never reused.
 const FIFTH: usize = COUNT + 1;
 const HEARTBEAT: Duration = Duration::from_millis(60);
 const ELECTION: Duration = Duration::from_millis(600);

@@ -15,10 +15,12 @@ pub const COUNT: usize = 3;
 /// The maximum number of replicas, including those that join later.
 pub const SEATS: usize = 10;
 
-/// A set of replicas, each a child process with its own data directory. They are killed on drop.
+/// A set of replicas, each running as a child process with its own data directory. The processes
+/// are killed when this value is dropped.
 ///
 /// Each child's standard input is a pipe from this process, and the child exits when the pipe is
-/// closed. This ensures that no child outlives this process, even if it is killed with SIGKILL.
+/// closed. This ensures that no child outlives this process, even if this process is killed with
+/// SIGKILL.
 #[derive(Debug)]
 pub struct Replicas {
     program: PathBuf,
@@ -100,8 +102,9 @@ impl Replicas {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log)
-            // Use a separate process group so that Ctrl-C reaches only the demo. The kernel also
-            // resumes a stopped process group when it is orphaned.
+            // Use a separate process group so that Ctrl-C reaches only the demo. This also lets a
+            // paused replica exit after the demo does, because the kernel resumes a stopped process
+            // group when it is orphaned.
             .process_group(0);
         self.children[which] = Slot::Running(command.spawn()?);
         self.cut_off[which] = false;
@@ -234,8 +237,8 @@ impl Replicas {
         self.dir.join(format!("{}.log", name(which)))
     }
 
-    /// Clears a replica's data and configures it to join through the running replica `member` on
-    /// its next start. The configuration lasts as long as the data directory.
+    /// Clears a replica's data and configures the replica to join the cluster through the running
+    /// replica `member` on its next start. The configuration is stored in the data directory.
     ///
     /// # Errors
     /// Returns an error if the old data cannot be removed.
@@ -244,8 +247,8 @@ impl Replicas {
         self.reset_with_flags(which, &format!("--join={url}"))
     }
 
-    /// Clears a replica's data and configures it to join the cluster of `members` on its next
-    /// start. The caller must add it as a member.
+    /// Clears a replica's data and configures the replica to join the cluster formed by `members`
+    /// on its next start. The caller must add the replica to the cluster's membership.
     ///
     /// # Errors
     /// Returns an error if the old data cannot be removed.
@@ -359,9 +362,9 @@ fn parse_ports(text: &str) -> Option<[Ports; SEATS]> {
 
 /// Returns free ports below the ephemeral port range.
 ///
-/// With an ephemeral port, an outgoing connection could take the port of a stopped replica, and a
-/// peer could even connect to itself. Each process starts searching at a different port, so that
-/// concurrent searches do not collide.
+/// If a replica listened on an ephemeral port, the kernel could assign that port to an outgoing
+/// connection while the replica is stopped, and a peer could even end up connected to itself. Each
+/// process starts searching at a different port, so that concurrent searches do not collide.
 fn free_ports() -> io::Result<[Ports; SEATS]> {
     const FIRST: u32 = 20_000;
     const BLOCK: u32 = 2 * SEATS as u32;

@@ -3,7 +3,8 @@
 use std::io::{self, IsTerminal, Write};
 use std::sync::{Mutex, PoisonError};
 
-/// The demo's output, which goes to standard output unless that is reserved for JSON.
+/// The demo's output. It is written to standard output, or to standard error if standard output is
+/// reserved for JSON.
 pub struct Screen {
     to_stderr: bool,
     live: bool,
@@ -79,8 +80,8 @@ impl Screen {
     }
 
     fn write(&self, text: &str) {
-        // Ignore errors, because a failed write must not abort the demo and leave the replicas
-        // running.
+        // Ignore errors, because failing to print must not abort the demo while the replicas are
+        // still running.
         drop(if self.to_stderr {
             io::stderr().write_all(text.as_bytes())
         } else {

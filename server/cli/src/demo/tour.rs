@@ -265,8 +265,8 @@ impl Tour {
         text
     }
 
-    /// Reads all keys from the three initial members at the same revision, because a write with an
-    /// unknown outcome may still take effect.
+    /// Reads all keys from the three initial members. All reads use the same revision, because a
+    /// write with an unknown outcome could take effect between two reads.
     async fn read_all(&self) -> Result<Vec<Vec<KeyValue>>, DemoError> {
         let (mut replicas, mut revision) = (Vec::new(), None);
         for client in &self.stage.clients[..COUNT] {

@@ -13,10 +13,10 @@ use super::replicas::{COUNT, SEATS};
 
 /// A short write timeout for use while replicas are being killed.
 pub const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
-/// The limit up to which the write timeout grows on a slow host.
+/// The maximum write timeout. On a slow host, the timeout grows up to this value.
 const TIMEOUT_MAX: Duration = Duration::from_secs(5);
-/// The number of writes after which a lane switches replicas, so that a restarted replica receives
-/// traffic again.
+/// The number of writes after which a writer task switches to another replica, so that a restarted
+/// replica receives traffic again.
 const WRITES_PER_REPLICA: u64 = 50;
 /// The backoff after a failed write, before trying another replica.
 const AFTER_FAILURE: Duration = Duration::from_millis(10);
@@ -26,7 +26,7 @@ const AFTER_FAILURE: Duration = Duration::from_millis(10);
 pub struct Pace {
     /// The number of concurrent writers (lanes).
     pub lanes: usize,
-    /// The delay after each write in a lane.
+    /// The delay between consecutive writes of one writer task.
     pub pause: Duration,
     /// The initial write timeout, which doubles after each write that times out.
     pub patience: Duration,
@@ -97,8 +97,9 @@ impl Writer {
         };
     }
 
-    /// Returns a receiver for the acknowledgment time of the first write that started at or after
-    /// `since`. Writes acknowledged before this call are ignored, so `since` should be recent.
+    /// Returns a channel that receives the acknowledgment time of the first write started at or
+    /// after `since`. Writes that were acknowledged before this call are ignored, so `since` should
+    /// be recent.
     pub fn acknowledged_since(&self, since: Instant) -> oneshot::Receiver<Instant> {
         let (sender, receiver) = oneshot::channel();
         self.shared
@@ -134,7 +135,8 @@ impl Writer {
 }
 
 impl Shared {
-    /// Returns the next replica that is enabled for writes, or `at` if there is no other.
+    /// Returns the next replica after `at` that is enabled for writes, or `at` if no other replica
+    /// is enabled.
     fn after(&self, at: usize) -> usize {
         let (count, used) = (self.clients.len(), self.used.load(Ordering::Relaxed));
         let others = (1..count).map(|step| (at + step) % count);
@@ -164,7 +166,8 @@ impl Shared {
     }
 }
 
-/// Runs one lane, which writes sequentially and switches replicas after each failure.
+/// Runs one writer task, which sends writes sequentially and switches to another replica after each
+/// failure.
 async fn write(shared: Arc<Shared>, mut at: usize) {
     let (mut patience, mut stayed) = (shared.patience, 0_u64);
     while !shared.stopping.load(Ordering::Relaxed) {

@@ -23,7 +23,8 @@ const LIST_INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(300);
 /// The timeout for a request to a member.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum size of a member's history, which holds a thousand frames of a few kilobytes each.
+/// The maximum size of a member's history in bytes. A history holds a thousand frames of a few
+/// kilobytes each.
 const PAST_BYTES_MAX: usize = 64 << 20;
 /// The capacity of the update queue. When it is full, backpressure applies to the members' streams.
 const UNREAD_MAX: usize = 64;
@@ -80,8 +81,8 @@ async fn follow(mut endpoints: Vec<String>, connect: Connect, sender: Sender<Upd
     let mut known = BTreeMap::<u64, (Vec<String>, AbortHandle)>::new();
     let mut asked = None;
     loop {
-        // Accept a stale list at first. Afterwards, require a linearizable read, because a member
-        // without a leader may be out of date.
+        // The first member list may be stale. For later updates, require a linearizable read,
+        // because a member without a leader may return an outdated list.
         let must_be_new = !known.is_empty();
         if asked.is_none() {
             asked = connect_first(&endpoints, &connect).await.ok();

@@ -91,7 +91,8 @@ async fn publish_frames(
         feed.publish(frame);
     };
     for report in past(&mut members, &mut known).await {
-        // Member clocks may be ahead, so cap the time to keep later frames in order.
+        // A member's clock may be ahead of the local clock. Cap the timestamp at the local time, so
+        // that later frames stay in order.
         let time = report.frame.time.min(now());
         known.record(report);
         publish_frames(&mut known, time);

@@ -27,8 +27,8 @@ async fn main() -> Result<(), Error> {
     Ok(())
 }
 
-/// Connects to the live endpoints only, because the client would balance some requests onto a dead
-/// one.
+/// Connects only to the endpoints that are running, because the client's load balancer would
+/// otherwise send some requests to a failed endpoint.
 async fn connect_to_living(endpoints: &[String]) -> Result<Client, Error> {
     let mut living = Vec::new();
     for endpoint in endpoints {
@@ -86,8 +86,8 @@ async fn keys_and_transactions(mut client: Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// Increments a counter until a new leader is elected, and 20 more times. The key's version numbers
-/// the events.
+/// Increments a counter until a new leader is elected, and then 20 more times. The version of the
+/// counter's key serves as the sequence number of each watch event.
 async fn watch_through_killed_leader(
     mut client: Client,
     endpoints: &[String],
@@ -155,8 +155,8 @@ async fn send_versions(
     }
 }
 
-/// Three clients increment a counter with a read and a write, which would lose updates without the
-/// server's lock service.
+/// Three clients increment a counter by reading it and then writing it. Without the server's lock
+/// service, some increments would be lost.
 async fn one_holds_the_lock(mut client: Client) -> Result<(), Error> {
     client.put("rust/total", "0", None).await?;
     let mut all = tokio::task::JoinSet::new();

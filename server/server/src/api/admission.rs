@@ -34,8 +34,8 @@ impl Api {
     }
 }
 
-/// Returns whether a method reports this member's health. Such methods must work even when the
-/// cluster is unavailable.
+/// Returns whether `path` is a gRPC method that reports this member's health. Such methods must
+/// work even when the cluster is unavailable.
 fn is_health_method(path: &str) -> bool {
     path == "/etcdserverpb.Maintenance/Status" || path.starts_with("/grpc.health.v1.Health/")
 }

@@ -234,7 +234,7 @@ impl Auth for Api {
 
 /// bcrypt ignores any bytes beyond this length.
 const PASSWORD_BYTES_MAX: usize = 72;
-/// A dummy hash that is verified in place of a missing one.
+/// A dummy password hash that is verified when the user does not exist or has no password.
 const DUMMY_HASH: &str = "$2b$10$CCCCCCCCCCCCCCCCCCCCC.mCQOkz4YgPIL04W6k.EvFi2dHVhh5US";
 
 impl Api {
@@ -319,7 +319,8 @@ fn everything() -> Permission {
 mod tests {
     use super::*;
 
-    /// An invalid hash would be rejected immediately, revealing that the user does not exist.
+    /// bcrypt rejects an invalid hash immediately, and the faster response would reveal that the
+    /// user does not exist.
     #[test]
     fn dummy_hash_is_a_valid_bcrypt_hash() {
         let is_right = bcrypt::verify("", DUMMY_HASH);

@@ -19,11 +19,11 @@ use crate::store::StoreView;
 /// The stream of backup chunks.
 pub type Chunks = ReceiverStream<Result<SnapshotResponse, Status>>;
 
-/// The maximum number of concurrent backups. Each occupies a blocking thread, which other clients'
-/// reads also need.
+/// The maximum number of concurrent backups. Each backup occupies a thread of the blocking pool,
+/// which also serves other clients' reads.
 pub const BACKUPS_MAX: usize = 4;
-/// How long a client may take to accept a chunk. Without a timeout, an unread backup would hold its
-/// thread and pin deleted data indefinitely.
+/// How long a client may take to accept a chunk. Without a timeout, a backup that the client has
+/// stopped reading would occupy its thread and keep deleted data on disk indefinitely.
 pub const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 const CHUNK_BYTES: usize = 64 << 10;
 /// The number of chunks buffered ahead of the client.
@@ -39,8 +39,8 @@ pub fn chunks(
     stall_timeout: Duration,
 ) -> Chunks {
     let (chunks, receiver) = channel(CHUNKS_AHEAD + 1);
-    // Reserve a slot for an error, so that the client cannot mistake a partial backup for a
-    // complete one.
+    // Reserve a channel slot for reporting an error, so that the client cannot mistake a partial
+    // backup for a complete one.
     let last = chunks.clone().try_reserve_owned();
     let last = last.expect("new channel should have capacity");
     tokio::task::spawn_blocking(move || {
@@ -81,7 +81,7 @@ fn send(
 /// A writer that splits its input into chunks.
 struct ChunkWriter<'a> {
     /// An estimate of the remaining bytes. It stays above zero until the last chunk, because some
-    /// clients stop at zero.
+    /// clients stop reading when it reaches zero.
     left: u64,
     header: ResponseHeader,
     chunks: &'a Sender<Chunk>,

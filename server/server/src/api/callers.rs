@@ -66,8 +66,8 @@ pub struct Credentials {
     token: Option<HeaderValue>,
     /// The token's claims, cached after verification because a stream may outlive its token.
     claims: OnceLock<Claims>,
-    /// The common name in the client certificate. Used only with `--client-cert-auth` and if there
-    /// is no token.
+    /// The common name in the client certificate. It is used only if `--client-cert-auth` is set
+    /// and the request has no token.
     common_name: Option<Arc<str>>,
 }
 
@@ -85,8 +85,8 @@ impl Credentials {
 }
 
 impl Api {
-    /// Checks that the caller has the root role. Used by methods that require it only for some
-    /// requests.
+    /// Checks that the caller has the root role. Used by gRPC methods that require the role only
+    /// for some requests.
     ///
     /// # Errors
     ///

@@ -19,9 +19,10 @@ use crate::status;
 
 #[tonic::async_trait]
 impl Cluster for Api {
-    /// Responds as soon as the addition is committed, as etcd does, because the new member is
-    /// started only afterwards. Unlike in etcd, every new member joins as a learner and a future
-    /// voter is promoted once it has caught up, so adding a member cannot cause a loss of quorum.
+    /// Adds a member. As in etcd, the response is sent as soon as the addition is committed,
+    /// because the operator starts the new member only afterwards. Unlike in etcd, every new member
+    /// joins as a learner. A member that was added as a voter is promoted once it has caught up, so
+    /// adding a member cannot cause a loss of quorum.
     async fn member_add(
         &self,
         request: Request<MemberAddRequest>,
@@ -51,8 +52,8 @@ impl Cluster for Api {
         tracing::info!(%id, "removed member");
         Ok(Response::new(MemberRemoveResponse {
             header: self.header_of_members(),
-            // A removed replica still appears in its own last member list, so use the list returned
-            // by the change.
+            // If this member removed itself, its local member list still includes it, so use the
+            // list returned by the membership change.
             members: self.listed(&left.members),
         }))
     }
@@ -111,7 +112,8 @@ impl Cluster for Api {
 pub(super) enum NewMemberRole {
     Voter,
     Learner,
-    /// A witness and its name, which it cannot publish itself.
+    /// A witness with the given name. The name is supplied here because a witness cannot publish
+    /// its own attributes.
     Witness(String),
 }
 
@@ -179,7 +181,7 @@ impl Api {
         }
     }
 
-    /// Returns a status that reflects every change acknowledged before the call.
+    /// Returns the replica's status, including every change that was acknowledged before this call.
     async fn fresh_status(&self) -> Result<ReplicaStatus, Status> {
         self.node.barrier().await?;
         Ok(self.node.status())
@@ -190,8 +192,8 @@ impl Api {
         Some(self.header(0))
     }
 
-    /// Resets the attributes of a new member. It may reuse the ID of a former member, whose
-    /// attributes must not make it appear started.
+    /// Resets the attributes of a new member. The new member may reuse the ID of a former member,
+    /// whose attributes would otherwise make it look as if it had already started.
     async fn reset_attributes(&self, id: ReplicaId, name: &str) -> Result<(), Status> {
         if name.is_empty() && !self.is_started(id.0) {
             return Ok(());

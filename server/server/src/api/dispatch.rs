@@ -79,8 +79,8 @@ async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> 
         .as_ref()
         .map(|value| value.to_str().unwrap_or_default());
     if matches!(dispatcher.content, PortServices::All | PortServices::Grpc) && is_grpc(&request) {
-        // `*` is not sufficient here, because a browser's client certificate may authenticate a
-        // user.
+        // The wildcard origin `*` is not sufficient for gRPC, because the browser's client
+        // certificate could authenticate the request as a user.
         return if page.is_none_or(|page| dispatcher.access.origins.names(page)) {
             call(&dispatcher.grpc, request).await
         } else {
@@ -115,7 +115,7 @@ impl Dispatcher {
         let host = authority.as_ref().map_or("", |authority| authority.host());
         let (host, listed) = (host.trim_matches(['[', ']']), &self.access.hosts);
         match self.content {
-            // As in etcd, probes and scrapers may use any address.
+            // As in etcd, health probes and metrics scrapers may use any host name.
             PortServices::Metrics => true,
             _ if listed.is_given() => listed.allows(host),
             // Browsers always send a `Host` header.
@@ -134,7 +134,7 @@ impl Dispatcher {
     }
 
     /// Returns whether requests from `origin` are allowed. Only the dashboard port serves scripts,
-    /// so on any other port a same-origin request must be the result of DNS rebinding.
+    /// so a same-origin request on any other port must be the result of DNS rebinding.
     fn allows_page(&self, origin: &str, request: &Request) -> bool {
         let is_same = |own: Authority| origin.split_once("://").is_some_and(|parts| own == parts.1);
         let is_own = self.content == PortServices::Page && authority(request).is_some_and(is_same);

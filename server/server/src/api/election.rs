@@ -23,8 +23,8 @@ use crate::status::rejected;
 use crate::store::EventFilter;
 use crate::watch::EventFollower;
 
-/// The Election service. Its streams outlive the requests that open them, and clients may cancel
-/// while waiting.
+/// The Election service. Its streams outlive the requests that open them, and a client may cancel
+/// its request while waiting to be elected.
 pub struct Elections(pub Arc<Api>);
 
 #[tonic::async_trait]
@@ -133,7 +133,7 @@ impl Election for Elections {
     }
 }
 
-/// An uninhabited type, because observing ends only with an error.
+/// An uninhabited success type, because observing an election ends only with an error.
 enum Never {}
 
 impl Api {
@@ -188,7 +188,7 @@ impl Api {
                 revision + 1,
             );
             self.show(leader, revision, answers).await;
-            // Follow the leader's key until it is deleted. If the next event has been compacted,
+            // Watch the leader's key until it is deleted. If the next event has been compacted,
             // look up the leader again.
             while let Some(events) = follow.next().await? {
                 for kv in events.into_iter().filter_map(|event| event.kv) {

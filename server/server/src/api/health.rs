@@ -26,14 +26,14 @@ use crate::metrics::is_learner;
 use crate::status;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The polling interval of a health watch when there are no status changes.
+/// The interval at which a health watch polls while the status does not change.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Failure reasons, worded as in etcd.
 const NO_LEADER: &str = "RAFT NO LEADER";
 const NO_SPACE: &str = "ALARM NOSPACE";
 /// The query parameter that restricts the check to this member.
 const LOCALLY: &str = "serializable=true";
-/// The query parameter that ignores the NOSPACE alarm.
+/// The query parameter that makes the health check ignore the NOSPACE alarm.
 const EVEN_IF_FULL: &str = "exclude=NOSPACE";
 
 /// Liveness checks. If one fails, the member should be restarted.
@@ -124,7 +124,8 @@ async fn run(api: &Api, checks: &[Check], uri: &Uri) -> Response {
     }
 }
 
-/// Returns the health endpoints of a witness, which is healthy if it has a leader.
+/// Returns the health endpoints of a witness. A witness is healthy if it is in contact with a
+/// leader.
 pub fn witness_pages() -> Router<Arc<Witness>> {
     let health = |State(witness): State<Arc<Witness>>, uri: Uri| async move {
         let is_well = has_query_pair(&uri, LOCALLY) || witness.status().leader.is_some();

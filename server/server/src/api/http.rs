@@ -50,8 +50,8 @@ struct MiddlewareState {
     calls: Arc<MethodCounters>,
 }
 
-/// Middleware that measures and authorizes a request. It is a single layer, because each layer
-/// clones all inner layers for every request.
+/// Middleware that records metrics for a request and authorizes it. Both steps share one layer,
+/// because each layer clones all inner layers for every request.
 async fn pass(State(way): State<MiddlewareState>, request: Request, next: Next) -> Response {
     let MiddlewareState { api, calls } = way;
     let answer = async |request: Request| {
@@ -90,8 +90,8 @@ fn watched_pages(api: Arc<Api>) -> Router {
         .with_state(api)
 }
 
-/// Returns the `/metrics` handler. Rendering takes about a millisecond and needs no authentication,
-/// so requests are queued for a single thread.
+/// Returns the `/metrics` handler. Rendering takes about a millisecond and unauthenticated clients
+/// can trigger it, so all requests are queued and served by a single thread.
 fn metrics_page<S: Send + Sync + 'static>(
     source: fn(&S) -> (&Metrics, little_raft::status::Status),
 ) -> MethodRouter<Arc<S>> {
@@ -113,8 +113,8 @@ async fn hold(request: Request, next: Next) -> Response {
     response_memory::hold(next.run(request).await)
 }
 
-/// Adds a witness's monitoring endpoints and JSON gateway. Data requests get an error that refers
-/// to another member.
+/// Adds a witness's monitoring endpoints and JSON gateway. Requests for data fail with an error
+/// that directs the client to another member.
 pub fn add_to_witness(router: Router, witness: Arc<Witness>) -> Routers {
     let asked = Arc::clone(&witness);
     let grpc = router.fallback(|| async move { asked.no_data().into_http::<axum::body::Body>() });

@@ -68,7 +68,8 @@ impl Kv for Api {
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         let is_by_key = request.get_ref().sort_target == SortTarget::Key as i32;
         if !is_by_key && store::check_range_stream(request.get_ref()).is_ok() {
-            // The first key is known only after all keys have been sorted.
+            // The result cannot be streamed, because its first key is known only after all keys
+            // have been sorted.
             return Ok(self.range(request).await?.map(range_stream::single_chunk));
         }
         let (connection, caller) = (connection(&request), caller(&request));
@@ -77,7 +78,8 @@ impl Kv for Api {
         if !request.serializable {
             self.node.barrier().await?;
         }
-        // Only one chunk is in memory at a time, but its last key can be as large as a message.
+        // Only one chunk is in memory at a time, but the chunk's last key-value pair can be as
+        // large as the maximum message size.
         let chunk_bytes = store::CHUNK_BYTES + self.message_bytes_max;
         let permit = connection
             .unread
@@ -176,8 +178,8 @@ impl Kv for Api {
 }
 
 impl Api {
-    /// Reserves the number of bytes that `estimate_size` estimates, waiting if necessary, and then
-    /// runs `read`.
+    /// Reserves memory for the response, waiting if necessary, and then runs `read`.
+    /// `estimate_size` returns the number of bytes to reserve.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         connection: &Connection,

@@ -1,6 +1,6 @@
-//! Offloads transactions with very many operations. One megabyte can hold 100,000 operations, and
-//! decoding and validating them costs far more than sending them, so that work is kept off the
-//! threads that serve other clients.
+//! Moves very large transactions off the async worker threads. A one-megabyte request can hold
+//! 100,000 operations, which take the server far longer to decode and validate than they take the
+//! client to send. That work must not block the threads that serve other clients.
 
 use std::time::Duration;
 
@@ -22,11 +22,11 @@ use crate::status::timed_out;
 
 /// The path of the `Txn` method.
 pub const PATH: &str = "/etcdserverpb.KV/Txn";
-/// A transaction with more fields than this is large. A comparison is one field and an operation is
-/// two.
+/// A transaction with more protobuf fields than this is considered large. A comparison counts as
+/// one field and an operation counts as two.
 const FIELDS_MAX: usize = 2000;
-/// How long a large transaction may occupy its thread, where it may be blocked by a client that is
-/// not reading.
+/// How long a large transaction may occupy its thread. The limit is needed because a client that
+/// does not read its responses can block the transaction.
 const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Api {
@@ -67,7 +67,7 @@ fn is_large(txn: &[u8]) -> bool {
         };
         match next_field(*kind, rest) {
             Ok(nested) => messages.extend(nested),
-            // The real decoder fails at the same point.
+            // The message is malformed, so the full decoder will also stop here.
             Err(_) => return false,
         }
     }

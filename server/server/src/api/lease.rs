@@ -151,7 +151,7 @@ async fn keep_alive(
         if let Err(rejection) = api.reader.permit_renewals(&caller, &ids) {
             return answers.send(Err(rejected(rejection))).await.ok();
         }
-        // As in etcd, the header reflects the state before the renewal.
+        // As in etcd, the response header reflects the state before the lease is renewed.
         let header = Some(api.header(api.reader.revision()));
         let times = match api.node.lease_times(ids.clone(), true).await {
             Ok(times) => times,
@@ -188,8 +188,8 @@ impl Api {
     }
 }
 
-/// Returns a random positive ID. It must be unpredictable, because anyone who knows it can keep the
-/// lease alive.
+/// Returns a random positive lease ID. The ID must be unpredictable, because any client that has
+/// the ID can keep the lease alive.
 fn random_id() -> Result<i64, Status> {
     let random = u64::from_le_bytes(random::bytes()?);
     Ok((random >> 1).max(1) as i64)

@@ -15,7 +15,7 @@ use crate::command::command::Kind;
 use crate::status::rejected;
 use crate::store::{self, Answer};
 
-/// The Lock service. Clients may cancel while waiting.
+/// The Lock service. A client may cancel its request while waiting for a lock.
 pub struct Locks(pub Arc<Api>);
 
 #[tonic::async_trait]

@@ -27,7 +27,8 @@ use crate::work::offload;
 
 #[tonic::async_trait]
 impl Maintenance for Api {
-    /// Uses only local state, so that it works even when the cluster is unavailable.
+    /// Returns this member's status. Only local state is used, so the request succeeds even when
+    /// the cluster is unavailable.
     async fn status(
         &self,
         _request: Request<StatusRequest>,
@@ -39,8 +40,8 @@ impl Maintenance for Api {
             let alarm = format!("memberID:{} alarm:NOSPACE", self.id.0);
             common_status.errors.push(alarm);
         }
-        // The status is broadly accessible, so the object store and its error appear only in the
-        // log.
+        // Unprivileged clients can read the status, so details about the object store and its error
+        // appear only in the server log.
         if let Some(since) = self.archive_status().behind_since {
             common_status.errors.push(format!(
                 "the archive has been lagging since {}; see this member's log for the cause",
@@ -59,9 +60,9 @@ impl Maintenance for Api {
     }
 
     /// Returns this member's alarms. Writes resume as soon as there is space, and the first
-    /// successful one clears the alarm. Until then the alarm stays listed, because operators expect
-    /// to free space and then deactivate it. It cannot be deactivated while space is still
-    /// exhausted.
+    /// successful write clears the NOSPACE alarm. Until then the alarm stays listed, because
+    /// operators expect to free space and then deactivate the alarm. The alarm cannot be
+    /// deactivated while the store is still out of space.
     async fn alarm(
         &self,
         request: Request<AlarmRequest>,
@@ -128,8 +129,8 @@ impl Maintenance for Api {
         }))
     }
 
-    /// Responds like etcd with no downgrade in progress. A downgrade cannot be enabled, because
-    /// etcd cannot read this store.
+    /// Responds as etcd does when no downgrade is in progress. A downgrade cannot be enabled,
+    /// because etcd cannot read this store.
     async fn downgrade(
         &self,
         request: Request<DowngradeRequest>,
@@ -151,8 +152,8 @@ impl Maintenance for Api {
 
     type SnapshotStream = backup::Chunks;
 
-    /// Streams a backup of this member's applied state, so that it works even when the cluster is
-    /// unavailable.
+    /// Streams a backup of this member's applied state. Only local state is used, so a backup can
+    /// be taken even when the cluster is unavailable.
     async fn snapshot(
         &self,
         _request: Request<SnapshotRequest>,
@@ -188,8 +189,8 @@ impl Maintenance for Api {
 }
 
 impl Api {
-    /// Computes a checksum. It reads the entire store, so it shares the concurrency limit with
-    /// backups.
+    /// Computes a checksum of the store. This reads the entire store, so checksums and backups
+    /// share one concurrency limit.
     async fn checksum<T: Send + 'static>(
         &self,
         sum: impl FnOnce(&Reader) -> Result<T, Rejection> + Send + 'static,

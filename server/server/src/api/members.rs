@@ -26,7 +26,8 @@ impl Api {
     fn member(&self, member: &little_raft::cluster::Member) -> Member {
         let id = member.id.0;
         let attributes = self.reader.attributes();
-        // As in etcd, the name of an initial member is known before it has been published.
+        // As in etcd, an initial member is listed with its name even before it has published its
+        // attributes.
         let found = attributes.get(&id).or_else(|| self.known.get(&id));
         let (name, client_ur_ls) = found
             .map(|found| (found.name.clone(), found.client_urls.clone()))

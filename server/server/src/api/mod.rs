@@ -107,8 +107,8 @@ pub struct Api {
     pub reader: Reader,
     /// The archiver, if an archive is configured.
     pub archiver: Option<Archiver<Store>>,
-    /// On a member without an archiver, the time since which the leader has had no archive URL
-    /// although other members do.
+    /// The time since which the leader has had no archive URL although other members have one. Used
+    /// only on a member without an archiver.
     pub unarchived_since: Mutex<Option<SystemTime>>,
     /// The watch hub.
     pub hub: Arc<Hub>,
@@ -118,8 +118,8 @@ pub struct Api {
     pub id: ReplicaId,
     /// The TLS configuration for peer traffic, if enabled.
     pub peer_tls: Option<Tls>,
-    /// The attributes known from the flags, before they are published: those of this member and the
-    /// initial members.
+    /// The attributes of this member and of the initial members, taken from the flags. They are
+    /// used until the members publish their attributes.
     pub known: BTreeMap<u64, MemberAttributes>,
     /// The store size in bytes at which writes are rejected.
     pub quota_bytes: u64,
@@ -159,13 +159,14 @@ impl Api {
 
     /// Returns the routers for all services and HTTP endpoints.
     pub fn routers(self: Arc<Self>) -> dispatch::Routers {
-        // The port and the gateway reject larger messages.
+        // The client port and the JSON gateway reject larger messages.
         let kv =
             KvServer::from_arc(Arc::clone(&self)).max_decoding_message_size(self.message_bytes_max);
         let cluster = ClusterServer::from_arc(Arc::clone(&self));
         let maintenance = MaintenanceServer::from_arc(Arc::clone(&self));
         let timing = TimingServer::from_arc(Arc::clone(&self));
-        // Methods are routed individually, so that an unknown one gets a clear error.
+        // Methods are routed individually, so that a request for an unknown method gets a clear
+        // error.
         let mut router = Router::new();
         for method in ["Get", "Set"] {
             let path = format!("/little_raft_group.Timing/{method}");
@@ -248,7 +249,8 @@ impl Api {
         Some(self.header(header.map_or(0, |header| header.revision)))
     }
 
-    /// Checks the request's leader requirement and returns its message.
+    /// Returns the request's message, or an error if the request requires a leader and there is
+    /// none.
     fn admit<T>(&self, request: Request<T>) -> Result<T, Status> {
         self.check_leader(request.metadata().as_ref())?;
         Ok(request.into_inner())

@@ -41,16 +41,16 @@ impl Api {
         self.reader.quota_bytes() + cost_bytes > self.quota_bytes || self.reader.is_full()
     }
 
-    /// Returns whether there is no space for the smallest put or for the most recently rejected
-    /// one.
+    /// Returns whether the store lacks space for the smallest possible put or for the most recently
+    /// rejected write.
     pub(super) fn is_out_of_space(&self) -> bool {
         let rejected_bytes = self.rejected_bytes.load(Ordering::Relaxed);
         let smallest = store::put_cost(&PutRequest::default());
         self.exceeds(rejected_bytes.max(smallest))
     }
 
-    /// Returns whether the NOSPACE alarm is active: either the last put was rejected for lack of
-    /// space, or the next one would be.
+    /// Returns whether the NOSPACE alarm is active, which is the case if the last put was rejected
+    /// for lack of space or the next put would be rejected.
     pub(super) fn has_alarm(&self) -> bool {
         self.rejected_bytes.load(Ordering::Relaxed) > 0 || self.is_out_of_space()
     }

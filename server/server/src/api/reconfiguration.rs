@@ -30,8 +30,8 @@ impl Api {
             .filter(|member| self.was_ever_started(member))
             .count();
         let after = voters.len() + 1;
-        // A single voter may always add a second one, as there is no existing fault tolerance to
-        // lose.
+        // Adding a voter to a single-voter cluster is always allowed, because that cluster has no
+        // fault tolerance to lose.
         if voters.len() > 1 && started < majority(after) {
             return Err(status::not_enough_started());
         }
@@ -71,8 +71,8 @@ impl Api {
         Ok(())
     }
 
-    /// Returns whether the member has ever been started. A witness added with `--join` alone has no
-    /// name, but it becomes a voter only after catching up.
+    /// Returns whether the member has ever been started. A witness that was added with only
+    /// `--join` has no name, but if it is a voter, it must have started and caught up.
     fn was_ever_started(&self, member: &Member) -> bool {
         self.is_started(member.id.0) || (member.witness && votes(member))
     }

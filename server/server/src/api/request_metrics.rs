@@ -186,7 +186,7 @@ impl HttpBody for CountingBody {
         Poll::Ready(frame)
     }
 
-    // A response without a message must end with its headers.
+    // Forwarded so that a response without a message ends with its headers frame.
     fn is_end_stream(&self) -> bool {
         self.body.is_end_stream()
     }

@@ -1,5 +1,5 @@
-//! Terminates long-running requests when the server stops or, if the client requires a leader, when
-//! there is none.
+//! Terminates long-running requests when the server stops. Requests that require a leader are also
+//! terminated when the cluster has no leader.
 
 use tokio::sync::watch;
 use tokio::time::timeout;

@@ -16,7 +16,7 @@ use crate::status::too_many_requests;
 use crate::store::Reader;
 use crate::views::Views;
 
-/// The maximum number of concurrent streams. Each starts with megabytes of history.
+/// The maximum number of concurrent streams. Each stream begins by sending megabytes of history.
 const STREAMS_MAX: usize = 64;
 
 /// The Views service.

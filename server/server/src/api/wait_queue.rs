@@ -1,8 +1,8 @@
 //! Wait queues for locks and elections.
 //!
-//! Each client in a queue owns the key `NAME/LEASE`. The oldest key is at the front, and every
-//! other client waits for the key ahead of its own. etcd's client libraries use the same keys, so
-//! client-side and server-side locks interoperate.
+//! Each client in a queue owns the key `NAME/LEASE`. The client with the oldest key is at the
+//! front, and every other client waits for the preceding key to be deleted. etcd's client libraries
+//! use the same keys, so client-side and server-side locks interoperate.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::store::{Answer, EventFilter};
 use crate::watch::EventFollower;
 use crate::work::Origin;
 
-/// The TTL in seconds of the lease granted to a client that has none.
+/// The TTL in seconds of the lease that is granted if the client does not provide a lease.
 const LEASE_TTL: i64 = 60;
 
 /// A client's position in a queue. Dropping it removes the client from the queue, unless
@@ -205,7 +205,7 @@ impl Api {
     }
 }
 
-/// Returns a request for the client at the front of a queue.
+/// Returns a range request that finds the key at the front of a queue.
 pub fn oldest(name: &[u8]) -> RangeRequest {
     RangeRequest {
         // All keys of the queue sort between `NAME/` and `NAME0`, because `0` follows `/` in ASCII.

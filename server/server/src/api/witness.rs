@@ -1,4 +1,5 @@
-//! The API of a witness. It reports its status and refers data requests to other members.
+//! The API of a witness, which reports its own status and directs clients that request data to
+//! other members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

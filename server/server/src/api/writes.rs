@@ -16,13 +16,13 @@ use crate::store::{Answer, Reader};
 use crate::traces::in_current_span;
 use crate::work::Origin;
 
-/// The maximum pause after an expensive command, which may have been slow only because it waited
-/// for a leader.
+/// The maximum pause after an expensive command. The pause is capped because the command may have
+/// been slow only because it waited for a leader.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 impl Api {
-    /// Executes a put, deletion or transaction. `kib` is the memory to reserve for the response if
-    /// it contains only single keys.
+    /// Executes a put, deletion or transaction. `kib` is the amount of memory, in KiB, to reserve
+    /// if the response contains only single keys and no ranges.
     pub(super) async fn write(
         &self,
         connection: &Connection,
@@ -64,9 +64,9 @@ impl Api {
         self.reader.permit(caller, command).map_err(rejected)
     }
 
-    /// Proposes a command that is expensive to apply. The next expensive command is delayed by the
-    /// same duration, so that other commands get half of the apply time. This holds even if the
-    /// caller disconnects, because the command stays in the log.
+    /// Proposes a command that is expensive to apply. The next expensive command is delayed for as
+    /// long as this command took, which leaves half of the apply time for other commands. The delay
+    /// applies even if the caller disconnects, because the command stays in the log.
     async fn propose_long(
         &self,
         origin: Origin,

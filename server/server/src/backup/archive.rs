@@ -27,13 +27,13 @@ pub enum ArchiveCommand {
         #[command(flatten)]
         key: KeyArgs,
     },
-    /// List the largest recent deletions, each with the preceding revision. Deletions in quick
-    /// succession are grouped together.
+    /// List the largest recent deletions and the revision that precedes each deletion. Deletions in
+    /// quick succession are listed together.
     Deletions {
         /// Start time in UTC, such as '2026-12-20 03:00'. All writes since then are replayed.
         #[arg(long, value_name = "TIME", default_value = "1h ago", value_parser = time::parse)]
         since: SystemTime,
-        /// Timeline to search; required if it is ambiguous.
+        /// Timeline to search; required if more than one timeline matches.
         #[arg(long, value_name = "ID")]
         from_timeline: Option<TimelineId>,
         /// The archive.

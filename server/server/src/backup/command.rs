@@ -122,7 +122,8 @@ pub(super) fn show_warnings() {
     drop(subscriber.try_init());
 }
 
-/// Saves a backup. The file has a temporary name until it is complete and verified.
+/// Saves a backup. The file is written under a temporary name and renamed once it is complete and
+/// verified.
 fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     let mut name = args.file.as_os_str().to_owned();
     name.push(".part");
@@ -154,8 +155,8 @@ fn check(path: &Path) -> io::Result<Backup> {
     })
 }
 
-/// Replaces the backup file with one in etcd's format. The original stays readable through its open
-/// handle.
+/// Replaces the backup file with a copy in etcd's format. The original file stays readable through
+/// its open handle.
 fn convert(backup: Backup, path: &Path) -> io::Result<()> {
     let mut out = data_dir::create(path)?;
     backup.write_for_etcd(&mut out)?;

@@ -1,7 +1,7 @@
 //! The backup file format: a store snapshot, zero padding to a multiple of 512 bytes, and a SHA-256
-//! checksum of everything before it. etcd's backups use the same framing, which its clients rely on
-//! to recognize a complete file. Their contents are in [a different format](etcd), which can also
-//! be restored.
+//! checksum of all preceding bytes. etcd's backups use the same framing, which etcd clients rely on
+//! to recognize a complete file. The contents of an etcd backup are in [a different format](etcd),
+//! which can also be restored.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, Write};

@@ -42,7 +42,7 @@ pub enum PointInTimeError {
     Store(#[from] StoreError),
 }
 
-/// A store at a point in time. Its file is removed on drop.
+/// The store as it was at a point in time. The store's file is removed when this value is dropped.
 pub(super) struct PointInTimeStore {
     pub past: PastState<Store>,
     _dir: WorkDir,

@@ -1,14 +1,16 @@
 //! Restores a backup, or a point in time from an archive, into the data directory of one member of
 //! a new cluster.
 //!
-//! A backup lacks the writes that the old cluster acknowledged after it was saved, so the restored
-//! cluster gets a new identity. Its revisions are bumped above any that the old cluster may have
-//! served, and earlier revisions are treated as compacted. Revisions are preserved only for an etcd
-//! snapshot, because etcd is shut down permanently before its final snapshot is taken.
+//! A backup lacks the writes that the old cluster acknowledged after the backup was saved, so the
+//! restored cluster gets a new identity. Its revision is bumped above any revision that the old
+//! cluster may have served, and earlier revisions are treated as compacted. Revisions are preserved
+//! only for an etcd snapshot, because a migration shuts etcd down permanently before taking the
+//! final snapshot.
 //!
-//! The directory is built under a temporary name and renamed when complete, so a crash leaves
-//! either no data directory or a complete one. An existing empty directory may be a mount point,
-//! which cannot be replaced, so it is populated from a temporary subdirectory.
+//! The data directory is built under a temporary name and renamed when complete, so a crash leaves
+//! either a complete data directory or none at all. An existing empty directory may be a mount
+//! point, which cannot be replaced. In that case, the data is built in a temporary subdirectory and
+//! then moved up.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -34,8 +36,8 @@ pub struct RestoreArgs {
     /// The backup.
     #[command(flatten)]
     pub backup: BackupArgs,
-    /// The identity of the member. The name and peer URL differ between members, and the other
-    /// flags are the same. Pass the same flags to `serve`.
+    /// The identity of the member. Each member has its own name and peer URL, and the remaining
+    /// flags must be the same on all members. Pass the same flags to `serve`.
     #[command(flatten)]
     pub member: MemberArgs,
     /// Data directory to restore into; must be missing or empty [default: NAME.little-raft]
@@ -52,8 +54,8 @@ pub struct RestoreArgs {
     /// The point in time, if restoring from an archive.
     #[command(flatten)]
     pub moment: PointInTimeArgs,
-    /// Timeline ID printed by the restore of the first member. Pass it for the other members
-    /// instead of a point in time.
+    /// Timeline ID that was printed when the first member was restored. Use it instead of a point
+    /// in time when restoring the other members.
     #[arg(long, value_name = "ID", conflicts_with_all = ["at", "at_cluster_time", "revision", "from_timeline"])]
     pub timeline: Option<TimelineId>,
     /// Whether to write the data directory and the archive.
@@ -332,8 +334,8 @@ fn has_data(dir: &Path) -> bool {
     }
 }
 
-/// Renames the completed directory to its final name. Its files are already synced, but the
-/// directory entries are not.
+/// Renames the completed directory to its final name. The files in the directory have already been
+/// synced, but the directory entries have not.
 fn finish(unfinished: &Path, data_dir: &Path) -> Result<(), RestoreError> {
     let flushed = File::open(unfinished).and_then(|dir| dir.sync_all());
     let renamed = flushed.and_then(|()| {
@@ -349,8 +351,8 @@ fn finish(unfinished: &Path, data_dir: &Path) -> Result<(), RestoreError> {
     })
 }
 
-/// Moves the contents of the temporary directory into its parent. The log is moved first, because a
-/// member with a log but no store refuses to start.
+/// Moves the contents of the temporary directory into its parent. The log is moved first, so that a
+/// crash leaves a log without a store, in which case the member refuses to start.
 fn move_up(unfinished: &Path, data_dir: &Path) -> io::Result<()> {
     for part in [log_dir, store_file] {
         data_dir::rename(&part(unfinished), &part(data_dir))?;

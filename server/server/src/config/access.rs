@@ -31,7 +31,7 @@ pub struct AccessArgs {
     /// Maximum number of learners in the cluster.
     #[arg(long, default_value_t = 1, help_heading = "Clustering")]
     pub max_learners: usize,
-    /// The etcd 3.5 name of the previous flag.
+    /// Alias for --max-learners, as named in etcd 3.5.
     #[arg(long, hide = true)]
     pub experimental_max_learners: Option<usize>,
 }

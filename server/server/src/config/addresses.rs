@@ -2,8 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
-/// Normalizes an address: lowercase, compressed IPv6, no trailing dot, and no leading zeros in the
-/// port. Member IDs are derived from the result, so it must never change or depend on DNS.
+/// Normalizes an address: converts it to lowercase, compresses IPv6 addresses, and removes a
+/// trailing dot from the host and leading zeros from the port. Member IDs are derived from the
+/// result, so the normalization must never change or depend on DNS.
 pub(super) fn usual(address: &str) -> String {
     if let Ok(literal) = address.parse::<SocketAddr>() {
         return literal.to_string();

@@ -6,8 +6,8 @@ use super::InitialMember;
 use super::urls::Url;
 
 /// Returns the client URL to advertise. As in etcd, a wildcard listen address is replaced by the
-/// host of the peer URL or, if that is a loopback address, by the address of the default route's
-/// interface.
+/// host of the peer URL. If that host is a loopback address, the address of the interface with the
+/// default route is used instead.
 pub(super) fn url(listens: Url<'_>, own: &InitialMember) -> String {
     let scheme = if listens.is_tls { "https" } else { "http" };
     let (host, port) = split_host_port(listens.authority);
@@ -40,8 +40,8 @@ fn literal(host: &str) -> Option<IpAddr> {
 /// Returns the source address that this host uses for outgoing traffic.
 fn sender() -> Option<String> {
     let socket = UdpSocket::bind(("0.0.0.0", 0)).ok()?;
-    // Connecting a UDP socket selects a route without sending anything. The address is reserved for
-    // documentation.
+    // Connecting a UDP socket selects a route without sending anything. 192.0.2.1 is reserved for
+    // documentation (RFC 5737).
     socket.connect(("192.0.2.1", 9)).ok()?;
     let address = socket.local_addr().ok()?;
     Some(address.ip().to_string())

@@ -7,7 +7,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::listed;
 
-/// A comma-separated list of names, of which a certificate must match one.
+/// A comma-separated list of names. A certificate must match at least one of the names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AllowedNames {
     /// Allowed common names.
@@ -30,8 +30,8 @@ impl AllowedNames {
     }
 }
 
-/// Returns the common name of a DER-encoded certificate. As in etcd, the last one is used if there
-/// are several.
+/// Returns the common name of a DER-encoded certificate. As in etcd, if the certificate has several
+/// common names, the last is used.
 pub(crate) fn common_name(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let name = certificate.subject().iter_common_name().last()?;

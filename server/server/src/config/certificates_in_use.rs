@@ -19,8 +19,8 @@ pub struct CertificateSource {
 }
 
 impl CertificateSource {
-    /// Returns the certificates that a new connection would use. An unreadable file yields none;
-    /// that error is reported for each connection.
+    /// Returns the certificates that a new connection would use. Returns an empty list if the file
+    /// is unreadable, because that error is already reported for each connection.
     pub(crate) fn read(&self) -> Vec<CertificateDer<'static>> {
         let made = || CertificateDer::from_pem_slice(&peer_certificates::make().ok()?.own).ok();
         match &self.file {

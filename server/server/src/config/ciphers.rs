@@ -53,7 +53,8 @@ impl CipherArgs {
     }
 }
 
-/// Returns the suites with these names. Unknown names are ignored as long as at least one is known.
+/// Returns the cipher suites with the given names. Unknown names are ignored as long as at least
+/// one name is known.
 fn named(
     names: &str,
     all: &[SupportedCipherSuite],

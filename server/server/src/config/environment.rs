@@ -1,5 +1,6 @@
-//! Environment variables for `serve`: `--name` can be set with `LITTLE_RAFT_NAME` or, failing that,
-//! etcd's `ETCD_NAME`. As in etcd, an empty variable is treated as unset.
+//! Environment variables for `serve`. For example, `--name` can be set with `LITTLE_RAFT_NAME` or,
+//! if that variable is unset, with etcd's `ETCD_NAME`. As in etcd, an empty variable is treated as
+//! unset.
 
 use std::env;
 
@@ -11,8 +12,8 @@ const OURS: &str = "LITTLE_RAFT_";
 const ETCDS: &str = "ETCD_";
 /// etcd needs this variable to run on unsupported architectures. It is silently ignored.
 const UNSUPPORTED_ARCH: &str = "ETCD_UNSUPPORTED_ARCH";
-/// The minimum similarity for a "did you mean" suggestion. Kubernetes sets unrelated variables with
-/// the `ETCD_` prefix.
+/// The minimum similarity for a "did you mean" suggestion. A threshold is needed because Kubernetes
+/// sets unrelated variables with the `ETCD_` prefix.
 const SIMILARITY_MIN: f64 = 0.75;
 
 /// Binds every flag of `serve` to its environment variable.
@@ -25,7 +26,7 @@ pub fn read_by(serve: Command) -> Command {
         let is_set = |name: &&String| env::var_os(name).is_some_and(|value| !value.is_empty());
         match names.iter().find(is_set) {
             Some(set) => arg.env(set.clone()),
-            // Bind the unset variable anyway, so that `--help` lists it.
+            // Bind the variable even though it is unset, so that `--help` lists it.
             None if env::var_os(&names[0]).is_none() => arg.env(names[0].clone()),
             None => arg,
         }
@@ -85,7 +86,7 @@ mod tests {
         let said = warnings(names.map(Into::into));
         let no_setting = "ignoring unknown environment variable";
         let misspelt = format!("{no_setting} ETCD_NMAE; did you mean ETCD_NAME?");
-        // Kubernetes sets the second variable for a service named etcd.
+        // Kubernetes sets `ETCD_SERVICE_HOST` if there is a service named etcd.
         let [one, other] =
             ["LITTLE_RAFT_Q", "ETCD_SERVICE_HOST"].map(|name| format!("{no_setting} {name}"));
         assert_eq!(said, [misspelt, one, other]);

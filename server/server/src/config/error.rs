@@ -91,7 +91,8 @@ pub enum ConfigError {
         /// The names in --initial-cluster.
         names: String,
     },
-    /// Two flags disagree about this member's peer URL.
+    /// `--initial-cluster` and `--initial-advertise-peer-urls` specify different peer URLs for this
+    /// member.
     #[error(
         "--initial-cluster has {name}={in_cluster}, but --initial-advertise-peer-urls is \
          {advertised}; both must resolve to the same address and port"

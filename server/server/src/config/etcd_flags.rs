@@ -5,7 +5,8 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 use super::ConfigError;
 
-/// Each ignored flag, with the value that matches this server's behavior and so causes no warning.
+/// The ignored flags. Each flag is paired with the value that matches this server's behavior, for
+/// which no warning is logged.
 const UNUSED: &[(&str, &str)] = &[
     ("backend-batch-interval", ""),
     ("backend-batch-limit", "0"),
@@ -91,8 +92,8 @@ const UNUSED: &[(&str, &str)] = &[
 ];
 
 /// Flags that cannot be ignored, because the server would bootstrap a different cluster than
-/// intended. Each comes with the value that matches this server's behavior and a suggested
-/// alternative.
+/// intended. Each entry holds the flag, the value that matches this server's behavior, and a
+/// suggested alternative.
 const REJECTED: &[(&str, &str, &str)] = &[
     (
         "discovery",
@@ -148,7 +149,8 @@ impl EtcdFlags {
     }
 }
 
-/// Returns a note on the actual behavior, for flags where the difference matters.
+/// Returns a note on how this server behaves, for ignored flags where the difference from etcd
+/// matters.
 fn consequence(flag: &str) -> &'static str {
     match flag {
         "wal-dir" => ": the log is stored in --data-dir",

@@ -10,7 +10,7 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::environment::nearest;
 use super::{ConfigError, ServeArgs};
 
-/// The TLS sections, each with the prefix of its flags.
+/// The TLS sections of the file, and the flag prefix that corresponds to each section.
 const GROUPS: [(&str, &str); 2] = [
     ("client-transport-security", "client"),
     ("peer-transport-security", "peer"),

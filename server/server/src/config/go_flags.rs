@@ -70,7 +70,7 @@ mod tests {
                 &["--quota-backend-bytes", "-1"],
             ),
             (&["-h"], &["-h"]),
-            // Kept so that clap can suggest the intended flag.
+            // An unknown flag is kept so that clap can suggest the intended flag.
             (&["-nmae="], &["--nmae="]),
         ];
         for (written, read) in cases {

@@ -25,7 +25,8 @@ pub struct HealingArgs {
         action = ArgAction::Set
     )]
     pub self_healing: bool,
-    /// Maximum number of repairs per day. Beyond this limit, corruption stops the server.
+    /// Maximum number of repairs per day. If more corruption is detected after this limit is
+    /// reached, the server stops.
     #[arg(long, default_value_t = 3)]
     pub repairs_per_day: u32,
     /// Interval between background scans of all stored data, which detect corruption early; 0

@@ -70,7 +70,8 @@ impl MemberArgs {
     }
 
     /// Returns this member as recorded in its data directory, and the members in
-    /// `--initial-cluster`. An initialized member uses that flag only for the names.
+    /// `--initial-cluster`. Once a member is initialized, `--initial-cluster` is used only to look
+    /// up member names.
     ///
     /// # Errors
     ///

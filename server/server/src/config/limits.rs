@@ -1,4 +1,5 @@
-//! Limits that accept any number, as in etcd. Out-of-range values are adjusted, with a warning.
+//! Limits whose flags accept any number, as in etcd. An out-of-range value is adjusted, and a
+//! warning is logged.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const QUOTA_BYTES: u64 = 2 << 30;
 pub(super) const REQUEST_BYTES: u64 = 3 << 19;
-/// A larger request would not fit in a peer message.
+/// The upper limit for `--max-request-bytes`. A larger request would not fit in a peer message.
 const REQUEST_BYTES_MAX: u64 = 16 << 20;
 pub(super) const TOKEN_SECONDS: u64 = 300;
 /// The overhead that etcd's transport allows on top of the request size limit.

@@ -180,8 +180,8 @@ pub struct ServeArgs {
     /// Maximum number of operations in a transaction.
     #[arg(long, default_value_t = 128, help_heading = "Client API")]
     pub max_txn_ops: u32,
-    /// Type of authentication token: simple, or a JWT that other services can verify, as in
-    /// jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m
+    /// Type of authentication token: simple, or jwt for tokens that other services can verify.
+    /// Example: jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m
     #[arg(
         long,
         default_value = "simple",
@@ -203,7 +203,7 @@ pub struct ServeArgs {
     /// Interval between progress notifications for idle watches that request them; at least 100ms.
     #[arg(long, default_value = "10m", value_parser = seconds, help_heading = "Client API")]
     pub watch_progress_notify_interval: Duration,
-    /// The etcd 3.5 name of the previous flag.
+    /// Alias for --watch-progress-notify-interval, as named in etcd 3.5.
     #[arg(long, hide = true, value_parser = seconds)]
     pub experimental_watch_progress_notify_interval: Option<Duration>,
     /// Self-healing options.
@@ -228,9 +228,9 @@ impl ServeArgs {
         self.join.is_some() || self.initial_cluster_state == ClusterState::Existing
     }
 
-    /// Returns whether these flags can re-create the member `former` in an empty directory. An
-    /// initialized member no longer needs the flags, so they may have been removed, in which case
-    /// they would describe a new single-member cluster.
+    /// Returns whether these flags can re-create the member `former` in an empty data directory.
+    /// The operator may have removed the `--initial-*` flags, because an initialized member no
+    /// longer needs them. The remaining flags would then describe a new single-member cluster.
     fn is_first_start_of(&self, former: &Identity) -> bool {
         let described = self.member.initial_members();
         described.is_ok_and(|(own, all)| {
@@ -240,7 +240,7 @@ impl ServeArgs {
     }
 }
 
-/// Parses a log level, accepting etcd's additional names for the most severe one.
+/// Parses a log level. etcd's `dpanic`, `panic` and `fatal` levels are treated as `error`.
 fn log_level(text: &str) -> Result<tracing::Level, String> {
     match text {
         "dpanic" | "panic" | "fatal" => Ok(tracing::Level::ERROR),

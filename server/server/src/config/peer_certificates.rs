@@ -60,7 +60,8 @@ pub struct PeerCertificateArgs {
 }
 
 impl PeerCertificateArgs {
-    /// Rejects a CA that would have no effect because peers are not authenticated.
+    /// Returns an error if a peer CA is configured but would have no effect because peers are not
+    /// authenticated.
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         let is_for_everybody = self.peer_auto_tls && self.peer_cert_file.is_none();
         if is_for_everybody && self.peer_trusted_ca_file.is_some() {

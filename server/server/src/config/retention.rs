@@ -19,7 +19,7 @@ pub enum CompactionMode {
 /// The amount of key history to retain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retention {
-    /// All revisions that were current at some point within this duration.
+    /// Retain every revision that was current at some point within this duration.
     Time(Duration),
     /// A fixed number of revisions.
     Revisions(i64),

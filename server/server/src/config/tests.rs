@@ -55,7 +55,7 @@ fn client_url_can_be_a_unix_socket() {
     assert_eq!(config.client_urls[0], "unix:///run/db.sock");
 }
 
-/// Otherwise, an existing cluster could not migrate to TLS.
+/// If the ID depended on the URL scheme, an existing cluster could not migrate to TLS.
 #[test]
 fn member_id_is_independent_of_tls() {
     assert_eq!(replica_id("https://h:1"), replica_id("http://h:1"));

@@ -6,8 +6,8 @@ use tonic::transport::Uri;
 /// The sampling rate is expressed per million requests.
 const MILLION: u32 = 1_000_000;
 
-/// Distributed tracing flags. Each is also accepted under its etcd 3.5 name, with the prefix
-/// `--experimental-`.
+/// Distributed tracing flags. Each flag is also accepted under its etcd 3.5 name, which has the
+/// prefix `--experimental-`.
 #[derive(Args, Clone, Debug)]
 pub struct TraceArgs {
     /// Export request traces to an OpenTelemetry collector. A trace of a write shows the latency of
@@ -30,12 +30,12 @@ pub struct TraceArgs {
     /// Instance ID of this member in traces [default: none]
     #[arg(long)]
     distributed_tracing_instance_id: Option<String>,
-    /// Number of requests to sample per million. A traceparent header from the client overrides
-    /// sampling.
+    /// Number of requests to sample per million. If the client sends a traceparent header, its
+    /// sampling decision takes precedence.
     #[arg(long, default_value_t = 0, value_parser = value_parser!(u32).range(..=i64::from(MILLION)))]
     distributed_tracing_sampling_rate: u32,
-    // A clap alias would cover the command line, but not environment variables or the configuration
-    // file.
+    // The etcd 3.5 names are separate flags, because a clap alias would apply only to the command
+    // line and not to environment variables or the configuration file.
     #[arg(long, hide = true, default_missing_value = "true", num_args = 0..=1, require_equals = true)]
     experimental_enable_distributed_tracing: Option<bool>,
     #[arg(long, hide = true, value_parser = collector)]

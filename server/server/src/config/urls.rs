@@ -22,7 +22,7 @@ pub(crate) fn single<'a>(flag: &'static str, urls: &'a str) -> Result<&'a str, C
     Ok(url)
 }
 
-/// Returns the URLs in a flag, which must contain at least one.
+/// Returns the URLs in a flag value, or an error if the value contains no URL.
 pub(super) fn several<'a>(flag: &'static str, text: &'a str) -> Result<Vec<&'a str>, ConfigError> {
     let urls: Vec<&str> = listed(text).collect();
     if urls.is_empty() {
@@ -100,8 +100,8 @@ pub(crate) fn authority<'a>(flag: &'static str, url: &'a str) -> Result<&'a str,
     Ok(parse(flag, url)?.authority)
 }
 
-/// Returns whether `host` is a valid host name or IP address. If its last label is numeric, it must
-/// be an IPv4 address.
+/// Returns whether `host` is a valid host name or IP address. A host whose last label is numeric
+/// must be a valid IPv4 address.
 fn is_host(host: &str) -> bool {
     if let Some(rest) = host.strip_prefix('[') {
         let address = rest.strip_suffix(']');

@@ -11,8 +11,8 @@ use little_raft::internals::VoteRejection;
 use little_raft::status::{Event, RaftEvent, State};
 use little_raft_page::frame::{Kind, PageEvent, Text};
 
-/// Syncs slower than this are shown on the dashboard. At this latency, comparable to the heartbeat
-/// interval, followers start to wait.
+/// Syncs slower than this are shown on the dashboard. The threshold is comparable to the heartbeat
+/// interval, so a slower sync starts to delay followers.
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
 
 /// Converts an event for the dashboard. Returns `None` for high-frequency events, without calling
@@ -51,7 +51,8 @@ fn kind(event: &Event) -> Option<Kind> {
             leader: None,
             ..
         }) => return None,
-        // Initial members reject votes until they have contacted each other.
+        // Initial members reject vote requests until they have contacted each other, so these
+        // rejections are expected.
         Event::Raft(RaftEvent::VoteRejected(_, VoteRejection::MayNotVote)) => return None,
         Event::Raft(
             RaftEvent::Leadership { .. }
@@ -70,7 +71,8 @@ fn kind(event: &Event) -> Option<Kind> {
         Event::Raft(_) | Event::DiskFull | Event::Warning(_) => Kind::Trouble,
         Event::Stopped(reason) if reason.is_failure() => Kind::Trouble,
         Event::Stopped(_) => Kind::Remark,
-        // `Unreachable` repeats constantly, and the dashboard already marks unreachable members.
+        // `Unreachable` events are skipped, because they repeat constantly and the dashboard
+        // already marks unreachable members.
         _ => return None,
     })
 }

@@ -1,6 +1,6 @@
-//! Prometheus metrics. Names, types and labels match etcd's, so that its dashboards and alerts work
-//! unchanged. Activity metrics are updated from the library's events; sizes and log positions are
-//! read at scrape time.
+//! Prometheus metrics. Names, types and labels match etcd's, so that existing etcd dashboards and
+//! alerts work unchanged. Activity metrics are updated from the library's events; sizes and log
+//! positions are read at scrape time.
 
 mod archive;
 
@@ -82,7 +82,8 @@ struct PeerMetrics {
     received: IntCounterVec,
     failures: IntCounterVec,
     round_trips: HistogramVec,
-    /// A cache, because a label lookup costs more than incrementing a counter.
+    /// The cached metrics of each peer. Looking up a metric by label is slower than incrementing
+    /// it.
     known: RwLock<BTreeMap<ReplicaId, Arc<Peer>>>,
 }
 
@@ -333,7 +334,7 @@ impl Metrics {
         }
     }
 
-    /// Counts a proposal as pending until the result is dropped.
+    /// Counts a proposal as pending until the returned guard is dropped.
     pub fn propose(&self) -> PendingGuard<'_> {
         self.pending.inc();
         PendingGuard(&self.pending)

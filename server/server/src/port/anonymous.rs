@@ -1,8 +1,8 @@
-//! Limits for unauthenticated connections. Anyone can open them, so they get few resources and are
-//! evicted in favor of newer ones.
+//! Limits for unauthenticated connections. Anyone can open such a connection, so it receives few
+//! resources and may be evicted to make room for newer connections.
 //!
 //! A connection is anonymous until one of its requests authenticates a user. If authentication is
-//! disabled, any API request is sufficient.
+//! disabled, the first API request marks the connection as authenticated.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -21,8 +21,8 @@ const CONNECTIONS_MAX: usize = 8192;
 const CALLS_MAX: usize = 1024;
 /// The grace period for authenticating, after which a connection may be evicted.
 const LOGIN_TIME: Duration = Duration::from_secs(1);
-/// An address with more anonymous connections than this gets no grace period, so that it cannot
-/// fill the listen backlog.
+/// If an IP address has more anonymous connections than this, those connections get no grace
+/// period. This prevents a single client from filling the listen backlog.
 const FEW: usize = 64;
 /// The interval between searches for an evictable connection.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
@@ -103,7 +103,7 @@ impl AnonymousConnections {
 }
 
 impl State {
-    /// Closes the oldest connection of the address with the most connections.
+    /// Finds the IP address with the most connections and closes its oldest connection.
     fn close_oldest(&mut self) {
         let addresses = self.addresses.values();
         let oldest =
@@ -159,8 +159,9 @@ impl AuthState {
         }
     }
 
-    /// If the connection is anonymous, counts a request until the returned guard is dropped.
-    /// Exceeding the limit closes the busiest connection.
+    /// If the connection is anonymous, counts a request as in flight until the returned guard is
+    /// dropped. If the limit is exceeded, the connection with the most in-flight requests is
+    /// closed.
     pub(super) fn count_call(self: &Arc<Self>) -> Option<Call> {
         if !self.is_anonymous() {
             return None;

@@ -1,5 +1,5 @@
-//! Client connections. Their number is limited, so that the replica never runs out of file
-//! descriptors. A client that does not complete its TLS handshake in time is disconnected.
+//! Client connections. The number of connections is limited, so that the replica never runs out of
+//! file descriptors. A client that does not complete its TLS handshake in time is disconnected.
 
 use std::io;
 use std::pin::Pin;
@@ -29,12 +29,13 @@ use crate::work::Origin;
 const FILES_MAX: u64 = 10_240;
 /// The timeout for completing the TLS handshake and the first request.
 pub(super) const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Reads from an anonymous client pause after this many bytes. The HTTP/2 library retains the
-/// memory for its largest burst of frames, and a ten-byte frame occupies hundreds of bytes there.
+/// The number of bytes after which reading from an anonymous client pauses. This limits bursts of
+/// frames, because the HTTP/2 library never releases the memory for its largest burst, and a
+/// ten-byte frame takes hundreds of bytes once decoded.
 const PORTION_BYTES: usize = 8 << 10;
 const PORTION_PAUSE: Duration = Duration::from_millis(5);
 /// The backoff after a failed `accept`. The likely cause is resource exhaustion, during which the
-/// socket stays readable.
+/// socket stays readable, so retrying immediately would busy-loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A client's byte stream, in plaintext or TLS.
@@ -71,8 +72,8 @@ pub(crate) fn places(message_bytes_max: usize) -> ClientLimits {
 }
 
 /// Accepts clients until the returned stream is dropped, using TLS if `handshakes` is set. At the
-/// connection limit, a new client waits until another one disconnects or an anonymous one is
-/// evicted.
+/// connection limit, a new client waits until another client disconnects or an anonymous connection
+/// is evicted.
 pub(crate) fn accept(
     port: impl Into<Listener>,
     handshakes: Option<Handshakes>,
@@ -130,7 +131,7 @@ async fn accept_all(
                 () = login.closed() => return,
             };
             if let Ok(Some(stream)) = accepted {
-                // Fails if the server has stopped in the meantime.
+                // Sending fails only if the server has stopped in the meantime.
                 let _ = clients.send(client(stream)).await;
             }
         });
@@ -229,7 +230,8 @@ impl Client {
                 Ok(count) => count > 0 && !b"PRI".starts_with(&begin[..count]),
                 Err(_) => false,
             },
-            // Peeking is not available for a Unix domain socket, so its clients wait.
+            // Peeking is not available for a Unix domain socket, so its clients are treated as
+            // HTTP/2 clients and wait until startup completes.
             Either::Left(Either::Right(_)) => false,
             Either::Right(stream) => stream.get_ref().1.alpn_protocol() != Some(b"h2"),
         }

@@ -31,9 +31,9 @@ use super::request_memory::{Framing, Json};
 /// The maximum number of concurrent requests per connection. Clients queue any further requests
 /// themselves.
 const CALLS_MAX: u32 = 10_000;
-/// The HTTP/2 connection window. It does not limit memory, because incoming data is read
-/// immediately. It is large because the HTTP/2 library disconnects a client whose burst of small
-/// frames, at 256 bytes each, exceeds half of the window.
+/// The HTTP/2 connection window. The window does not limit memory use, because incoming data is
+/// read immediately. It must be large because the HTTP/2 library counts each small frame as 256
+/// bytes and disconnects a client whose burst of frames exceeds half of the window.
 const WINDOW_BYTES: u32 = 256 << 20;
 /// The maximum size of HTTP/1 request headers.
 const HEADER_BYTES_MAX: usize = 64 << 10;
@@ -63,15 +63,16 @@ pub(crate) async fn serve(
     while connections.join_next().await.is_some() {}
 }
 
-/// Serves one client. The connection is closed if the first request does not complete in time, or
-/// if it is evicted.
+/// Serves one client. The connection is closed if it is evicted or if its first request does not
+/// complete in time.
 pub(crate) async fn serve_client(
     client: Client,
     router: Router,
     calls_max: Option<u32>,
     stop: CancellationToken,
 ) {
-    // The client may have been waiting for the server to start.
+    // Extend the deadline, because the client may have spent its time waiting for the server to
+    // start.
     let deadline = client.deadline.max(Instant::now() + NOTICE_TIME);
     let connection = Arc::new(ConnectionState {
         connection: client.connection.clone(),
@@ -104,8 +105,9 @@ fn builder(calls_max: Option<u32>) -> Builder<TokioExecutor> {
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE)
         .max_concurrent_streams(CALLS_MAX.min(calls_max.unwrap_or(CALLS_MAX)))
-        // All requests may reach their deadlines at once. Without a limit, a client could open and
-        // reset streams faster than they are dropped here.
+        // Allow every concurrent request to be reset at once, because their deadlines may expire
+        // together. Without any limit, a client could open and reset streams faster than the server
+        // drops them.
         .max_pending_accept_reset_streams(CALLS_MAX as usize)
         .initial_connection_window_size(WINDOW_BYTES);
     builder
@@ -160,7 +162,8 @@ impl ConnectionState {
         })
     }
 
-    /// Completes at `deadline` if the client has made no request by then, and never otherwise.
+    /// Completes at `deadline` if the client has made no request by then. Otherwise, never
+    /// completes.
     async fn first_request_timeout(&self, deadline: Instant) {
         sleep_until(deadline).await;
         if self.has_sent_request.load(Ordering::Relaxed) {
@@ -169,8 +172,8 @@ impl ConnectionState {
     }
 }
 
-/// Keeps a request counted until its response has been sent. The HTTP library drops a body before
-/// sending its last bytes.
+/// Counts a request as in flight until its response has been sent. Attaching the guard to the body
+/// is not enough, because the HTTP library drops the body before sending the last bytes.
 fn until_sent(body: Body, call: Arc<Call>) -> Body {
     struct Unsent(
         Bytes,

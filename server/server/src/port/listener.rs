@@ -15,8 +15,9 @@ use tonic::transport::server::TcpIncoming;
 
 use crate::config::Address;
 
-/// The listen backlog, which the system may cap. All clients reconnect at once after a restart, and
-/// one that finds the backlog full retries only after a second.
+/// The size of the listen backlog, which the operating system may cap. It is large because all
+/// clients reconnect at once after a restart, and a client that finds the backlog full waits a
+/// second before retrying.
 const WAITING_MAX: u32 = 4096;
 /// The idle time before a keepalive probe is sent.
 pub(crate) const KEEPALIVE: Duration = Duration::from_secs(60);
@@ -111,7 +112,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        // If this fails, the next start replaces the file.
+        // If removal fails, the socket file is replaced on the next start.
         let _ = fs::remove_file(&self.path);
     }
 }

@@ -25,21 +25,22 @@ use crate::status::too_many_requests;
 const CONNECTION_KIB: usize = 128 << 10;
 /// The limit for unread responses across all connections, in KiB.
 const ALL_KIB: usize = 1 << 20;
-/// The maximum charge for one response in KiB, which leaves room for others on the same connection.
+/// The maximum reservation for one response, in KiB. It leaves room for other responses on the same
+/// connection.
 const LARGEST_KIB: usize = 96 << 10;
 /// The KiB reserved for a single key before its size is known.
 const ONE_KEY_KIB: u32 = 256;
 /// Single-key responses above this size also count against the global budget.
 pub const SMALL_BYTES_MAX: u64 = 64 << 10;
-/// How long a request waits for memory held by other connections.
+/// How long a request waits for other connections to release memory.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
 /// If other requests are waiting for memory, a response is evicted after its client has read
 /// nothing for this long. The timeout allows for a heavily loaded client or server.
 const STALLED: Duration = Duration::from_secs(10);
 /// The interval between scans for stalled responses.
 const STALLED_INTERVAL: Duration = Duration::from_millis(200);
-/// Responses are passed to the connection in chunks of this size. HTTP/2 flow control polls the
-/// next chunk once the client has read enough.
+/// Responses are passed to the connection in chunks of this size. The connection polls for the next
+/// chunk only when the HTTP/2 flow control window allows it.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The response memory budget of one connection.
@@ -86,8 +87,8 @@ impl MemoryBudget {
         }
     }
 
-    /// Reserves memory for a small response to a single-key request. May wait for this client to
-    /// read earlier responses, but never waits for other clients.
+    /// Reserves memory for a small response to a single-key request. The call may wait for the same
+    /// client to read its earlier responses, but never waits for other clients.
     pub async fn take_for_keys(&self, kib: u32) -> MemoryPermit {
         let connection = match kib {
             0 => None,
@@ -99,7 +100,7 @@ impl MemoryBudget {
         }
     }
 
-    /// Reserves memory for a response that is already in memory and therefore must not wait.
+    /// Reserves memory without waiting, for a response that has already been allocated.
     ///
     /// # Errors
     ///
@@ -185,7 +186,7 @@ pub fn key_kib(has_key: bool) -> u32 {
 }
 
 /// Returns the KiB to reserve for the keys of a range. Returns `None` if the response may include
-/// several keys, because only the store can determine their size.
+/// several keys, because the size of such a response can be estimated only by the store.
 pub fn range_kib(has_keys: bool, range_end: &[u8]) -> Option<u32> {
     (!has_keys || range_end.is_empty()).then(|| key_kib(has_keys))
 }
@@ -213,8 +214,8 @@ pub struct MemoryPermit {
 }
 
 impl MemoryPermit {
-    /// Keeps the full reservation after a small chunk of a stream, because the next chunk may be
-    /// large.
+    /// Marks the permit as belonging to a stream. The full reservation is then kept after a small
+    /// chunk, because the next chunk may be large.
     pub fn for_stream(self) -> Self {
         Self {
             is_for_stream: true,
@@ -241,8 +242,8 @@ impl MemoryPermit {
         self.kib() >= kib(bytes)
     }
 
-    /// Resizes the permit to the actual response size. It grows only as far as the budget allows
-    /// and never waits, because the response is already allocated.
+    /// Resizes the permit to the actual response size. The permit grows only as far as the budget
+    /// allows. This method never waits, because the response is already allocated.
     fn resize(&mut self, bytes: usize) {
         let least = if self.is_for_stream { self.kib() } else { 0 };
         let kib = kib(bytes as u64).max(least);

@@ -62,8 +62,8 @@ pub enum TlsError {
     },
 }
 
-/// Performs the TLS handshakes of a port. As in etcd, the files are reloaded for every handshake,
-/// so certificates can be rotated without a restart.
+/// Performs the TLS handshakes of a port. As in etcd, the certificate files are reloaded for every
+/// handshake, so certificates can be rotated without a restart.
 pub(crate) struct Handshakes {
     certificates: Certificates,
     /// Whether plaintext connections are also accepted.
@@ -90,8 +90,8 @@ impl Warnings {
 }
 
 impl Handshakes {
-    /// Validates the certificates, first generating a self-signed one for the hosts `names` if
-    /// configured.
+    /// Validates the certificates. If configured to do so, first generates a self-signed
+    /// certificate for the hosts in `names`.
     pub(crate) fn new(
         certificates: Certificates,
         names: Vec<String>,
@@ -108,8 +108,8 @@ impl Handshakes {
         })
     }
 
-    /// Performs the handshake if TLS is required or the client starts one. On failure, logs the
-    /// reason and returns `None`.
+    /// Performs a TLS handshake if the port requires TLS or the client initiates a handshake. On
+    /// failure, logs the reason and returns `None`.
     pub(crate) async fn accept(&self, stream: Stream) -> Option<Bytes> {
         if self.are_optional && !begins_with_tls(&stream).await.ok()? {
             return Some(Either::Left(stream));
@@ -158,7 +158,7 @@ async fn begins_with_tls(stream: &Stream) -> io::Result<bool> {
     Ok(count? > 0 && first == [HANDSHAKE])
 }
 
-/// Returns the common name in the client's certificate, if one was required.
+/// Returns the common name in the client's certificate, if the port requires client certificates.
 pub(crate) fn common_name(stream: &TlsStream<Stream>) -> Option<Arc<str>> {
     let (_, session) = stream.get_ref();
     let own = session.peer_certificates()?.first()?;
@@ -204,7 +204,8 @@ fn make(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
         let path = path.into();
         written.map_err(|reason| TlsError::Keep { path, reason })
     };
-    // Write the key first, because the next start assumes that it exists if the certificate does.
+    // Write the key first, because the next start assumes that the key exists if the certificate
+    // exists.
     write(&files.key, made.signing_key.serialize_pem())?;
     write(&files.own, made.cert.pem())
 }

@@ -14,7 +14,8 @@ use super::messages::{self, Messages};
 use super::replica_view::{self, ReplicaSummary, millis};
 use super::votes::Votes;
 
-/// The maximum number of frames, so that the dashboard can load them. The oldest are dropped.
+/// The maximum number of frames, chosen so that the dashboard can still load the recording. Beyond
+/// this limit, the oldest frames are dropped.
 pub const FRAMES_MAX: usize = 20_000;
 /// The minimum interval between frames outside of elections, in nanoseconds.
 const IDLE_FRAME_INTERVAL: u64 = 1_000_000_000;
@@ -184,7 +185,8 @@ impl ReplayedCluster {
         (self.shown, self.is_changed) = (self.time, false);
     }
 
-    /// Marks a replica as down if its recording ends long before the others.
+    /// Marks a replica as down if its recording ends long before the recordings of the other
+    /// replicas.
     fn mark_down_replicas(&mut self) {
         for replica in self
             .replicas

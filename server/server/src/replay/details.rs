@@ -1,4 +1,5 @@
-//! Selects the periods of a run to show in full detail: those around elections.
+//! Selects the periods of a run that are shown in full detail, which are the periods around
+//! elections.
 
 use little_raft::internals::Campaign;
 use little_raft::status::{Event, RaftEvent, State};
@@ -51,8 +52,8 @@ impl Details {
     }
 }
 
-/// Returns whether an event starts or ends a leadership. The repeated, unsuccessful campaigns of a
-/// partitioned replica are excluded.
+/// Returns whether an event starts or ends a leader's tenure. The repeated, unsuccessful campaigns
+/// of a partitioned replica do not count.
 fn is_election(event: &Event) -> bool {
     match event {
         Event::Raft(RaftEvent::Leadership { state, .. }) => *state == State::Leader,

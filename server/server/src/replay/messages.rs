@@ -10,8 +10,8 @@ use little_raft_tools::record::player::{Body, Format, Message, VoteKind};
 
 use super::replica_view::millis;
 
-/// The sampling interval for each kind of replication message, in nanoseconds. There can be
-/// thousands per second.
+/// The sampling interval for each kind of replication message, in nanoseconds. Sampling is needed
+/// because a replica can send thousands of these messages per second.
 pub const BUSY: u64 = 10_000_000;
 
 /// The messages of a run.
@@ -30,8 +30,8 @@ struct Sent {
     from: ReplicaId,
     to: ReplicaId,
     kind: &'static str,
-    /// Whether the message was held back until a sync. It may have been superseded by a newer
-    /// reply.
+    /// Whether the message was held back until the log was synced. Such a message may have been
+    /// superseded by a newer reply before it was sent.
     is_prepared: bool,
 }
 
@@ -60,8 +60,9 @@ impl Messages {
         self.arrived.insert((content(message), time));
     }
 
-    /// Returns the messages in send order, omitting those whose delivery is unknown. `is_known`
-    /// returns whether a replica's recording covers the period after a given time.
+    /// Returns the messages in the order in which they were sent, omitting messages whose delivery
+    /// is unknown. `is_known` returns whether a replica's recording covers the period after a given
+    /// time.
     pub fn matched(mut self, is_known: impl Fn(ReplicaId, u64) -> bool) -> Vec<frame::Message> {
         let mut all = Vec::new();
         for sent in self.sent {
@@ -87,8 +88,8 @@ impl Messages {
 }
 
 fn content(message: &Message) -> u64 {
-    // Hash the recorded form, because the recipient's recording has less entry data than the
-    // sender.
+    // Hash the message in its recorded format, because the recipient's recording contains less
+    // entry data than the original message.
     let mut recorded = BytesMut::new();
     message.encode_as(Format::Record, &mut recorded);
     let mut hasher = DefaultHasher::new();

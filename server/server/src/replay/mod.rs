@@ -131,7 +131,8 @@ fn print_timeline(timeline: &[TimedEvent], names: &Names) -> Result<(), PlayErro
 }
 
 fn print(timed: &TimedEvent, names: &Names, out: &mut impl Write) -> io::Result<()> {
-    // Truncate to milliseconds, because clock skew between hosts is larger than that.
+    // Truncate to milliseconds, because clock skew between hosts makes a finer resolution
+    // meaningless.
     let time = i128::from(timed.time) / 1_000_000 * 1_000_000;
     let time = OffsetDateTime::from_unix_timestamp_nanos(time).map_err(io::Error::other)?;
     let time = time.format(&Rfc3339).map_err(io::Error::other)?;

@@ -23,7 +23,7 @@ impl Names {
         Self::distinct(of_dirs.chain(noted).collect())
     }
 
-    /// Drops names that are shared by several members, so that those are shown by ID.
+    /// Drops any name that is shared by several members, so that those members are shown by ID.
     fn distinct(all: BTreeMap<String, String>) -> Self {
         let mut names = all.clone();
         names.retain(|_, name| all.values().filter(|other| *other == name).count() == 1);
@@ -36,9 +36,8 @@ impl Names {
         names.fold(text.to_owned(), |text, (id, name)| text.replace(id, name))
     }
 
-    /// Names the replicas in a recording. The dashboard substitutes these names in event texts
-    /// itself, but it does not know members without a recording, so their names are substituted
-    /// here.
+    /// Sets the replica names in a recording. The dashboard replaces IDs with names in event texts,
+    /// but only for members that have a recording. The IDs of all other members are replaced here.
     pub fn apply_to(&self, recording: &mut Recording) {
         let mut others = Self(self.0.clone());
         for frame in &mut recording.frames {

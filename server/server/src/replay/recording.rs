@@ -55,8 +55,8 @@ fn page_event_for(event: &record::TimedEvent, votes: &Votes) -> Option<PageEvent
     Some(shown)
 }
 
-/// Adds a message to every frame during which it is in flight, or to the next frame if there is
-/// none.
+/// Adds a message to every frame during which the message is in flight. If there is no such frame,
+/// adds the message to the next frame.
 fn show_message(frames: &mut VecDeque<Frame>, message: &Message) {
     let end = message.arrives.unwrap_or(message.sent + LOST);
     let first = frames.partition_point(|frame| frame.time < message.sent);
@@ -66,7 +66,7 @@ fn show_message(frames: &mut VecDeque<Frame>, message: &Message) {
     }
 }
 
-/// Adds an event to the first frame after it.
+/// Adds an event to the first frame that follows the event.
 fn attach_event(frames: &mut VecDeque<Frame>, shown: PageEvent) {
     let at = frames.partition_point(|frame| frame.time < shown.time);
     let is_dropped = frames.front().is_some_and(|frame| shown.time < frame.time) && at == 0;

@@ -11,7 +11,8 @@ use little_raft_tools::record;
 
 use super::replica_view::millis;
 
-/// How far before the leader change faults are considered, in milliseconds.
+/// The length of the period before the leader change in which faults are considered, in
+/// milliseconds.
 const BEFORE: f64 = 10_000.0;
 /// How long the scenario continues after the leader change, in milliseconds.
 const AFTER: f64 = 1_000.0;

@@ -85,7 +85,7 @@ fn fault_free_run_shows_votes_and_messages() {
         elected.en.contains("voted for it. Its log ends at"),
         "{elected:?}"
     );
-    assert!(elected.en.contains(", that of "), "{elected:?}");
+    assert!(elected.en.contains("; the log of "), "{elected:?}");
     assert!(elected.zh.contains("投票给它"), "{elected:?}");
 
     let messages = run.frames.iter().flat_map(|frame| &frame.messages);

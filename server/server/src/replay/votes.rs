@@ -56,7 +56,7 @@ impl Votes {
         let mut zh = format!("：{} 投票给它。它的日志到 {last} 为止", names.join("、"));
         for voter in voters {
             if let Some(last) = self.logs.get(&(*voter, *term)) {
-                en += &format!(", that of {voter} at {last}");
+                en += &format!("; the log of {voter} ends at {last}");
                 zh += &format!("，{voter} 的到 {last} 为止");
             }
         }

@@ -18,17 +18,19 @@ use crate::data_dir;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before the first warning, which gives the member time to contact the cluster.
 const FIRST_WARNING_DELAY: Duration = Duration::from_secs(2);
-/// How long the member may be without a leader before a warning. Elections take less time, even
-/// with split votes.
+/// How long the member may be without a leader before a warning is logged. An election finishes
+/// sooner than this, even with split votes.
 const LEADERLESS: Duration = Duration::from_secs(5);
 /// The interval between warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
-/// A new member learns of its membership only from the leader's snapshot.
+/// The message logged while a new member waits for the leader's snapshot, which is its only source
+/// of the cluster membership.
 const ARRIVING: &str =
     "waiting for a snapshot from the leader; this member becomes active once it is installed";
 
-/// Publishes this member's attributes whenever the store lacks them, until the replica stops. The
-/// cluster discards them when a member is added again under the same ID.
+/// Publishes this member's attributes whenever they are missing from the store, until the replica
+/// stops. The attributes can go missing because the cluster discards them when a member is added
+/// again under the same ID.
 pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>) {
     let mut warn_at = Instant::now() + FIRST_WARNING_DELAY;
     let mut lost_at = Instant::now();
@@ -40,8 +42,9 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
             return;
         }
         if !status.members.iter().any(|member| is_member(member.id)) {
-            // A nonzero term means that a leader has contacted this replica, so it is a member. On
-            // a slow link, it may lose contact with the leader intermittently.
+            // A nonzero term means that a leader has contacted this replica, so the replica has
+            // been added to the cluster. On a slow link, the replica may still lose contact with
+            // the leader intermittently.
             if status.term > 0 && !std::mem::replace(&mut has_seen_leader, true) {
                 tracing::info!("{ARRIVING}");
             }
@@ -71,8 +74,9 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
     }
 }
 
-/// Returns the attributes missing from the store: this member's own, and the names of witnesses. A
-/// witness cannot publish its name, so the other initial members do.
+/// Returns the attributes that are missing from the store, including both this member's attributes
+/// and the names of witnesses. A witness cannot publish its own name, so the other initial members
+/// publish it instead.
 fn missing_attributes(
     api: &Api,
     own: &MemberAttributes,
@@ -108,8 +112,8 @@ fn warn_no_leader(members: &[Member]) {
     );
 }
 
-/// Saves the member names from the flags. Only `replay` needs them, so a failure such as a full
-/// disk does not abort startup.
+/// Saves the member names from the flags to the data directory. Only the `replay` command needs the
+/// names, so a failure such as a full disk does not abort startup.
 pub(super) fn save_names(config: &Config) {
     let others = config
         .initial_members

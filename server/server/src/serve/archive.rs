@@ -42,8 +42,9 @@ pub(super) fn start(
     })
 }
 
-/// Runs on a member without an archive URL. It warns if another member has one, and reports the
-/// archive as lagging while the leader has none.
+/// Monitors a cluster in which only some members have an archive URL. This task runs on members
+/// without the URL. It logs a warning if another member has an archive URL, and reports the archive
+/// as lagging while the leader has no URL.
 pub(super) async fn report_missing_url(api: Arc<Api>) {
     let mut warned: Option<Instant> = None;
     loop {

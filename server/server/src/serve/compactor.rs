@@ -1,6 +1,6 @@
 //! Automatic compaction with etcd's semantics: revisions are discarded after a period of time, or
-//! once enough newer ones exist. Every member samples the revision, and the leader proposes the
-//! compaction.
+//! once enough newer revisions exist. Every member samples the current revision periodically, but
+//! only the leader proposes the compaction.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -104,8 +104,8 @@ async fn require_user(
     }
 }
 
-/// Authenticates the request, returning `None` on failure. No other member is contacted, so that
-/// the dashboard works without a quorum.
+/// Authenticates the request, returning `None` on failure. Authentication uses only local state, so
+/// that the dashboard works without a quorum.
 async fn user(
     api: &Api,
     connection: &connections::Connection,
@@ -145,7 +145,8 @@ async fn frames(State(seen): State<DashboardState>, Extension(user): Extension<U
 }
 
 impl DashboardState {
-    /// Returns the shared cluster subscription, starting it as this user if there is none.
+    /// Returns the shared cluster subscription. If no subscription exists, starts a new one with
+    /// this user's permissions.
     fn group(&self, User(user, auth_version): User) -> Arc<ClusterSubscription> {
         let mut shared = self.group.lock().unwrap_or_else(PoisonError::into_inner);
         let same_auth_version = shared.as_ref().filter(|(since, _)| *since == auth_version);

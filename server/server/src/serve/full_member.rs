@@ -1,7 +1,7 @@
 //! Runs a full member. The replica is started once and reopens the store after each repair.
 //!
-//! The API holds readers that keep the store file open. It therefore runs on a separate tokio
-//! runtime for each opened store, and dropping that runtime releases all of the readers.
+//! The API holds readers that keep the store file open. The API therefore runs on a separate tokio
+//! runtime each time the store is opened, and dropping that runtime releases all of the readers.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -20,13 +20,13 @@ use crate::data_dir::{self, store_file};
 use crate::node::until;
 use crate::store::{Reader, Store, StoreError};
 
-/// State passed from the replica's store factory to the API. The API holds the lock while serving,
-/// which delays a repair until the store is released.
+/// State passed from the replica's store factory to the API. The API holds the lock on this state
+/// while it is serving, so a repair cannot start until the API has released the store.
 #[derive(Default)]
 struct OpenStore {
     reader: Option<Reader>,
-    /// The error with which the last store failed or could not be opened. The replica keeps only a
-    /// summary.
+    /// The error that made the store fail or prevented it from opening. It is kept here because the
+    /// replica retains only a summary of the error.
     failure: Option<ServeError>,
 }
 
@@ -167,14 +167,16 @@ fn start_replica(
     })
 }
 
-/// Waits until the API cannot continue with this store. Returns the reason, or `None` for a repair.
+/// Waits until the API can no longer use this store. Returns the reason why the replica stopped, or
+/// `None` if the store is being repaired.
 async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason> {
     let ended = || {
         until(replica, |status| {
             status.stopped.is_some() || replica.is_repairing()
         })
     };
-    // The replica itself would notice a failed store only at the next write.
+    // Monitor the store directly, because the replica would not detect a store failure until the
+    // next write.
     let error = tokio::select! {
         status = ended() => return status.stopped,
         error = reader.failed() => error,

@@ -1,8 +1,8 @@
 //! Lease expiry on the leader.
 //!
-//! Keep-alives only update the leader's memory (`store/lease_deadlines.rs`). Expiring a lease is a
-//! command that takes effect only in the same term, because the next leader resets every lease to
-//! its full TTL.
+//! Keep-alives update only the leader's memory (see `store/lease_deadlines.rs`). To expire a lease,
+//! the leader proposes a command that takes effect only in the current term, because the next
+//! leader resets every lease to its full TTL.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use crate::store::Reader;
 
 /// The retry interval while expiry commands are rejected, for example because the disk is full.
 const RETRY: Duration = Duration::from_millis(100);
-/// The delay between a lease's deadline and its expiry command. If this process was paused, the
-/// delay lets queued keep-alives be processed first.
+/// The delay between a lease's deadline and the proposal to expire the lease. If this process was
+/// paused, the delay gives it time to handle queued keep-alives first.
 const GRACE: Duration = Duration::from_millis(500);
 /// The maximum number of leases expired per batch, so that other commands are not starved.
 const EXPIRED_MAX: usize = 100;
@@ -51,8 +51,8 @@ impl Lessor {
         Self { reader, term }
     }
 
-    /// Takes a batch of leases whose deadline had passed at `time`. The caller must propose a
-    /// [command](Self::end) for each and report its [outcome](Self::ended).
+    /// Takes a batch of leases whose deadline had passed at `time`. For each lease, the caller must
+    /// propose a [command](Self::end) and report the command's [outcome](Self::ended).
     pub fn due(&self, time: u64) -> Vec<Lease> {
         self.reader.take_ended_leases(time, EXPIRED_MAX)
     }
@@ -71,7 +71,8 @@ impl Lessor {
     /// again.
     pub fn ended(&self, id: i64, outcome: Result<(), ProposeError>) -> Result<(), ProposeError> {
         match outcome {
-            // The command is still in the log, so either it takes effect or this term ends.
+            // The command is still in the log, so no retry is needed: either the command takes
+            // effect or this term ends.
             Err(error) if error.is_unknown() => Ok(()),
             Err(error) => {
                 self.reader.reschedule_lease(id);

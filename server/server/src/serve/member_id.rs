@@ -1,8 +1,9 @@
 //! Determines the ID of a newly added member on its first start.
 //!
 //! The ID is derived from the URL passed to `member add`. The member's own flags may use a host
-//! name where that URL used an IP address, or vice versa, so the member queries the cluster. DNS
-//! only selects among the IDs that the cluster has recorded and is never used to derive one.
+//! name where that URL used an IP address, or vice versa, so the member asks the cluster for its
+//! ID. DNS is used only to match the member's address against the registered addresses, never to
+//! derive an ID.
 
 use std::time::Duration;
 
@@ -31,8 +32,8 @@ pub(super) fn take_id(config: &mut Config) {
     else {
         return;
     };
-    // A member that already has a data directory is a different replica, unless the member file
-    // shows that it used this directory.
+    // Skip members that are already bound to a data directory, unless the member file shows that
+    // the member used this directory.
     let mut expected = members
         .iter()
         .filter(|member| member.directory_id.is_none() || Some(member.id) == config.former_id);

@@ -54,7 +54,7 @@ use little_raft::{Builder, Replica};
 
 /// The grace period for in-flight requests during shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for a proposal or read, to which two election timeouts are added. This matches etcd.
+/// The base timeout for a proposal or read. As in etcd, two election timeouts are added to it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The size limit of the log that is retained for lagging members.
@@ -63,7 +63,7 @@ const RETAINED_BYTES: u64 = 64 << 20;
 /// A port's incoming connections and the services on it.
 type Port = (Clients, PortServices);
 
-/// The consumers of the replica's events. They outlive a repair, like the replica.
+/// The consumers of the replica's events. Like the replica, they are kept across repairs.
 struct Monitoring {
     metrics: Arc<Metrics>,
     views: Arc<Views>,
@@ -117,10 +117,12 @@ fn start_logging(args: &ServeArgs) {
     let subscriber = tracing_subscriber::fmt()
         .with_max_level(args.log_level)
         .with_writer(io::stderr)
-        // If writing a log line fails, reporting that failure would fail too, and panic.
+        // Do not report failures to write a log line, because writing that report would also fail
+        // and cause a panic.
         .log_internal_errors(false)
         .with_ansi(io::IsTerminal::is_terminal(&io::stderr()));
-    // Fails only in tests that have already installed a subscriber, which is fine.
+    // Initialization fails only in tests that have already installed a subscriber, so the error is
+    // ignored.
     drop(subscriber.try_init());
 }
 
@@ -145,8 +147,8 @@ fn log_settings(config: &Config) {
     }
 }
 
-/// Binds the client ports. This happens first, because a port conflict is the most common mistake
-/// and should not leave a data directory behind.
+/// Binds the client ports. This is the first step of startup, because a port conflict is the most
+/// common mistake, and a start that fails for this reason should not leave a data directory behind.
 async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
     let places = connections::places(config.message_bytes_max());
     let mut ports = Vec::new();
@@ -166,8 +168,8 @@ async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
     Ok(ports)
 }
 
-/// Checks that the peer ports are available. The replica binds them after opening its data
-/// directory.
+/// Checks that the peer ports are available. The replica does not bind the ports until it has
+/// opened its data directory.
 fn check_peer_ports(config: &Config) -> Result<(), ServeError> {
     for address in &config.peer_addresses {
         listen(*address).map_err(|source| ServeError::Listen {
@@ -184,8 +186,8 @@ fn conclude(config: &Config, ended: Option<StopReason>) -> Result<(), ServeError
     tracing::info!("stopped");
     match ended {
         None => Ok(()),
-        // As in etcd, this is not a failure: the operator requested the removal, and a restart
-        // would not help.
+        // As in etcd, removal from the cluster is not a failure, because the operator requested it
+        // and a restart would not help.
         Some(StopReason::Removed) => {
             tracing::warn!(
                 "this member was permanently removed from the cluster; if `member list` still \
@@ -300,8 +302,8 @@ async fn witness(
     Ok(ended.or(stopped.err()))
 }
 
-/// Waits until a witness stops. After each repair, claims the data directory again, because it may
-/// have been deleted.
+/// Waits until a witness stops. The data directory is claimed again after each repair, because the
+/// directory may have been deleted.
 async fn witness_ended<M: RawStateMachine>(
     config: &Config,
     replica: &Replica<M>,
@@ -406,7 +408,8 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
             .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true),
         _ => builder.members(members),
     };
-    // The server exits if no member responds, leaving retries to the service manager.
+    // If no member responds to the join request, the server exits and leaves retries to the service
+    // manager.
     builder = builder.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO);
     if let Some(partition) = &config.partition {
         builder = builder.partition(partition);
@@ -467,7 +470,8 @@ fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {
         .collect()
 }
 
-/// Serves until `stopping` is set or `broken` resolves, and returns the result of the latter.
+/// Serves until `stopping` is set or `broken` resolves. Returns the result of `broken` if it
+/// resolved.
 async fn serve_all(
     config: &Config,
     routers: Routers,
@@ -492,8 +496,8 @@ async fn serve_all(
         reason = broken => reason,
     };
     tracing::info!("stopping");
-    // After a failure, the member may repair itself. systemd would kill it if it had already
-    // reported that it is stopping.
+    // Notify systemd only on a requested shutdown. After a failure, the member may repair itself,
+    // and systemd would kill a process that had reported that it was stopping.
     if *stopping.borrow() {
         notify(NotifyState::Stopping);
     }
@@ -506,7 +510,8 @@ async fn serve_all(
 }
 
 /// Notifies systemd if the service has `Type=notify`. The server reports readiness even without a
-/// leader, because systemd would otherwise kill it while it waits for the other members.
+/// leader, because systemd would otherwise kill the server while it is waiting for the other
+/// members to start.
 pub(crate) fn notify(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
         tracing::warn!(%error, "cannot reach the service manager at NOTIFY_SOCKET");

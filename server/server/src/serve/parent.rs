@@ -4,12 +4,13 @@ use std::io;
 
 use little_raft::internals::Partition;
 
-/// Makes this process exit when its parent does. Even a parent killed with SIGKILL closes its end
-/// of the pipe. As with SIGKILL, no acknowledged write is lost. The parent can also partition this
-/// replica by writing a line to stdin.
+/// Makes this process exit when its parent exits, which is detected by stdin being closed. The pipe
+/// is closed even if the parent is killed with SIGKILL. The exit is abrupt, but no acknowledged
+/// write is lost. The parent can also simulate a network partition of this replica by writing a
+/// line to stdin.
 pub fn watch_parent() -> Partition {
-    // A stopped process does not notice that the pipe was closed, but on Linux the kernel can still
-    // kill it. Other systems rely on the pipe alone.
+    // A suspended process cannot detect that the pipe was closed, so on Linux, also have the kernel
+    // kill this process when the parent exits. Other systems rely on the pipe alone.
     #[cfg(target_os = "linux")]
     {
         use rustix::process::{Signal, set_parent_process_death_signal};

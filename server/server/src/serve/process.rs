@@ -16,7 +16,7 @@ const RUNTIME_THREADS_MIN: usize = 4;
 /// Serves until a shutdown signal arrives or an unrepairable failure occurs.
 pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
     let partition = args.exit_with_stdin.then(parent::watch_parent);
-    // Unlike the API's runtime, this one lives as long as the process.
+    // Unlike the API's runtime, this runtime lives as long as the process.
     let outer = runtime(1)?;
     let stopping = outer.block_on(async { stop_signal() })?;
     let mut config = Config {

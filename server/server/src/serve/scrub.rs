@@ -8,14 +8,16 @@ use tokio::time::sleep;
 
 use crate::store::{Reader, Revision};
 
-/// A scrub reads this many bytes per step and then pauses, which limits it to 10 MB/s.
+/// The number of bytes that a scrub reads between pauses. This limits the scrub to 10 MB/s.
 const STEP_BYTES: usize = 1_000_000;
 const PAUSE: Duration = Duration::from_millis(100);
 const EXISTENCE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Scrubs the store once per interval. Corruption fails the store, which triggers a repair.
+/// Scrubs the store once per interval. If corruption is found, the store is marked as failed, which
+/// triggers a repair.
 pub(super) async fn run(reader: Reader, interval: Duration) {
-    // Offset from the library's log scrub, which runs at the end of each interval.
+    // Wait half an interval so that this scrub does not coincide with the library's log scrub,
+    // which runs at the end of each interval.
     sleep(interval / 2).await;
     loop {
         let mut next = Some(Revision::default());
@@ -30,7 +32,8 @@ pub(super) async fn run(reader: Reader, interval: Duration) {
     }
 }
 
-/// Fails the store, which triggers a repair, if the store file is deleted.
+/// Checks periodically that the store file exists. If the file is deleted, the store is marked as
+/// failed, which triggers a repair.
 pub(super) async fn watch_file(reader: Reader) {
     while reader.check_exists().is_ok() {
         sleep(EXISTENCE_INTERVAL).await;

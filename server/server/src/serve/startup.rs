@@ -1,6 +1,6 @@
 //! The startup phase, in which the store is loaded or fetched. This can take minutes for a large
-//! store, so the server answers `/livez` and extends systemd's timeout to avoid being killed as
-//! hung.
+//! store, so the server answers `/livez` and extends systemd's startup timeout. Otherwise, a
+//! supervisor could conclude that the server has hung and kill it.
 //!
 //! gRPC connections are left pending, so that their clients use other members in the meantime.
 
@@ -67,7 +67,7 @@ impl StartupGuard {
                 let (waiting, is_open) = (waiting.clone(), is_open.clone());
                 tokio::spawn(async move {
                     if let Some(client) = answer_early(client, is_open).await {
-                        // Fails if the server has stopped in the meantime.
+                        // Sending fails only if the server has stopped in the meantime.
                         let _ = waiting.send(client).await;
                     }
                 });
@@ -84,7 +84,8 @@ impl Drop for StartupGuard {
     }
 }
 
-/// Serves an HTTP client during startup. Any other client is returned once startup completes.
+/// Serves an HTTP/1 client during startup. For any other client, waits until startup completes and
+/// then returns the client.
 async fn answer_early(client: Client, mut is_open: watch::Receiver<bool>) -> Option<Client> {
     let is_early = tokio::select! {
         biased;

@@ -17,8 +17,8 @@ struct Line {
     args: ServeArgs,
 }
 
-/// Returns the configuration of one member of a two-member cluster. The other member is down, so
-/// nothing commits and no write can expose the corruption.
+/// Returns the configuration of one member of a two-member cluster. The other member is down, so no
+/// entry is committed and no write can reveal corruption in the store.
 fn one_of_two(data_dir: &std::path::Path) -> Config {
     let port = TcpListener::bind(("127.0.0.1", 0)).and_then(|free| free.local_addr());
     let url = format!(

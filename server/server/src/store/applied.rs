@@ -1,5 +1,5 @@
-//! The result of applying a command. Every member applies it, but only the member with the waiting
-//! client reads the values for the response.
+//! The result of applying a command. Every member applies the command, but only the member that
+//! received the request reads the values for the response.
 
 use std::fmt;
 

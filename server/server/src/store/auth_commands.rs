@@ -14,8 +14,8 @@ use super::span::span;
 use crate::command::command::Kind;
 use crate::command::{Auth, Role, User};
 
-/// The auth revision bump in a restored cluster. It exceeds the number of changes that a backup can
-/// be missing.
+/// The amount added to the auth revision in a restored cluster. It exceeds the number of auth
+/// changes that could have been made since the backup was taken.
 const RESTORED_BUMP: u64 = 1_000_000;
 
 impl Execution<'_> {

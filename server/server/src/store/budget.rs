@@ -1,6 +1,6 @@
-//! Limits on the cost of a request. Every member applies each command while all later ones wait, so
-//! without limits a small command with a huge response could crash every member, and do so again
-//! after each restart.
+//! Limits on the cost of a request. Every member applies each command, and all later commands wait
+//! until it has been applied. Without limits, a small command with a huge response could crash
+//! every member, and crash them again whenever the log is replayed after a restart.
 
 use std::cell::Cell;
 
@@ -15,16 +15,17 @@ pub const LIMITS: Limits = Limits {
     keys: 10_000_000,
     bytes: 64 << 20,
 };
-/// A fixed number of keys charged per range, to cover compacted tombstones. A scan still visits
-/// those that have not been removed yet, but they cannot be counted because other members may have
-/// removed them.
+/// A fixed number of keys charged per range, to cover the cost of scanning compacted tombstones. A
+/// scan still visits tombstones that have not been removed yet. They cannot be charged
+/// individually, because other members may already have removed them and would compute a different
+/// cost.
 const RANGE_KEYS: u64 = 50_000;
 /// A fixed number of bytes charged per key, to cover the memory and CPU overhead of even a tiny
 /// key.
 const KEY_BYTES: u64 = 256;
 
-/// Returns the limits to propose a command with. A put reads only one key, and a deletion that
-/// returns nothing visits each key only once, so neither is limited.
+/// Returns the limits to attach to a proposed command. Puts and deletions that return no keys are
+/// not limited, because a put reads only one key and such a deletion visits each key only once.
 pub fn limits(kind: &Kind) -> Option<Limits> {
     let is_limited = match kind {
         Kind::Txn(_) => true,
@@ -34,10 +35,11 @@ pub fn limits(kind: &Kind) -> Option<Limits> {
     is_limited.then_some(LIMITS)
 }
 
-/// The number of keys and bytes that a request may still visit and read.
+/// The number of keys that a request may still visit, and the number of bytes that it may still
+/// read.
 ///
-/// Invariant: the cost of a command depends only on the log. State that differs between members,
-/// such as versions that only some have removed after a compaction, is never charged.
+/// Invariant: the cost of a command depends only on the log. State that differs between members is
+/// never charged, such as compacted versions that only some members have removed.
 pub struct Budget {
     /// The number of keys left; `None` without a limit.
     keys: Option<Cell<u64>>,
@@ -53,8 +55,8 @@ impl Budget {
         }
     }
 
-    /// Charges for scanning a range or visiting a single key. Keys whose deletion is at or before
-    /// `compacted` are free.
+    /// Charges for scanning a range or visiting a single key. Keys that were deleted at or before
+    /// the revision `compacted` are not charged.
     ///
     /// # Errors
     ///

@@ -29,8 +29,8 @@ pub fn range(request: &RangeRequest) -> Result<(), Rejection> {
     }
 }
 
-/// Validates a streaming range request. Streaming supports no filters, and only key order or the
-/// default order of another sort target.
+/// Validates a streaming range request. Streaming does not support filters. The result must be in
+/// key order, or in the default order of another sort target.
 ///
 /// # Errors
 ///
@@ -91,8 +91,8 @@ pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), Rejection> {
     }
 }
 
-/// Validates a transaction recursively. Each of its lists may have up to `ops_max` operations, and
-/// a nested transaction may use only what remains of its parent's limit.
+/// Validates a transaction recursively. Each list in the transaction may have up to `ops_max`
+/// operations, and a nested transaction may use only what remains of its parent's limit.
 ///
 /// # Errors
 ///
@@ -157,8 +157,8 @@ impl<'a> Writes<'a> {
         Ok(writes)
     }
 
-    /// Adds the writes of a nested transaction. Only one of its branches runs, so they may share
-    /// keys.
+    /// Adds the writes of a nested transaction. Only one of its two branches runs, so both branches
+    /// may write the same key.
     fn add_either(&mut self, success: Self, failure: Self) -> Result<(), Rejection> {
         for key in &success.puts {
             self.add_put(key)?;
@@ -194,7 +194,8 @@ impl<'a> Deletes<'a> {
     fn add(&mut self, key: &'a [u8], end: &'a [u8]) {
         match end {
             [] => drop(self.keys.insert(key)),
-            // This range is unbounded. etcd's check ignores puts within it.
+            // This range has no upper bound. etcd's duplicate key check ignores puts within such a
+            // range.
             [0] => {}
             _ if key < end => self.add_range(key, end),
             _ => {}

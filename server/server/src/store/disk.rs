@@ -27,16 +27,19 @@ use crate::data_dir;
 const RECORDS: TableDefinition<'_, (i64, u32), &[u8]> = TableDefinition::new("records");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const POINT: &str = "point";
-/// The key has this name because early versions stored only member attributes under it.
+/// The metadata key of the registry. It is named "attributes" because early versions stored only
+/// member attributes there.
 const REGISTRY: &str = "attributes";
 const SUM: &str = "sum";
-/// The size of redb's cache. The default of 1 GiB is too much for three members on a laptop.
+/// The size of redb's cache. redb's default of 1 GiB is too large for running three members on a
+/// laptop.
 pub const CACHE_BYTES: usize = 128 << 20;
 
 /// The database file.
 #[derive(Debug)]
 pub struct Disk {
-    /// Replaced when a defragmented or received file is swapped in.
+    /// The open database. It is replaced after a defragmentation or when a received snapshot is
+    /// installed.
     database: RwLock<Arc<CatchDropPanic<Database>>>,
     /// The view that readers use while a snapshot is replacing all records.
     before: Mutex<Option<CatchDropPanic<ReadTransaction>>>,
@@ -54,7 +57,8 @@ pub struct DiskView {
     health: Arc<Health>,
 }
 
-/// A guard for a replacement of all records. Readers see the old records until it is dropped.
+/// A guard that is held while all records are being replaced. Readers see the old records until the
+/// guard is dropped.
 pub struct ReplaceGuard<'a> {
     disk: &'a Disk,
     _turn: MutexGuard<'a, ()>,
@@ -185,7 +189,7 @@ impl Disk {
     ///
     /// # Errors
     ///
-    /// Returns an error if it is unreadable, is corrupt or has a newer format.
+    /// Returns an error if the checkpoint is unreadable, is corrupt or has a newer format.
     pub fn point(&self) -> Result<Checkpoint, StoreError> {
         let Some(stored) = self.read_meta(POINT)? else {
             return Ok(Checkpoint::default());
@@ -221,8 +225,8 @@ impl Disk {
         })
     }
 
-    /// Checks that no records are missing or extraneous. redb's page checksums could detect that
-    /// too, but only by reading the whole file twice.
+    /// Checks that the file has no missing or extraneous records. redb's page checksums could also
+    /// detect such records, but verifying them would require reading the whole file a second time.
     ///
     /// # Errors
     ///
@@ -268,9 +272,9 @@ impl Disk {
         self.exchange.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Durably commits a write that replaces all records, together with `point`. This can be slow,
-    /// so readers are not blocked: they see the old records until the returned guard is dropped.
-    /// Other writes wait until then.
+    /// Durably commits a write that replaces all records, together with `point`. The commit can be
+    /// slow, so it does not block readers, which see the old records until the returned guard is
+    /// dropped. Other writes wait until the guard is dropped.
     ///
     /// # Errors
     ///
@@ -289,7 +293,8 @@ impl Disk {
         Ok(exchange)
     }
 
-    /// Begins a write transaction, waiting for any that is in progress.
+    /// Begins a write transaction, first waiting for the current write transaction, if any, to
+    /// finish.
     ///
     /// # Errors
     ///
@@ -310,10 +315,10 @@ impl Disk {
         let (transaction, sum) = self.health.attempt("write", || {
             let mut transaction = database.begin_write()?;
             // Without two-phase commit, redb would mistake corruption in the latest commit for a
-            // torn write and roll it back.
+            // torn write and roll back that commit.
             transaction.set_two_phase_commit(true);
-            // Persist the free page list with each commit. Otherwise, redb would read the whole
-            // file twice after a crash to rebuild it.
+            // Persist the free page list with each commit. Otherwise, redb would have to rebuild
+            // the list after a crash, which reads the whole file twice.
             transaction.set_quick_repair(true);
             let sum = sum_in(&transaction)?;
             Ok((transaction, sum))
@@ -439,7 +444,8 @@ impl Records<'_> {
             return Ok(None);
         };
         let record = record.ok_or_else(|| wrong_checksum(self.health, revision))?;
-        // redb gives a corrupt page a valid checksum when it rewrites it, so check the order too.
+        // When redb rewrites a corrupt page, the new page gets a valid checksum, so also check the
+        // order of the records.
         if revision <= self.newest {
             let text = format!("the record of revision {revision} is out of order");
             return Err(self.health.corrupt(text));

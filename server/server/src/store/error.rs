@@ -116,8 +116,8 @@ pub enum StoreError {
         /// The latest format version that is supported.
         known: u32,
     },
-    /// The log contains an unknown command, possibly proposed by a newer version. Skipping it would
-    /// make this replica diverge.
+    /// The log contains an unknown command, possibly proposed by a newer version of the server.
+    /// Skipping the command would make this replica diverge from the other replicas.
     #[error("log entry {position} contains an unknown command; upgrade to a newer version")]
     UnknownCommand {
         /// The position of the entry.
@@ -172,14 +172,15 @@ impl StoreError {
             // kind.
             redb::Error::Io(error) if is_about_content(&error) => error.to_string(),
             redb::Error::Corrupted(what) => what,
-            // The store creates its tables with the file, and never changes their types.
+            // The tables are created together with the file and their types never change, so these
+            // errors indicate corruption.
             redb::Error::TableDoesNotExist(_)
             | redb::Error::TableTypeMismatch { .. }
             | redb::Error::TableIsMultimap(_)
             | redb::Error::TypeDefinitionChanged { .. }
             | redb::Error::UpgradeRequired(_) => error.to_string(),
-            // Corruption makes the member discard its store, so unknown errors are not treated as
-            // corruption.
+            // Unknown errors are not treated as corruption, because corruption makes the member
+            // discard its store.
             error => {
                 let source = Arc::new(error);
                 return Self::Io {

@@ -42,7 +42,8 @@ impl Reader {
             sum += bytes;
             largest = bytes.max(largest);
         }
-        // In any order other than key order, the largest keys may be the ones within the limit.
+        // Unless the response is in key order, the limit may select the largest entries, so assume
+        // that every returned entry has the largest size.
         sum.min(largest.saturating_mul(limit(request) as u64))
     }
 
@@ -64,8 +65,9 @@ impl Reader {
         }
     }
 
-    /// Estimates the response size of a transaction's larger branch. Visits no more keys than the
-    /// transaction itself may, and returns the maximum response size if the branches contain more.
+    /// Estimates the response size of a transaction's larger branch. The estimate visits no more
+    /// keys than the transaction is allowed to visit. If the branches contain more keys than that,
+    /// returns the maximum response size.
     pub fn estimate_txn_bytes(&self, request: &TxnRequest) -> u64 {
         let bytes = self.estimate_branches(request, &Budget::new(Some(LIMITS)));
         bytes.unwrap_or(LIMITS.bytes).min(LIMITS.bytes)

@@ -83,7 +83,8 @@ impl EventFilter {
 pub struct Events {
     /// The events.
     pub events: Vec<Event>,
-    /// The last revision scanned. It may be one less than the requested start revision.
+    /// The last revision scanned. If no revision was scanned, this is one less than the requested
+    /// start revision.
     pub upto: i64,
     /// The size of the next revision if it was omitted for exceeding the batch size, otherwise 0.
     pub left_out_bytes: usize,
@@ -120,9 +121,10 @@ impl Reader {
         self.shared.newest.subscribe()
     }
 
-    /// Returns whether the next events are cheap to read, because they are few or in memory. On a
-    /// busy host, moving to a blocking thread costs far more than such a read, and a client with
-    /// hundreds of watches would pay that for each one.
+    /// Returns whether the next events are cheap enough to read inline, because there are few of
+    /// them or they are in memory. On a busy host, moving to a blocking thread takes far longer
+    /// than such a read, and a client with hundreds of watches would incur that overhead for every
+    /// watch.
     pub fn is_short(&self, wanted: &EventFilter, from: i64) -> bool {
         let state = self.shared.read();
         let bytes = |found: &[Version]| {
@@ -136,7 +138,7 @@ impl Reader {
     }
 
     /// Reads the next batch of events, starting at revision `from`. If the first revision alone
-    /// exceeds the batch size, it is omitted unless `may_be_large` is set.
+    /// exceeds the batch size, that revision is omitted unless `may_be_large` is set.
     ///
     /// # Errors
     ///
@@ -180,8 +182,8 @@ impl Reader {
                 let record = state.recent(version.revision())?;
                 Some(Ok((version.revision(), record.clone())))
             };
-            // Serve from memory, so that a write seen by a thousand watches does not open the file
-            // a thousand times.
+            // Serve the records from memory, so that a write that matches a thousand watches does
+            // not cause a thousand reads of the file.
             if let Some(records) = versions.iter().map(in_memory).collect::<Option<Vec<_>>>() {
                 drop(state);
                 return Ok(page(wanted, records.into_iter(), upto)?);
@@ -212,8 +214,8 @@ impl Reader {
         Ok(page(wanted, records, upto)?)
     }
 
-    /// Looks up the previous version of each written key, unless it has been compacted. Returns a
-    /// view for reading them if any were found.
+    /// Looks up the previous version of each written key, skipping versions that have been
+    /// compacted. If any previous version is found, returns a view for reading those versions.
     fn find_previous(&self, written: &mut [MatchedRecord]) -> Result<Option<DiskView>, StoreError> {
         let state = self.shared.read();
         // A newly created key has no previous version, even if the same transaction deleted it
@@ -230,8 +232,9 @@ impl Reader {
     }
 }
 
-/// Looks up the committed versions of the watched keys in the index, if there are few. This saves a
-/// watch on a few keys from scanning the writes to all other keys.
+/// Looks up the committed versions of the watched keys in the index. Returns `None` if there are
+/// too many. With the index, a watch on a few keys does not have to scan the writes to all other
+/// keys.
 fn look_up(state: &State, wanted: &EventFilter, from: i64, count_max: i64) -> Option<Vec<Version>> {
     let upto = state.committed.revision;
     // If only a few revisions were written, scanning them is faster.

@@ -21,7 +21,7 @@ use super::record::{Record, Revision};
 use super::state::State;
 use crate::command::command::Kind;
 
-/// The highest revision that a bump can reach. It is half of the maximum, which leaves room for
+/// The highest revision that a bump can reach. It is half of `i64::MAX`, which leaves room for
 /// further writes.
 pub const REVISION_MAX: i64 = i64::MAX / 2;
 
@@ -104,7 +104,7 @@ impl Execution<'_> {
         match command {
             Kind::Put(request) => {
                 check::put(&request)?;
-                // As in etcd, the order differs from that in a transaction.
+                // The order of these checks determines which error the client receives.
                 self.check_lease(&request)?;
                 self.check_kept(&request)?;
                 Ok(Answer::Put(self.put(request)?))
@@ -169,7 +169,7 @@ impl Execution<'_> {
         self.next.sub > 0
     }
 
-    /// Returns the revision that this request's own reads see.
+    /// Returns the revision at which the reads within this request are served.
     fn revision(&self) -> i64 {
         if self.wrote() {
             self.next.main
@@ -252,8 +252,8 @@ impl Execution<'_> {
         })
     }
 
-    /// Selects the keys of a range in the current state. Their values are read later, and only if a
-    /// client is waiting.
+    /// Selects the keys of a range in the current state. The values are read later, and only if a
+    /// client of this member is waiting for the response.
     fn select(&mut self, request: &RangeRequest) -> Result<(), Rejection> {
         let request_view = self.request_view();
         request_view.view.open()?;
@@ -319,8 +319,8 @@ impl Execution<'_> {
     }
 
     fn txn(&mut self, request: TxnRequest) -> Result<TxnResponse, Rejection> {
-        // The operation limit is a per-server setting that the proposer has already checked.
-        // Applying must be deterministic, so it is not checked here.
+        // The operation limit is a per-server setting that the proposer has already checked. The
+        // limit is not checked again here, because all members must apply the command identically.
         check::txn(&request, usize::MAX)?;
         let plan = self.request_view().plan(request)?;
         self.check_plan(&plan)?;
@@ -331,8 +331,8 @@ impl Execution<'_> {
         })
     }
 
-    /// Performs all checks that can reject the transaction before the first write. As in etcd, puts
-    /// are checked before ranges.
+    /// Runs every check that can reject the transaction, before anything is written. As in etcd,
+    /// puts are checked before ranges.
     fn check_plan(&self, plan: &Plan) -> Result<(), Rejection> {
         let mut steps = Vec::new();
         plan.collect(&mut steps);

@@ -12,7 +12,8 @@ const ALL: KeyRange<'_> = KeyRange {
     end: &[0],
 };
 
-/// A checksum of all keys at a revision. It is the same on every member, regardless of compaction.
+/// A checksum of all keys at a revision. The checksum is the same on every member, regardless of
+/// compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hash {
     /// The CRC-32C of the keys that existed at the revision, and their values.
@@ -45,8 +46,8 @@ impl Reader {
         })
     }
 
-    /// Returns the checksum of all readable data. Unlike [`hash_at`](Self::hash_at), it includes
-    /// the history and therefore changes with each compaction.
+    /// Returns the checksum of all readable data. Unlike the result of [`hash_at`](Self::hash_at),
+    /// this checksum includes old versions and therefore changes with each compaction.
     ///
     /// # Errors
     ///
@@ -62,7 +63,8 @@ impl Reader {
         Ok(hash)
     }
 
-    /// Returns the checksum of the records that `choose` selects, along with its other result.
+    /// Returns the checksum of the records that `choose` selects, and the second value that
+    /// `choose` returns.
     fn checksum<T>(
         &self,
         choose: impl FnOnce(&State) -> Result<(Vec<Revision>, T), Rejection>,

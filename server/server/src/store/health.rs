@@ -61,7 +61,7 @@ impl Health {
 
     /// Records `error` as fatal and returns it.
     pub fn fail(&self, error: StoreError) -> StoreError {
-        // Keep only the first failure, because later ones may be its consequences.
+        // Keep only the first failure, because it may be the cause of later failures.
         let _ = self.failure.set(error.clone());
         self.failed.notify_waiters();
         error
@@ -73,9 +73,10 @@ impl Health {
         self.fail(StoreError::Corrupt { path, what })
     }
 
-    /// Runs a redb operation and treats any error as fatal: the file's contents are unknown after a
-    /// failed write, and unreadable data is lost. Panics are caught too, because redb panics on
-    /// corruption that occurs after the file was opened.
+    /// Runs a redb operation and marks the store as failed on any error. No error is recoverable,
+    /// because the file's contents are unknown after a failed write, and a failed read means that
+    /// data is lost. Panics are also caught, because redb panics on corruption that occurs after
+    /// the file was opened.
     ///
     /// # Errors
     ///
@@ -96,7 +97,8 @@ impl Health {
     }
 }
 
-/// Wraps a redb object and catches panics from its destructor, which corruption can cause.
+/// Wraps a redb object and catches panics in its destructor, which can occur if the file is
+/// corrupt.
 #[derive(Debug)]
 pub struct CatchDropPanic<T>(Option<T>);
 
@@ -135,7 +137,7 @@ impl<T> DerefMut for CatchDropPanic<T> {
 impl<T> Drop for CatchDropPanic<T> {
     fn drop(&mut self) {
         let part = self.0.take();
-        // Any cleanup that redb skipped is checked on the next start.
+        // If the panic interrupted redb's cleanup, the file is checked on the next start.
         let _ = catch_unwind(AssertUnwindSafe(move || drop(part)));
     }
 }

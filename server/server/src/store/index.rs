@@ -8,7 +8,8 @@ use little_raft_api::mvccpb::KeyValue;
 
 use super::record::{Record, Revision};
 
-/// An index entry for one version of a key: its record without the key and value.
+/// An index entry for one version of a key. It holds the fields of the record other than the key
+/// and the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
     /// The revision of the write, stored as two fields because a [`Revision`] would add eight bytes
@@ -107,9 +108,10 @@ type Versions = VecDeque<Version>;
 #[derive(Debug, Default)]
 pub struct Index {
     keys: BTreeMap<Box<[u8]>, Versions>,
-    /// Keys ordered by the compaction revision at which they first have an obsolete version, so
-    /// that a compaction visits only keys that were written. An entry may be stale, in which case
-    /// the visit finds nothing.
+    /// The keys that have obsolete versions, ordered by the first compaction revision that makes
+    /// one of their versions obsolete. This lets a compaction visit only the keys that were
+    /// written. A stale entry is harmless, because the compaction finds nothing to remove for that
+    /// key.
     obsolete: BTreeSet<(i64, Box<[u8]>)>,
 }
 
@@ -158,7 +160,7 @@ impl Index {
     }
 
     /// Returns the version of `key` that is current at `revision`, or `None` if the key does not
-    /// exist then.
+    /// exist at that revision.
     pub fn at(&self, key: &[u8], revision: i64) -> Option<Version> {
         version_at(self.keys.get(key)?, revision)
     }
@@ -173,9 +175,9 @@ impl Index {
             .filter_map(move |(key, versions)| Some((&key[..], version_at(versions, revision)?)))
     }
 
-    /// Returns the number of keys that a range scan visits, up to `count_max`. A deleted key counts
-    /// only until its deletion is compacted, because from then on some replicas have removed it and
-    /// others have not.
+    /// Returns the number of keys that a range scan visits, up to `count_max`. A deleted key is
+    /// counted only until its deletion is compacted. After that, some replicas may have removed the
+    /// key while others have not, so counting it would not be deterministic.
     pub fn count(&self, range: KeyRange<'_>, compacted: i64, count_max: u64) -> u64 {
         let counts = |versions: &Versions| {
             let newest = versions.back();
@@ -224,12 +226,13 @@ impl Index {
         })
     }
 
-    /// Drops the versions that are invisible to reads and watches from `revision` onward, passing
-    /// each to `dropped`.
+    /// Drops the versions that are invisible to reads and watches from `revision` onward, and calls
+    /// `dropped` for each dropped version.
     ///
-    /// For each key, these are all versions up to `revision` except the latest, which is dropped
-    /// too if it is an older tombstone. Stops after `count_max` keys and dropped versions, and
-    /// returns the revision up to which compaction is complete.
+    /// For each key, only the latest version at or before `revision` is kept. That version is also
+    /// dropped if it is a tombstone older than `revision`. The method stops once the number of
+    /// visited keys and dropped versions reaches `count_max`, and returns the revision up to which
+    /// compaction is complete.
     pub fn compact(
         &mut self,
         revision: i64,

@@ -7,7 +7,8 @@ use super::execute::Execution;
 use super::index::KeyRange;
 use crate::command::{ExpireLease, Lease};
 
-/// The minimum TTL in seconds. Shorter TTLs are raised to it, as in etcd with default timing.
+/// The minimum TTL in seconds. A shorter TTL is raised to this value, which matches etcd's behavior
+/// with its default timeouts.
 const TTL_MIN: i64 = 2;
 /// The maximum TTL in seconds, as in etcd.
 pub const TTL_MAX: i64 = 9_000_000_000;

@@ -1,9 +1,9 @@
-//! Lease deadlines. Only the leader tracks them accurately, because keep-alives update its memory
-//! and are not replicated.
+//! Lease deadlines. Only the leader has accurate deadlines, because keep-alives update the leader's
+//! memory and are not replicated.
 //!
-//! A new leader does not know which leases were renewed, so it resets each one to its full TTL.
-//! Expiry itself is a command, because all replicas must delete the same keys at the same log
-//! position.
+//! A new leader has no record of which leases were renewed, so it resets every lease to its full
+//! TTL. Expiry goes through the log as a command, because all replicas must delete the same keys at
+//! the same log position.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +44,8 @@ pub struct LeaseTime {
     /// The remaining TTL in seconds.
     #[prost(int64, tag = "2")]
     pub left: i64,
-    /// Whether an expiry has been proposed but not yet decided. If so, retry the query.
+    /// Whether the lease's expiry has been proposed but the outcome is still unknown. If so, the
+    /// caller must retry the query.
     #[prost(bool, tag = "3")]
     pub is_ending: bool,
 }
@@ -135,10 +136,11 @@ impl Deadlines {
 }
 
 impl Store {
-    /// Answers a lease query. This replica is the leader of the query's term and has applied all
-    /// previously committed entries.
+    /// Answers a lease query. The caller guarantees that this replica is the leader in the query's
+    /// term and has applied all previously committed entries.
     pub(super) fn lease_times(&self, query: &LeaderQuery) -> Bytes {
-        // The library has confirmed the term. A malformed query gets an empty response.
+        // The library has already confirmed this replica's leadership in the query's term. A
+        // malformed query gets an empty response.
         let asked = LeaseQuery::decode(query.query.clone()).unwrap_or_default();
         let mut state = self.shared().write();
         let leases = &mut state.leases;
@@ -171,7 +173,7 @@ impl Reader {
     }
 
     /// Takes up to `count_max` leases whose deadline is at or before `time`, so that their expiry
-    /// can be proposed. They cannot be renewed until the outcome is known.
+    /// can be proposed. These leases cannot be renewed until the outcome of the proposal is known.
     pub fn take_ended_leases(&self, time: u64, count_max: usize) -> Vec<Lease> {
         let leases = &mut self.shared.write().leases;
         let ids = leases.ends.take_ended(time, count_max).into_iter();

@@ -1,4 +1,4 @@
-//! Leases. The keys attached to a lease are deleted when it expires.
+//! Leases. When a lease expires, the keys attached to it are deleted.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{Bound, Range};

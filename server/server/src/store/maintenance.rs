@@ -14,20 +14,23 @@ use super::space::SPACE_BYTES_MIN;
 /// New records are flushed after this interval, or sooner once they reach `FLUSH_BYTES`.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 const FLUSH_BYTES: usize = 16 << 20;
-/// The limit on unflushed bytes. Beyond it, the applier blocks so that memory use stays bounded.
+/// The limit on unflushed bytes. When the limit is exceeded, the applier blocks so that memory use
+/// stays bounded.
 const RECENT_BYTES_MAX: usize = 128 << 20;
-/// A flush requires free space for this multiple of the new records, plus [`SPACE_BYTES_MIN`],
-/// because redb copies pages on write.
+/// The free space required for a flush, as a multiple of the size of the new records.
+/// [`SPACE_BYTES_MIN`] is required in addition. The margin is needed because redb copies pages on
+/// write.
 const SPACE_FACTOR: u64 = 4;
-/// With each commit, redb also writes its free page bitmap, which needs at most the file size
-/// divided by this value.
+/// The ratio of the file size to the maximum size of redb's free page bitmap, which is written with
+/// each commit.
 const PAGES_PART: u64 = 4096;
 /// The polling interval while a write is waiting for disk space.
 const SPACE_INTERVAL: Duration = Duration::from_millis(100);
 /// The polling interval while there is nothing to write.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of keys and versions visited per cleanup step, during which readers are blocked. Each
-/// version may be on a separate page, which redb copies along with some of its ancestors.
+/// The number of keys and versions visited per cleanup step. Readers are blocked during a step.
+/// Each version may be on a separate page, and redb copies that page and some of its ancestors when
+/// the version is removed.
 const CLEAN_COUNT: usize = 1024;
 const CLEAN_BYTES: u64 = CLEAN_COUNT as u64 * 2 * 4096;
 
@@ -198,10 +201,10 @@ fn work(shared: &Shared, signal: &Signal, mut shrinking: Defragmenter) {
     shared.rounds.send_replace(true);
 }
 
-/// Waits until the disk has enough space, and returns `false` if the store must stop first.
+/// Waits until the disk has enough space. Returns `false` if the store is stopped while waiting.
 ///
 /// A full disk is not fatal, because new records remain in memory and in the log. Space is checked
-/// before each write, because redb cannot continue after a failed one.
+/// before each write, because redb cannot continue after a failed write.
 fn has_space(shared: &Shared, signal: &Signal) -> bool {
     loop {
         let records = shared.read().recent_bytes as u64 * SPACE_FACTOR;
@@ -225,8 +228,9 @@ pub fn run(shared: &Shared) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Flushes all committed records, then removes one batch of compacted records so that new writes do
-/// not pile up. Returns whether more remain to be removed.
+/// Flushes all committed records, then removes one batch of compacted records. Only one batch is
+/// removed per round, so that new writes do not accumulate in memory. Returns whether compacted
+/// records remain.
 pub fn round(shared: &Shared) -> Result<bool, StoreError> {
     flush(shared)?;
     if shared.read().is_clean() {
@@ -249,8 +253,8 @@ pub fn flush(shared: &Shared) -> Result<(), StoreError> {
 /// Writes all committed records to the file. Returns the new checkpoint, or `None` if the file was
 /// already up to date.
 pub fn write_committed(shared: &Shared) -> Result<Option<Checkpoint>, StoreError> {
-    // Begin the write before collecting the records, so that a restore cannot replace them in
-    // between.
+    // Begin the write transaction before collecting the records, so that a restore cannot replace
+    // the records between these two steps.
     let write = shared.disk.write()?;
     let (records, point) = {
         let state = shared.read();
@@ -273,9 +277,9 @@ pub fn write_committed(shared: &Shared) -> Result<Option<Checkpoint>, StoreError
 
 /// Removes a batch of obsolete versions and returns whether more remain.
 ///
-/// Only versions made obsolete by a durable compaction are removed, so that cleanup resumes after a
-/// crash. A key's obsolete versions are removed together, so that a tombstone is never removed
-/// before the versions that it hides.
+/// A version is removed only after the compaction that made it obsolete is durable, so that cleanup
+/// resumes after a crash. All obsolete versions of a key are removed together, so that a tombstone
+/// is never removed before the versions that it hides.
 fn clean(shared: &Shared) -> Result<bool, StoreError> {
     let write = shared.disk.write()?;
     let mut dropped = Vec::new();

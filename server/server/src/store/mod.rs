@@ -120,7 +120,7 @@ pub struct Store {
     maintenance: Maintenance,
     /// A restored snapshot that takes effect at the next commit.
     restored: Option<PendingRestore>,
-    /// Set only for a store in a directory.
+    /// The staging area for received snapshots. `None` unless the store is in a directory on disk.
     staging: Option<Arc<Staging>>,
 }
 
@@ -190,7 +190,8 @@ impl Store {
     ///
     /// Fails like [`open`](Self::open).
     pub fn open_with_reserve(path: &Path) -> Result<Self, StoreError> {
-        // Handle the reserve first, because opening the store on a full disk may need part of it.
+        // Set up the space reserve first, because opening the store on a full disk may require
+        // releasing part of the reserve.
         let space = Space::with_reserve(path);
         Self::in_directory(Disk::open_in(space, path)?, path)
     }
@@ -263,8 +264,8 @@ impl Store {
         self.shared().read().revision.unsigned_abs()
     }
 
-    /// Returns the keys that were deleted after `revision`. Call it before those deletions are
-    /// committed, because it only sees records in memory.
+    /// Returns the keys that were deleted after `revision`. This method searches only the records
+    /// in memory, so it must be called before those deletions are committed.
     pub(crate) fn deleted_after(&self, revision: u64) -> Vec<Bytes> {
         let state = self.shared().read();
         let newest_first = state.recent.iter().rev();
@@ -464,8 +465,8 @@ impl Reader {
             budget: &budget,
         };
         let (succeeded, selected) = request_view.select(request.clone())?;
-        // Open the view under the lock, but read the values without it, so that a long read does
-        // not block writes.
+        // Open the view while holding the lock, but release the lock before reading the values, so
+        // that a long read does not block writes.
         let view = view.open()?;
         drop(state);
         drop(turn);

@@ -15,7 +15,7 @@ use super::state::State;
 use crate::command::command::Kind;
 use crate::command::{Auth, Caller, Role, User};
 
-/// The name of the superuser and of its role.
+/// The name of both the superuser and the superuser role.
 pub const ROOT: &str = "root";
 
 /// An authentication, authorization or user management error.
@@ -147,8 +147,9 @@ impl Permissions<'_> {
         self.check_coverage(except, wanted.unwrap_or_else(|| one_key(key)), |_| true)
     }
 
-    /// Checks that the permissions, ignoring those of type `except`, cover all keys of a lease. It
-    /// examines the gaps between permissions, because a lease may have many keys.
+    /// Checks that the permissions, ignoring those of type `except`, cover all keys of a lease.
+    /// Because a lease may have many keys, the check iterates over the gaps between permissions
+    /// instead of over the keys.
     fn cover_lease(&self, except: Type, state: &State, id: i64) -> Result<(), Rejection> {
         let all = Edge::Key(Bytes::new())..Edge::End;
         self.check_coverage(except, all, |gap| state.leases.has_key_in(id, gap))
@@ -234,7 +235,7 @@ impl Permissions<'_> {
             self.read(&request.key, &one)?;
         }
         // Attaching a key to a lease requires write access to the lease's other keys, because
-        // revoking the lease deletes them.
+        // revoking the lease deletes all of its keys.
         self.cover_lease(Type::Read, state, request.lease)
     }
 
@@ -284,8 +285,8 @@ pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Reje
 }
 
 impl Reader {
-    /// Checks the permissions for a command against the local state. They are checked again when
-    /// the command is applied.
+    /// Checks the permissions for a command against the local state. The permissions are checked
+    /// again when the command is applied.
     ///
     /// # Errors
     ///
@@ -331,13 +332,13 @@ impl Reader {
         leases.try_for_each(|id| effective_permissions.cover_lease(Type::Write, &state, *id))
     }
 
-    /// Checks the permission to renew leases. A keep-alive stream remains valid when other users
-    /// change.
+    /// Checks the permission to renew leases. Changes to other users do not invalidate the caller's
+    /// keep-alive stream.
     ///
     /// # Errors
     ///
-    /// Returns an error if the caller may not write all of the leases' keys, or its password has
-    /// changed.
+    /// Returns an error if the caller may not write all of the leases' keys, or if the caller's
+    /// password has changed.
     pub fn permit_renewals(&self, caller: &Caller, leases: &[i64]) -> Result<(), Rejection> {
         let state = self.shared.read();
         let (auth, mut caller) = (&state.auth, caller.clone());

@@ -57,13 +57,14 @@ impl Horizon {
 /// A key version selected by a request.
 pub struct SelectedVersion {
     version: Version,
-    /// The key, for a keys-only request. The record is then not read.
+    /// The key, if the request is keys-only. In that case, the record does not have to be read.
     key: Option<Box<[u8]>>,
     /// The record, if it has already been read or was still in memory when selected.
     record: Option<Box<Record>>,
 }
 
-/// The keys that a request selected, in order. They can be read without holding the store's lock.
+/// The keys that a request selected, in order. Their values can be read without holding the store's
+/// lock.
 pub struct Selection {
     request: RangeRequest,
     found: Vec<SelectedVersion>,
@@ -171,8 +172,9 @@ impl Selection {
         self.request.sort_target == SortTarget::Value as i32
     }
 
-    /// Sorts the keys by value and applies the limit. This reads all values, which may be far
-    /// larger than the response, so only about twice the limit is kept in memory.
+    /// Sorts the keys by value and applies the limit. Sorting reads all values, whose total size
+    /// may far exceed the size of the response, so no more than about twice the limit is kept in
+    /// memory at a time.
     fn sort_by_value_and_limit(&mut self, view: &DiskView) -> Result<(), StoreError> {
         let kept_max = limit(&self.request).saturating_mul(2);
         let all = std::mem::take(&mut self.found);
@@ -284,7 +286,8 @@ pub fn limit(request: &RangeRequest) -> usize {
 }
 
 /// Returns how many keys to select. The limit can be applied during selection only if the response
-/// is in key order. One extra key is selected to detect whether there are more.
+/// is in key order. One extra key is selected to detect whether the range has more keys than the
+/// limit.
 pub fn wanted(request: &RangeRequest) -> usize {
     if request.count_only {
         return 0;

@@ -33,14 +33,14 @@ struct ChunkKeys {
     found: Vec<SelectedVersion>,
     /// The first key after this chunk, if any.
     next: Option<Bytes>,
-    /// The number of keys after this chunk, if it is the last one.
+    /// The number of keys in the range that follow this chunk. Set only for the last chunk.
     not_returned: i64,
     view: DiskView,
 }
 
 impl Reader {
-    /// Opens a chunked read at the requested revision, or at the latest one by default. Permissions
-    /// are checked only once, here.
+    /// Opens a chunked read at the requested revision, or at the latest revision by default.
+    /// Permissions are checked only when the read is opened.
     ///
     /// # Errors
     ///

@@ -9,7 +9,7 @@ use rpds::RedBlackTreeMapSync;
 use crate::command::{Auth, Lease, MemberAttributes, StoredRegistry};
 
 /// The name and client URLs of each member, by member ID. As in etcd, each member publishes its own
-/// at startup.
+/// attributes at startup.
 pub type Attributes = BTreeMap<u64, MemberAttributes>;
 
 /// The store's data other than keys. Cloning is cheap, because the contents are shared.

@@ -47,7 +47,8 @@ impl Store {
         Ok(())
     }
 
-    /// Reads a snapshot, or the name of a staged one.
+    /// Reads a snapshot. For a staged snapshot, the stream contains only the name of the staged
+    /// file.
     pub(super) fn begin_restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         self.restored = None;
         let mut head = Vec::new();

@@ -1,5 +1,6 @@
-//! Throttles long index scans. A scan holds the store's read lock and blocks writes, so long scans
-//! run one at a time and leave half of the time to writes.
+//! Throttles long index scans. A scan holds the store's read lock and therefore blocks writes. Long
+//! scans run one at a time and pause in between, so that writes can use the lock at least half of
+//! the time.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,9 +16,10 @@ use super::index::KeyRange;
 use super::{Reader, Shared};
 use crate::command::command::Kind;
 
-/// A read that scans at least this many keys is long.
+/// A read is considered long if it scans at least this many keys.
 pub const LONG_READ_KEYS: u64 = 1000;
-/// A command that scans at least this many keys is long. It takes about as long as an fsync.
+/// A command is considered long if it scans at least this many keys. Such a scan takes about as
+/// long as an fsync.
 const LONG_COMMAND_KEYS: u64 = 10_000;
 /// A fixed number of keys charged per range, to cover the search for its first key.
 const SEARCH_KEYS: u64 = 4;
@@ -68,13 +70,13 @@ impl Drop for ScanPermit<'_> {
 }
 
 impl Shared {
-    /// Waits for a permit if scanning these ranges is long.
+    /// Waits for a scan permit if these ranges contain enough keys to require a long scan.
     pub(super) fn turn(&self, ranges: &[KeyRange<'_>]) -> Option<ScanPermit<'_>> {
         let is_long = self.has_at_least_keys(ranges, LONG_READ_KEYS);
         is_long.then(|| self.long_scans.turn())
     }
 
-    /// Waits for a permit if scanning all leases is long.
+    /// Waits for a scan permit if there are enough leases to require a long scan.
     pub(super) fn turn_for_leases(&self) -> Option<ScanPermit<'_>> {
         self.has_many_leases().then(|| self.long_scans.turn())
     }
@@ -83,8 +85,8 @@ impl Shared {
         self.read().leases.all().size() as u64 >= LONG_READ_KEYS
     }
 
-    /// Returns whether these ranges contain at least `keys` keys in total, without visiting more
-    /// than that.
+    /// Returns whether these ranges contain at least `keys` keys in total. At most `keys` keys are
+    /// visited.
     fn has_at_least_keys(&self, ranges: &[KeyRange<'_>], keys: u64) -> bool {
         let mut left = keys;
         for range in ranges {
@@ -124,8 +126,8 @@ impl Reader {
         self.shared.has_many_leases()
     }
 
-    /// Returns whether a command may be expensive to apply. A small command with `ignore_value` may
-    /// have to copy megabytes.
+    /// Returns whether a command may be expensive to apply. Even a small command may have to copy
+    /// megabytes of existing values if it sets `ignore_value`.
     pub fn is_long_command(&self, command: &Kind) -> bool {
         if !keys_of_kept_values(command).is_empty() {
             return true;

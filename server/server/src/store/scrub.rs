@@ -12,11 +12,11 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// Returns an error and fails the store if the file was deleted.
+    /// If the file was deleted, marks the store as failed and returns an error.
     pub fn check_exists(&self) -> Result<(), StoreError> {
         let health = self.shared.disk.health();
-        // If the whole directory was deleted, the log is gone too, and the replica reports that
-        // itself.
+        // If the whole data directory was deleted, the log is also missing. The replica detects and
+        // reports that case, so it is ignored here.
         let is_deleted = health.path.try_exists().is_ok_and(|exists| !exists)
             && health
                 .path
@@ -29,15 +29,15 @@ impl Reader {
         }
     }
 
-    /// Verifies about `bytes` bytes of records, starting at `from`. Returns the revision to resume
-    /// at, or `None` at the end.
+    /// Verifies about `bytes` bytes of records, starting at `from`. Returns the revision at which
+    /// to resume, or `None` after the last record.
     ///
-    /// Each step opens its own view, because a long-lived view would prevent the file from reusing
-    /// free pages.
+    /// Each step opens its own view, because a long-lived view would prevent redb from reusing free
+    /// pages.
     ///
     /// # Errors
     ///
-    /// Returns an error and fails the store if a record is corrupt or unreadable.
+    /// If a record is corrupt or unreadable, marks the store as failed and returns an error.
     pub fn scrub(&self, from: Revision, bytes: usize) -> Result<Option<Revision>, StoreError> {
         let disk = &self.shared.disk;
         if from == Revision::default() {

@@ -1,9 +1,10 @@
-//! Online defragmentation. redb reuses free pages, but a file can shrink only to its last used
-//! page, which may be anywhere.
+//! Online defragmentation. redb reuses free pages, but it can truncate the file only after the last
+//! used page, which may be near the end of a mostly empty file.
 //!
 //! Records are copied to a new file in batches while the old file continues to serve reads and
-//! writes. The new file then replaces the old one. At that point both contain the same records, so
-//! a crash may safely leave either. Open views keep the old file until they are closed.
+//! writes. The new file then replaces the old file. At that point both files contain the same
+//! records, so the store is consistent whichever file survives a crash. Open views keep reading
+//! from the old file until they are closed.
 
 use std::fs;
 use std::io;
@@ -17,8 +18,9 @@ use super::disk::Disk;
 use super::error::{ShrinkError, StoreError};
 use super::record::Revision;
 
-/// The file is defragmented automatically when it exceeds this multiple of the record size plus
-/// [`SPARE_BYTES`]. A fresh file is smaller than that even in the worst case.
+/// The file is defragmented automatically when its size exceeds this multiple of the total record
+/// size, plus [`SPARE_BYTES`]. A newly defragmented file is below that threshold even in the worst
+/// case.
 const WASTE: u64 = 4;
 const SPARE_BYTES: u64 = 64 << 20;
 /// The number of bytes copied per step. New records are not flushed during a step.
@@ -36,8 +38,8 @@ pub struct Defragmenter {
     copy: Option<Copy>,
     /// Pending defragmentation requests.
     pub(super) waiting: Vec<ShrinkReply>,
-    /// The file size after the last defragmentation. The next automatic one waits until the size
-    /// has doubled.
+    /// The file size after the last defragmentation. The file is not defragmented automatically
+    /// again until its size has doubled.
     bytes_after: u64,
     rests_until: Instant,
 }
@@ -45,7 +47,7 @@ pub struct Defragmenter {
 impl Defragmenter {
     /// Creates the initial state, removing any partial copy left by a crash.
     pub fn new(shared: &Shared) -> Self {
-        // If this fails, the next copy fails too and reports the error.
+        // If removal fails, the next defragmentation also fails and reports the error.
         drop(remove(&path(shared)));
         Self {
             copy: None,
@@ -55,8 +57,8 @@ impl Defragmenter {
         }
     }
 
-    /// Returns whether a copy is in progress. No records may be removed from the file until it
-    /// finishes.
+    /// Returns whether a copy is in progress. No records may be removed from the file until the
+    /// copy finishes.
     pub fn is_under_way(&self) -> bool {
         self.copy.is_some()
     }
@@ -170,7 +172,7 @@ impl Copy {
         Ok(bytes < PORTION_BYTES)
     }
 
-    /// Replaces the old file with this one, provided that both contain the same records.
+    /// Replaces the old file with the new file, provided that both contain the same records.
     fn replace(&mut self, old: &Disk) -> Result<bool, StoreError> {
         // Block all other writes to the old file.
         let held = old.write()?;
@@ -187,8 +189,8 @@ impl Copy {
 
 impl Drop for Copy {
     fn drop(&mut self) {
-        // After a successful replacement, the path no longer exists. If removal fails, the next
-        // start cleans up.
+        // After a successful replacement, the path no longer exists. If removal fails, the file is
+        // removed on the next start.
         drop(remove(&self.path));
     }
 }

@@ -1,8 +1,8 @@
 //! Tracks free disk space and maintains an emergency reserve.
 //!
 //! The reserve is a preallocated file. When the disk is full, puts are rejected and the reserve is
-//! released incrementally. This keeps deletions and compactions working, as they need space in the
-//! log and the store file before they can free any.
+//! released incrementally. This keeps deletions and compactions working, because they must write to
+//! the log and the store file before they can free any space.
 
 use std::fs::{self, File};
 use std::io;
@@ -21,7 +21,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const RESERVE_BYTES: u64 = 64 << 20;
 /// On a small disk, the reserve is limited to an eighth of the capacity.
 const RESERVE_PART: u64 = 8;
-/// The amount released at a time for the log, which grows in 1 MiB steps on a nearly full disk.
+/// The amount of the reserve that is released at a time for the log. On a nearly full disk, the log
+/// grows in 1 MiB steps.
 const GIVEN_BYTES: u64 = 2 << 20;
 /// The free space that must remain after allocating the reserve.
 const LEFT_BYTES: u64 = GIVEN_BYTES + SPACE_BYTES_MIN;
@@ -31,10 +32,10 @@ const LEFT_BYTES: u64 = GIVEN_BYTES + SPACE_BYTES_MIN;
 pub struct Space {
     dir: PathBuf,
     reserve: Option<Reserve>,
-    /// Whether the last write lacked space or part of the reserve has been released.
+    /// Whether the last write lacked space, or part of the reserve has been released.
     full: AtomicBool,
-    /// Whether free space was below the minimum at the last request-triggered check, whose time is
-    /// in `checked`.
+    /// Whether free space was below the minimum the last time that a request triggered a check.
+    /// `checked` holds the time of that check.
     scarce: AtomicBool,
     checked: Mutex<Option<Instant>>,
 }
@@ -51,8 +52,9 @@ impl Space {
         }
     }
 
-    /// Tracks the disk that contains `store`, and allocates a reserve next to it if there is none.
-    /// If the disk is full, part of the reserve is released, because startup needs space too.
+    /// Tracks the disk that contains `store`, and creates a reserve file in the same directory if
+    /// none exists. If the disk is full, part of the reserve is released, because startup also
+    /// needs space.
     pub fn with_reserve(store: &Path) -> Self {
         let mut space = Self::around(store);
         let path = space.dir.join("reserve");
@@ -71,8 +73,8 @@ impl Space {
     }
 
     /// Returns whether puts must be rejected to leave the remaining space for deletions and
-    /// compactions. Also checks the disk periodically, because there may be no writes to trigger a
-    /// check.
+    /// compactions. This method also rechecks the free space periodically, because there may be no
+    /// writes to trigger a check.
     pub fn is_full(&self) -> bool {
         // Never wait for another thread's check, because the file system may hang.
         if let Ok(mut checked) = self.checked.try_lock()
@@ -93,7 +95,7 @@ impl Space {
         let Some(reserve) = &self.reserve else {
             return free >= bytes;
         };
-        // Allow for the log growing before the write happens.
+        // Leave extra space, because the log may grow before the write happens.
         let missing = (bytes + GIVEN_BYTES).saturating_sub(free);
         missing == 0 || reserve.held() >= missing && reserve.give(missing)
     }
@@ -103,8 +105,8 @@ impl Space {
         self.free_bytes().is_none_or(|free| free >= bytes)
     }
 
-    /// Checks for space before a write and records the result for [`is_full`](Self::is_full). Even
-    /// if there is too little for the write, space is still released for the log.
+    /// Checks for space before a write and records the result for [`is_full`](Self::is_full). Part
+    /// of the reserve is released for the log even if there is not enough space for the write.
     pub fn has_for_write(&self, bytes: u64) -> bool {
         let has = self.has(bytes);
         if !has {
@@ -114,9 +116,9 @@ impl Space {
         has
     }
 
-    /// Replenishes the reserve if there is room, or releases part of it if the disk is full. Only
-    /// the maintenance thread may call this, between writes, because the reserve could otherwise
-    /// take space that was already checked for a write.
+    /// Replenishes the reserve if there is room, or releases part of the reserve if the disk is
+    /// full. Only the maintenance thread may call this method, and only between writes. Otherwise,
+    /// the reserve could take space that a pending write is relying on.
     pub fn maintain_reserve(&self) {
         let (Some(reserve), Some(free)) = (&self.reserve, self.free_bytes()) else {
             return;
@@ -179,8 +181,8 @@ impl Reserve {
         whole.saturating_sub(self.held())
     }
 
-    /// Returns whether part of the reserve was released for lack of space. A deleted file does not
-    /// count, because the disk may be far from full.
+    /// Returns whether part of the reserve was released for lack of space. Returns `false` if the
+    /// reserve file was deleted, because the disk may be far from full in that case.
     fn is_cut(&self) -> bool {
         self.path.exists() && self.missing() > 0
     }
@@ -202,7 +204,8 @@ impl Reserve {
         if let Err(error) = allocate(&self.path, self.whole.load(Ordering::Relaxed)) {
             not_set_aside(&self.path, &error);
             self.whole.store(held, Ordering::Relaxed);
-            // Undo any partial allocation. If that fails, the file is merely larger than necessary.
+            // Undo any partial allocation. If truncation fails, the file is merely larger than
+            // necessary.
             let _ = self.cut(held);
         }
     }

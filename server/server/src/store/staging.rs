@@ -37,7 +37,8 @@ struct ReceivedSnapshot {
     name: String,
     /// The index of the last entry in the snapshot.
     index: u64,
-    /// The open file and its state. After a restart, they are loaded on demand.
+    /// The open file and its state. After a restart, this is `None` and the file is loaded on
+    /// demand.
     loaded: Option<(Disk, State)>,
 }
 
@@ -49,10 +50,10 @@ pub(super) struct NewFile {
 }
 
 impl Staging {
-    /// Finds the received files next to the store file and removes any incomplete one.
+    /// Finds the received snapshot files in the store's directory and removes any incomplete file.
     pub(super) fn next_to(store: &Path) -> Self {
         let dir = store.with_file_name(".");
-        // If this fails, the next snapshot fails too and reports the error.
+        // If removal fails, receiving the next snapshot also fails and reports the error.
         drop(remove(&dir.join(ARRIVING)));
         let files = fs::read_dir(&dir).into_iter().flatten().flatten();
         let names = files.filter_map(|file| file.file_name().into_string().ok());
@@ -109,13 +110,13 @@ impl Staging {
 
 impl Stager for Staging {
     fn stage(&self, position: Position, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
-        // Startup has already taken the file that it needed, so other files from before the restart
-        // only waste space.
+        // If a file from before the restart was needed, it was installed during startup. Any
+        // remaining files from before the restart only waste space.
         self.remove_if(|file| file.loaded.is_none());
         let arriving = self.dir.join(ARRIVING);
         remove(&arriving)?;
         let loaded = write(&arriving, snapshot).inspect_err(|_| drop(remove(&arriving)))?;
-        // The name must be unique, because the same snapshot may arrive again while this one is
+        // The name must be unique, because the same snapshot may arrive again while this file is
         // being installed.
         let number = getrandom::u64().map_err(io::Error::other)?;
         let name = format!("{RECEIVED}-{}-{number:x}.redb", position.index);

@@ -33,7 +33,7 @@ pub struct State {
     pub members: Arc<Attributes>,
     /// The users, roles and permissions.
     pub auth: Arc<Auth>,
-    /// The leases. Their key attachments reflect only completed commands.
+    /// The leases. Keys are attached and detached only when a command completes.
     pub leases: Leases,
     /// The total size of all records that compaction has not removed. This counts against the
     /// quota.
@@ -190,8 +190,8 @@ impl State {
         self.cleaned == self.durable.compacted
     }
 
-    /// Drops up to about `count_max` versions made obsolete by the durable compaction from the
-    /// index. Returns the revision up to which cleanup is complete.
+    /// Drops from the index up to about `count_max` versions that the last durable compaction made
+    /// obsolete. Returns the revision up to which cleanup is complete.
     pub fn clean_batch(&mut self, count_max: usize, dropped: &mut Vec<Revision>) -> i64 {
         let bytes = &mut self.bytes;
         let compacted = self.durable.compacted;

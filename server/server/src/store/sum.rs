@@ -1,6 +1,6 @@
 //! An aggregate checksum of all records in the file, updated in the same transaction as the
-//! records. Startup reads every record anyway and compares the result, which detects missing
-//! records without a second pass.
+//! records. The store reads every record at startup anyway, so it can recompute the checksum and
+//! detect missing records without a second pass.
 
 /// The number of records and the sum of their checksums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,7 +37,8 @@ impl Sum {
     }
 }
 
-/// Returns the checksum at the start of an encoded record, which also covers its revision.
+/// Returns the checksum stored at the start of an encoded record. The checksum also covers the
+/// record's revision.
 fn checksum(stored: &[u8]) -> u64 {
     let checksum = stored.first_chunk::<4>();
     checksum.map_or(0, |bytes| u32::from_le_bytes(*bytes).into())

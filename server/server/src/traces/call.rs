@@ -8,8 +8,8 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracer;
 use tonic::Code;
 
-/// The maximum accepted length of `traceparent` or `tracestate`, as the W3C recommends. Every
-/// queued span holds a copy of the state.
+/// The maximum accepted length of `traceparent` or `tracestate`, as the W3C recommends. A limit is
+/// needed because every queued span holds a copy of the trace state.
 const HEADER_BYTES_MAX: usize = 512;
 
 /// The gRPC status code names as spelled by OpenTelemetry, indexed by code.
@@ -32,7 +32,8 @@ const CODES: [&str; 17] = [
     "DATA_LOSS",
     "UNAUTHENTICATED",
 ];
-/// The codes that mark a span as failed, as in etcd. The others are client errors.
+/// The status codes that mark a span as failed, as in etcd. All other error codes indicate client
+/// errors.
 const FAILURES: [Code; 6] = [
     Code::Unknown,
     Code::DeadlineExceeded,

@@ -20,7 +20,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 pub(super) struct Exporter {
     otlp: Arc<opentelemetry_otlp::SpanExporter>,
     collector: Uri,
-    /// Needed because the SDK exports on its own thread, which has no timers.
+    /// The runtime on which exports run. The SDK calls the exporter on its own thread, where tokio
+    /// timers are unavailable.
     runtime: Handle,
     warned: Mutex<Option<Instant>>,
 }

@@ -33,11 +33,12 @@ pub(crate) async fn propose<M: RawStateMachine>(
     applied
 }
 
-/// A traced write. Its spans are created on drop, because the client of a very slow write may
-/// disconnect before the response.
+/// A traced write. Its spans are created when this value is dropped, because the client may
+/// disconnect before a very slow write completes.
 struct Write {
     call: CallSpan,
-    /// The start time on both clocks, because the wall clock may jump.
+    /// The start time on both the wall clock and the monotonic clock. Both are needed because the
+    /// wall clock may jump.
     begun: (SystemTime, Instant),
     stopwatch: Stopwatch,
     is_applied: bool,

@@ -6,8 +6,8 @@ use little_raft::status::Event;
 use little_raft_page::frame::ReplicaMetrics;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The maximum number of latency samples per stage and second. This is enough for a representative
-/// result.
+/// The maximum number of latency samples per stage per second, which is enough for representative
+/// statistics.
 const TIMES_MAX: usize = 4096;
 
 /// The samples of the current second, and the statistics of the previous one.

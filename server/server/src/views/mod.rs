@@ -19,7 +19,7 @@ use tokio::sync::{Notify, watch};
 use self::figures::Samples;
 use crate::events::page_event;
 
-/// The number of past frames kept for new subscribers. Each contains at least one event.
+/// The number of past frames kept for new subscribers. Each frame contains at least one event.
 const PAST_MAX: usize = 1000;
 /// The sampling interval while a dashboard is open.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -29,7 +29,8 @@ pub struct Views {
     id: ReplicaId,
     /// Identifies this run of the process.
     pub start: u64,
-    /// Whether a dashboard is open. It is checked for every event, so it must be cheap to read.
+    /// Whether a dashboard is open. The flag is checked for every event, so it must be cheap to
+    /// read.
     is_watched: AtomicBool,
     noted: Mutex<PendingEvents>,
     has_events: Notify,
@@ -76,7 +77,7 @@ impl Views {
         }
     }
 
-    /// Returns the recent frames, and a stream of new ones that ends when the replica stops.
+    /// Returns the recent frames, and a stream of new frames that ends when the replica stops.
     pub fn watch(
         &self,
     ) -> (

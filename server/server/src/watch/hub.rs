@@ -1,5 +1,5 @@
 //! An index of all watches by key range. The hub examines each write once and wakes only the
-//! streams that watch it.
+//! streams that watch the written key.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -81,7 +81,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Skips ahead to `newest` if there are no watches, and returns whether it did.
+    /// If there are no watches, skips ahead to `newest` and returns `true`.
     fn skip(&self, newest: i64) -> bool {
         let watches = self.watches();
         let is_idle = watches.max_interval_end().is_none();
@@ -103,8 +103,8 @@ impl Hub {
         self.seen.send_replace(upto);
     }
 
-    /// Wakes all watches after writes were compacted before being dispatched. Each watch then
-    /// detects whether it missed any.
+    /// Wakes all watches. This is needed when writes were compacted before they could be
+    /// dispatched. Each watch then determines whether it missed any events.
     fn wake_all(&self, upto: i64) {
         let watches = self.watches();
         let first = self.seen() + 1;
@@ -139,7 +139,8 @@ impl Hub {
         wanted: &EventFilter,
         next: &mut i64,
     ) -> Result<Option<(Vec<Event>, i64, WatchMemoryPermit)>, Status> {
-        // Every revision in the mailbox is already in the store, but a batch may end before it.
+        // Every revision in the mailbox is already in the store, but the batch of events may end at
+        // an earlier revision. In that case, the watch is requeued below.
         let newest = self.reader.revision();
         let Some((read, memory)) = self.source.next(wanted, due.max(*next)).await? else {
             return Ok(None);
@@ -190,7 +191,7 @@ impl Hub {
     /// Waits until all writes up to `revision` have been dispatched.
     pub async fn reach(&self, revision: i64) {
         let mut seen = self.seen.subscribe();
-        // Fails only if the hub has been dropped.
+        // Waiting fails only if the hub has been dropped.
         drop(seen.wait_for(|seen| *seen >= revision).await);
     }
 

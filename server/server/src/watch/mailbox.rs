@@ -6,7 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-/// Holds at most one revision per watch, regardless of the number of writes.
+/// The pending events of a stream. A mailbox stores at most one revision per watch, regardless of
+/// the number of writes.
 pub struct Mailbox {
     /// The stream ID.
     pub stream: u64,

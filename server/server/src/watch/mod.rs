@@ -1,7 +1,7 @@
 //! Watches, which notify clients of every write to a range of keys.
 //!
-//! Events are not buffered per watch. A stream reads them from the store when its client is ready,
-//! so a slow client uses little memory and does not delay others:
+//! Events are not buffered per watch. A stream reads events from the store when its client is ready
+//! for them, so a slow client uses little memory and does not delay other clients:
 //!
 //! ```text
 //!   store --latest revision--> hub --first revision to read--> mailbox of a stream --> next response

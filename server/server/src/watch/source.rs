@@ -1,5 +1,5 @@
-//! Reads events from the store for watch streams. It limits concurrency and response memory, so
-//! that any number of streams cannot starve other reads.
+//! Reads events from the store for watch streams. Concurrency and response memory are limited, so
+//! that watch streams cannot starve other reads, however many streams there are.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,22 +12,23 @@ use crate::status::{rejected, too_much_unread};
 use crate::store::{EventFilter, Events, Reader, Rejection};
 use crate::work::offload;
 
-/// The maximum number of streams that read old events from disk concurrently. Each occupies a
-/// blocking thread, which other reads also need.
+/// The maximum number of streams that read old events from disk concurrently. Each such stream
+/// occupies a thread of the blocking pool, which also serves other reads.
 const TURNS: usize = 4;
 /// A stream that lags by fewer revisions than this is nearly up to date.
 const NEAR: i64 = 64;
-/// The memory limit for undelivered large responses, in KiB. All other responses are smaller than
-/// one batch.
+/// The memory limit for undelivered large responses, in KiB. A response is large if it exceeds the
+/// normal batch size.
 const LARGE_KIB: usize = 512 << 10;
-/// How long a large response waits for memory held by other clients.
+/// How long a large response waits for other clients to release memory.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A rate-limited reader of events.
 pub struct Source {
     reader: Reader,
-    /// Permits for streams that lag far behind. Nearly up-to-date streams have separate permits,
-    /// because a flush of new events would otherwise queue them behind thousands of others.
+    /// Permits for streams that lag far behind. Streams that are nearly up to date have separate
+    /// permits. Otherwise, once new events were flushed to disk, these streams would have to queue
+    /// behind thousands of lagging streams.
     far: Semaphore,
     near: Semaphore,
     large: Arc<Semaphore>,
@@ -101,8 +102,9 @@ impl Source {
         self.page(wanted, from, may_be_large, is_short).await
     }
 
-    /// Reads events without waiting for a permit. Returns `None` if they have been compacted. If
-    /// the first revision alone exceeds the batch size, it is omitted unless `may_be_large` is set.
+    /// Reads events without waiting for a permit. Returns `None` if the events have been compacted.
+    /// If the first revision alone exceeds the batch size, that revision is omitted unless
+    /// `may_be_large` is set.
     ///
     /// # Errors
     ///

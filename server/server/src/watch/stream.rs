@@ -50,23 +50,26 @@ pub struct Stream {
     ending: Ending,
     permit: Permit,
     requests: Streaming<WatchRequest>,
-    /// Whether the client has closed its side of the stream. Its watches stay active, because most
-    /// HTTP clients send only one request.
+    /// Whether the client has closed its side of the stream. The stream's watches stay active,
+    /// because most HTTP clients send only one request.
     has_all_requests: bool,
-    /// Responses ready to be sent: either those to one request, or one batch of events.
+    /// Responses that are ready to be sent. The queue holds either the responses to one request or
+    /// one batch of events.
     answers: VecDeque<WatchResponse>,
     /// The memory permit for the current batch, held until the client polls for more.
     memory: WatchMemoryPermit,
 }
 
-/// Pending progress requests. Under constant writes a client is never fully up to date, so a
-/// response is due once it has all events up to the revision of its request. The response reports
-/// the revision up to which it is complete.
+/// Pending progress requests. Under a constant write load, a client is never fully up to date. A
+/// progress response is therefore sent once the client has received all events up to the revision
+/// that was current when it made the request. The response reports the revision up to which all
+/// events have been sent.
 #[derive(Clone, Copy)]
 struct PendingProgress {
     /// The revision of the oldest unanswered request.
     first: i64,
-    /// The revision of the latest request. Requests in between need no separate response.
+    /// The revision of the latest request. Requests between the oldest and the latest need no
+    /// separate response.
     last: i64,
 }
 
@@ -128,8 +131,8 @@ impl Stream {
                 return None;
             }
             self.memory = None;
-            // A progress response may be waiting only for the hub to catch up, which no other
-            // branch would detect.
+            // A pending progress request may be waiting only for the hub to reach its revision. No
+            // other branch of the `select!` would wake up in that case.
             let asked = self.asked.map_or(0, |asked| asked.first);
             let done = tokio::select! {
                 status = &mut self.ending => Err(status),
@@ -299,9 +302,10 @@ impl Stream {
         });
     }
 
-    /// Answers a pending progress request once all watches are complete up to its revision. As in
-    /// etcd, a watch that starts at a future revision delays the response, because the client would
-    /// assume that the watch has passed the reported revision.
+    /// Answers a pending progress request once all watches have sent their events up to the
+    /// request's revision. As in etcd, a watch that starts at a future revision delays the
+    /// response, because the client would otherwise assume that this watch has also reached the
+    /// reported revision.
     fn answer_progress(&mut self) {
         let Some(asked) = self.asked else {
             return;
@@ -323,7 +327,7 @@ impl Stream {
         }
     }
 
-    /// Sends a progress notification to each idle watch that requested them.
+    /// Sends a progress notification to each idle watch that requested progress notifications.
     fn report_idle(&mut self) {
         let seen = self.hub.seen();
         let mut watches = std::mem::take(&mut self.watches);

@@ -107,7 +107,8 @@ async fn watch_continues_across_snapshot_install() {
     assert_eq!(read(&hub, &mailbox).await, None);
 }
 
-/// Previous values count too, so a small deletion can produce a large response.
+/// Previous values count toward the response size, so a small deletion can produce a large
+/// response.
 #[tokio::test]
 async fn large_response_holds_a_memory_permit() {
     let mut copy = Copy::with_puts(1);
@@ -137,8 +138,8 @@ async fn large_response_holds_a_memory_permit() {
     }
 }
 
-/// A batch may end at the last flushed revision while the hub has dispatched later revisions but
-/// not yet updated `seen`.
+/// A batch of events may end at the last flushed revision at a time when the hub has dispatched
+/// later revisions but has not yet updated `seen`.
 #[tokio::test]
 async fn watch_reads_events_dispatched_before_seen_is_updated() {
     let mut copy = Copy::with_puts(0);

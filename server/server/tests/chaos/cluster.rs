@@ -1,5 +1,5 @@
-//! Five servers and the network between them. Each server occupies a slot in which it can be
-//! replaced.
+//! A cluster of five servers and the network between them. Each server occupies a slot, which is
+//! taken over by the new server when a server is replaced.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -99,8 +99,8 @@ impl Cluster {
         places.map(|place| self.client(place)).collect()
     }
 
-    /// Returns a client that can list members: that of `place`, or another member's if `place` is a
-    /// witness.
+    /// Returns a client that can list the members. It is connected to the server in slot `place`,
+    /// or to another member if that server is a witness.
     fn speaker(&self, place: usize) -> Client {
         if self.members[place].is_witness {
             self.readers().swap_remove(0)
@@ -285,7 +285,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a request to the servers in the other slots in turn until it succeeds.
+    /// Sends a request to each server other than the one in slot `place` in turn, until the request
+    /// succeeds.
     async fn asked<T, Answer>(
         &self,
         place: usize,

@@ -135,8 +135,8 @@ impl Fault {
         let mut worse = Link::default();
         match self {
             Self::Late => {
-                // Keep the round-trip time below the election timeout, so that a leader can remain
-                // stable.
+                // Keep the round-trip time below the election timeout, so that the cluster can keep
+                // a stable leader.
                 let least = random.below(50);
                 worse.delay_ms = (least, least + random.below(100));
             }
@@ -231,8 +231,8 @@ fn fill(cluster: &mut Cluster) -> String {
         if let Some(disk) = &member.disk {
             disk.fill();
             full.push(member.address.name.clone());
-            // The store checks the free space before it writes, but the disk may fill up in
-            // between.
+            // The server may exit: the store checks the free space before it writes, but the disk
+            // may fill up between the check and the write.
             member.expect_exit();
         }
     }
@@ -242,7 +242,7 @@ fn fill(cluster: &mut Cluster) -> String {
 fn limit_files(cluster: &mut Cluster, place: usize, random: &mut Random) -> String {
     let member = &mut cluster.members[place];
     let bytes = if random.chance(500) {
-        // Either the store can't grow, or no new log segment can be created.
+        // With this limit, either the store cannot grow or no new log segment can be created.
         member.largest_file()
     } else {
         // Most writes exceed this limit.

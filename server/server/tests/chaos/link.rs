@@ -17,21 +17,21 @@ const RETRANSMISSION_MS: (u64, u64) = (200, 800);
 pub enum LinkState {
     #[default]
     Open,
-    /// Data is held back until the link opens again. It then arrives late but in order, as with
-    /// TCP.
+    /// Data is held back until the link is restored. The data then arrives late but in order, as it
+    /// would with TCP.
     Held,
     /// Existing and new connections are closed.
     Refused,
 }
 
-/// The quality of one direction between two servers.
+/// The quality of the connection from one server to another, in one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Link {
     pub passage: LinkState,
     /// The range of delays for each chunk.
     pub delay_ms: (u64, u64),
-    /// The fraction of chunks that are lost and retransmitted, in thousandths. Later chunks wait
-    /// for them.
+    /// The fraction of chunks that are lost and retransmitted, in thousandths. A retransmission
+    /// also delays all subsequent chunks.
     pub lost_permille: u64,
     /// The fraction of chunks that break the connection, in thousandths.
     pub broken_permille: u64,
@@ -97,7 +97,7 @@ impl LinkWatch {
 pub struct Flow {
     way: LinkWatch,
     random: Random,
-    /// The arrival time of the previous chunk, which later chunks cannot overtake.
+    /// The arrival time of the previous chunk. Later chunks must not arrive before this time.
     last: Instant,
 }
 

@@ -39,11 +39,11 @@ impl Address {
 
 pub struct Member {
     pub address: Address,
-    /// The member id, known once the cluster runs.
+    /// The member ID, which is available once the cluster has started.
     pub id: u64,
     /// Whether the server is a witness, which votes but has no data.
     pub is_witness: bool,
-    /// The small disk for its data, if one could be mounted.
+    /// The small disk that holds the server's data, if such a disk could be mounted.
     pub disk: Option<Disk>,
     child: Option<Child>,
     /// The `strace` process that delays the server's syncs.
@@ -56,8 +56,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Configures a server without starting it. `cluster` and `state` are the values of the
-    /// `--initial-cluster` flags, and `witness` is the name of the witness.
+    /// Configures a server without starting it. `cluster` and `state` are the values of
+    /// `--initial-cluster` and `--initial-cluster-state`, and `witness` is the name of the witness.
     pub fn new(
         address: Address,
         folder: &Path,
@@ -145,7 +145,8 @@ impl Member {
         }
     }
 
-    /// Stops the server with SIGTERM. If that takes too long, kills it and fails.
+    /// Stops the server with SIGTERM. If the server does not exit in time, kills it and returns an
+    /// error.
     pub async fn stop(&mut self) -> Result<(), String> {
         if !self.runs() {
             // The server already exited because its disk failed.
@@ -227,8 +228,8 @@ impl Member {
         }
     }
 
-    /// Allows the server to exit before its next start, because its disk will fail or it is being
-    /// removed.
+    /// Marks the current server process as expected to exit, because its disk is about to fail or
+    /// the member is being removed.
     pub fn expect_exit(&mut self) {
         self.may_end = true;
     }
@@ -252,7 +253,8 @@ impl Member {
 
     fn signal(&self, signal: Signal) {
         if let Some(child) = &self.child {
-            // An exited process keeps its ID until it is reaped.
+            // An exited process keeps its ID until it is reaped, so the signal cannot reach an
+            // unrelated process.
             let _ = kill_process(Pid::from_child(child), signal);
         }
     }

@@ -49,7 +49,8 @@ impl Network {
                 let Ok((dialer, _)) = listener.accept().await else {
                     continue;
                 };
-                // Both ends notice a failed connection, so the result is ignored.
+                // The result is ignored, because both servers detect a failed connection on their
+                // own.
                 tokio::spawn(relay(dialer, target, links.clone(), random.branch()));
             }
         });

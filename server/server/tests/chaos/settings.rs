@@ -24,8 +24,8 @@ impl Settings {
         }
     }
 
-    /// Returns the command that repeats this run. The same seed gives the same order of faults, but
-    /// their effects differ from run to run.
+    /// Returns the command that repeats this run. The same seed injects the same faults in the same
+    /// order, but their effects differ from run to run.
     pub fn command(&self) -> String {
         format!(
             "{SEED}={} {SECONDS}={} cargo test -p littleraft-server --features chaos --test chaos -- --nocapture",

@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 pub struct Value(pub u64);
 
 impl Value {
-    /// Returns the bytes of the value. Some are long, so that logs and snapshots grow.
+    /// Returns the value as bytes. Some values are large, so that the logs and snapshots grow.
     pub fn bytes(self) -> Bytes {
         let tail = match self.0 % 16 {
             0 => 8 << 10,

@@ -13,8 +13,8 @@ use crate::random::Random;
 use crate::store::{Answer, Store, Value};
 
 const CLIENTS: u64 = 8;
-/// The number of registers in use at a time. They are replaced regularly, so that each history
-/// stays short enough to read.
+/// The number of registers in use at a time. The clients regularly switch to new registers, so that
+/// the history of each register stays short enough to inspect manually.
 const REGISTERS: u64 = 4;
 const REGISTERS_TIME: Duration = Duration::from_secs(10);
 /// The range of request timeouts.
@@ -96,7 +96,8 @@ struct Caller {
     written: u64,
     servers: Vec<Client>,
     at: usize,
-    /// The last value that this client saw, used as the expected value so that swaps can succeed.
+    /// The last value that this client observed. It is used as the expected value in
+    /// compare-and-swap requests, so that they have a chance to succeed.
     last: Held,
     journal: Arc<Journal>,
     random: Random,
@@ -161,8 +162,8 @@ impl Caller {
         let (ended, found) = match answer {
             Answer::Done(found) => (Some(ended), found),
             Answer::Unknown => (None, None),
-            // The server reported that the request had no effect. If a later read sees its value,
-            // the checker reports a violation.
+            // The server reported that the request had no effect. If a later read returns the value
+            // from this request, the checker reports a violation.
             Answer::NotDone => return,
         };
         if let Some(found) = found {

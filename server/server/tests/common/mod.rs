@@ -26,8 +26,8 @@ pub async fn disable_elections(group: impl IntoIterator<Item = Client>) {
     let (heartbeat, election) = (Duration::from_millis(50), Duration::from_secs(10));
     let begun = Instant::now();
     for client in group {
-        // The server uses the new timing once it has responded. Retry if it rejects the request
-        // during an election.
+        // The new timing is in effect on a server once that server has responded. Retry on errors,
+        // because the request may be rejected during an election.
         while let Err(status) = client.set_timing(heartbeat, election).await {
             assert!(begun.elapsed() < START_TIMEOUT, "{status}");
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -73,13 +73,13 @@ impl Drop for TestDir {
     }
 }
 
-/// Returns a port that is currently free. It is below the ephemeral range, so that an outgoing
-/// connection cannot take it while its server is down. Each process starts searching at a different
-/// port.
+/// Returns a port that is currently free. The port is below the ephemeral range, so that the kernel
+/// cannot assign it to an outgoing connection while the server is down. Each process starts
+/// searching at a different port.
 ///
-/// The probe binds without listening, because a process spawned concurrently by another test
-/// briefly inherits the socket. An inherited listener would accept the test's connections and keep
-/// the server from binding.
+/// To test a port, this function binds a socket without listening on it, because a process spawned
+/// concurrently by another test briefly inherits the socket. An inherited listening socket would
+/// accept the test's connections and prevent the server from binding to the port.
 pub fn free_port() -> u16 {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 10_000;
@@ -100,7 +100,8 @@ pub fn free_port() -> u16 {
     ports.find(is_free).expect("a loopback port should be free")
 }
 
-/// Returns a URL with a free port. It uses HTTPS if `flags` contains one of `of_tls`.
+/// Returns a URL with a free port. The scheme is `https` if `flags` contains one of the flags in
+/// `of_tls`.
 fn url(flags: &[&str], of_tls: [&str; 2]) -> String {
     let is_tls = flags.iter().any(|flag| of_tls.contains(flag));
     let scheme = if is_tls { "https" } else { "http" };
@@ -136,14 +137,16 @@ impl Server {
         Self::start(program, &[&["serve"], flags].concat())
     }
 
-    /// Starts our server with these environment variables, as NAME=value, and these flags.
+    /// Starts a Little Raft server with the given environment variables (in the form `NAME=value`)
+    /// and flags.
     pub fn ours_in(environment: &[&str], flags: &[&str]) -> Self {
         let program = [env!("CARGO_BIN_EXE_little-raft"), "serve"];
         let first = [environment, &program, flags].concat();
         Self::start(Path::new("/usr/bin/env"), &first)
     }
 
-    /// Starts our server with a hard limit of `files` open files and a soft limit of half as many.
+    /// Starts a Little Raft server with a hard limit of `files` open files and a soft limit of half
+    /// that number.
     pub fn ours_with_files(files: usize) -> Self {
         let limited = format!(
             "ulimit -S -n {} && ulimit -H -n {files} && exec \"$0\" \"$@\"",
@@ -158,7 +161,7 @@ impl Server {
     }
 
     pub fn etcd_with(program: &Path, flags: &[&str]) -> Self {
-        // Only the responses matter, so disable fsync and use short timeouts.
+        // The tests only check the responses, so disable fsync and use short timeouts for speed.
         let hurried = ["--heartbeat-interval=10", "--election-timeout=100"];
         let first = [&["--log-level=error", "--unsafe-no-fsync"], &hurried[..]];
         Self::start(program, &[&first.concat(), flags].concat())
@@ -196,12 +199,12 @@ impl Server {
         }
     }
 
-    /// Starts a cluster of three of our servers.
+    /// Starts a cluster of three Little Raft servers.
     pub fn three() -> Vec<Self> {
         Self::three_with(&[])
     }
 
-    /// Starts a cluster of three of our servers with these flags.
+    /// Starts a cluster of three Little Raft servers with the given flags.
     pub fn three_with(flags: &[&str]) -> Vec<Self> {
         Self::group(&[flags; 3])
     }
@@ -213,7 +216,7 @@ impl Server {
         Self::group(&[&full, &full, &witness])
     }
 
-    /// Starts a cluster of our servers, each with its own flags.
+    /// Starts a cluster of Little Raft servers, each with its own flags.
     pub fn group(flags: &[&[&str]]) -> Vec<Self> {
         let peers: Vec<String> = flags
             .iter()
@@ -256,7 +259,7 @@ impl Server {
         Self::start_member(program, &first, peer_url, &format!("{name}={peer_url}"))
     }
 
-    /// Returns the value of one of its flags.
+    /// Returns the value of one of the server's command-line flags.
     pub fn flag(&self, flag: &str) -> String {
         let at = self.args.iter().position(|arg| arg == flag);
         self.args[at.expect("flag should be set") + 1].clone()
@@ -320,7 +323,7 @@ impl Server {
         self.child = spawn(&self.program, &self.args, &self.folder);
     }
 
-    /// Returns the log output since its first start.
+    /// Returns everything that the server has logged since it was first started.
     pub fn logged(&self) -> String {
         std::fs::read_to_string(log(&self.folder)).unwrap_or_default()
     }

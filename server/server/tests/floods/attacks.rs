@@ -47,7 +47,8 @@ pub struct Target {
     pub reader: String,
 }
 
-/// Floods indefinitely. A panic exits the process, so that the parent notices.
+/// Runs the attack indefinitely. A panic terminates the process, so that the parent process detects
+/// the failure.
 pub async fn flood(way: String, target: Target) {
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}");

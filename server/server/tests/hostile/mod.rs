@@ -1,4 +1,4 @@
-//! Helpers for malicious clients, and the users that they need.
+//! Helpers that simulate malicious clients and create the user accounts for those clients.
 
 #![allow(dead_code)] // not every test binary uses every helper
 
@@ -110,8 +110,8 @@ pub async fn fill(channel: &Channel, count: usize) {
     }
 }
 
-/// Returns a transaction with `width` ranges, nested `depth` times with `width` copies at each
-/// level. Each range scans all keys with the prefix `k` and returns none.
+/// Returns a transaction with `width` range requests, nested `depth` times with `width` copies at
+/// each level. Each range request scans all keys with the prefix `k` but returns no keys.
 pub fn nested(width: usize, depth: usize) -> TxnRequest {
     let inner = match depth {
         0 => Op::RequestRange(RangeRequest {

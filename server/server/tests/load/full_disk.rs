@@ -1,5 +1,6 @@
-//! A full disk: leadership moves to a replica with free space, reads continue, and no acknowledged
-//! write is lost. The replica recovers by itself when there is space again.
+//! Tests for a full disk. Leadership must move to a replica with free space, reads must continue,
+//! and no acknowledged write may be lost. The affected replica must recover automatically once
+//! space is available again.
 
 use std::time::{Duration, Instant};
 
@@ -87,7 +88,8 @@ fn p60_writes_are_rejected_until_full_disks_have_space() {
                 let put = KvClient::new(channel.clone()).put(request).await;
                 put.err()
                     .filter(|status| status.code() == Code::ResourceExhausted)
-                    // The log may fail first, with an error that is not etcd's.
+                    // A write to the log may fail before a write to the store does, in which case
+                    // the error message differs from etcd's.
                     .filter(|status| !status.message().contains("log"))
             })
             .await;

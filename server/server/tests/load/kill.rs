@@ -1,5 +1,5 @@
-//! Replicas are killed and paused under load: no acknowledged write is lost, and no attempt is
-//! applied twice.
+//! Tests that kill and pause replicas under load. No acknowledged write may be lost, and no write
+//! may be applied twice.
 
 use std::time::{Duration, Instant};
 
@@ -70,11 +70,11 @@ fn p57_paused_leader_is_replaced_and_becomes_follower() {
         let pause = three.acknowledged_since(&writer, at).await;
         println!("failover time after the pause: {pause:?}");
         let key = write_elsewhere(&mut three, paused).await;
-        // The pause itself is the fault. It lasts three seconds, even if the other replicas recover
-        // sooner.
+        // This sleep sets the duration of the fault: the replica stays paused for three seconds,
+        // even if the other replicas recover sooner.
         tokio::time::sleep_until((at + Duration::from_secs(3)).into()).await;
         three.replicas.resume(paused);
-        // The resumed replica still considers itself the leader, but must not serve stale data.
+        // The resumed replica is still in the leader state, but must not serve stale data.
         let found = three
             .until("the old leader to respond", async |three| {
                 let answer = three.clients[paused].get(&key, Duration::from_secs(5));
@@ -138,7 +138,7 @@ async fn write_elsewhere(three: &mut TestCluster, paused: usize) -> String {
         .await
 }
 
-/// Writes are blocked during a leadership transfer, so it must not be retried.
+/// Writes are blocked during a leadership transfer, so a failed transfer must not be retried.
 #[test]
 fn p10_transfer_to_dead_member_is_tried_once() {
     block_on(async {

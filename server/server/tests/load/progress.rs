@@ -15,9 +15,10 @@ use crate::watches::{Watches, revision, watch};
 const PREFIXES: usize = 200;
 /// The number of operations per transaction, which is within the server's limit.
 const OPS: usize = 100;
-/// The interval at which Kubernetes requests progress. It gives up after three seconds.
+/// The interval at which Kubernetes sends progress requests. Kubernetes times out after three
+/// seconds without a response.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Longer than the Kubernetes timeout, to allow for a busy host.
+/// The maximum response time. It is longer than the Kubernetes timeout, to allow for a busy host.
 const LONGEST: Duration = Duration::from_secs(15);
 const ANSWERS: usize = 20;
 
@@ -88,7 +89,8 @@ async fn listen(mut watches: Watches, client: Client) -> Duration {
     longest
 }
 
-/// The client is never caught up on all of its watches at the same time.
+/// Progress must be reported even though there is never a moment at which all of the client's
+/// watches are caught up.
 #[test]
 fn progress_is_reported_while_all_watches_are_busy() {
     let server = Server::ours();

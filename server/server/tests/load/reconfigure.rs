@@ -11,12 +11,12 @@ use crate::three::{OFTEN_KILLED, TestCluster};
 
 const LANES: usize = 8;
 const KILLS: usize = 20;
-/// The approximate duration of an undisturbed membership change. A new replica takes `JOINING`
-/// times as long to join.
+/// The approximate duration of a membership change without faults. Adding a new replica takes
+/// `JOINING` times as long.
 const CHANGE: Duration = Duration::from_millis(8);
 const JOINING: u32 = 50;
 
-/// Three initial members grow to five members, which are then replaced by five others, one by one.
+/// Grows the cluster from three members to five, and then replaces all five members one by one.
 #[test]
 fn rolling_replacement_of_five_members_under_load() {
     block_on(async {
@@ -52,7 +52,8 @@ fn rolling_replacement_of_five_members_under_load() {
             .await
             .expect("server should respond");
         assert_eq!(listed.len(), 5);
-        // They restart on their own, although all initial members are gone.
+        // The new members must be able to restart even though all initial members have been
+        // removed.
         three.replicas.kill_all();
         for &which in &members {
             three.replicas.start(which).expect("process should start");
@@ -61,8 +62,8 @@ fn rolling_replacement_of_five_members_under_load() {
     });
 }
 
-/// The cycle is: a replica joins, leadership moves, the replica leaves, leadership moves. A replica
-/// is killed during each step.
+/// Repeats four steps: add a replica, transfer leadership, remove the replica, and transfer
+/// leadership again. A replica is killed during each step.
 #[test]
 fn twenty_kills_during_reconfiguration_lose_no_writes() {
     block_on(async {
@@ -73,7 +74,7 @@ fn twenty_kills_during_reconfiguration_lose_no_writes() {
             three.more(&writer, 20).await;
             let leader = three.all_follow().await;
             let follower = (leader + 1) % COUNT;
-            // Each new replica has its own address, and so an id that was never used.
+            // Each new replica has its own address, and therefore an ID that has never been used.
             let guest = COUNT + cycle / 4;
             let (change, times) = match cycle % 4 {
                 0 => (three.newcomer(guest, &[0, 1, 2]), JOINING),
@@ -81,10 +82,11 @@ fn twenty_kills_during_reconfiguration_lose_no_writes() {
                 _ => (Change::MoveLeader(three.id(follower).await), 1),
             };
             let change = three.ask_for(change, leader);
-            // The kill happens at a different moment of the step each time.
+            // Kill the replica at a different point in the step each time.
             tokio::time::sleep(lasts * times * (cycle as u32 % 5) / 4).await;
             if change.is_finished() {
-                // The step finished before the kill, so do not count it, and kill sooner next time.
+                // The step finished before the replica was killed, so do not count this kill, and
+                // shorten the delay for the next one.
                 lasts /= 2
             } else {
                 kills += 1

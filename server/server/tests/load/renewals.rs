@@ -52,7 +52,7 @@ fn p76_lease_renewals_write_no_log_entries() {
         let written = three.last_index(leader).await - before;
         assert!(written < 100, "{written} entries for {LEASES} leases");
 
-        // The new leader has seen no renewals, so it resets the leases to their full TTL.
+        // The new leader has not received any renewals, so it resets the leases to their full TTL.
         three.replicas.kill(leader);
         three
             .until("the new leader to respond", async |_| {

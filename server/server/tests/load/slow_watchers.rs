@@ -1,4 +1,5 @@
-//! Thousands of unread watches must use little memory and delay neither writes nor other watches.
+//! Thousands of watches whose responses are never read must use little memory, and must not delay
+//! writes or other watches.
 
 #![cfg(target_os = "linux")]
 
@@ -21,7 +22,7 @@ const VALUE_BYTES: usize = 10_000;
 const MISSED: usize = 100;
 /// The number of writes after the watches are created.
 const WRITES: usize = 50;
-/// One and a half batches of events per stream.
+/// The memory limit, which allows for one and a half batches of events per stream.
 const MEMORY_MAX: u64 = STREAMS as u64 * (48 << 10);
 
 /// Opens watches and never reads their responses.

@@ -1,4 +1,4 @@
-//! Requests to the other members survive a leader failure. The `survivors` benchmark covers more
+//! Requests sent to followers must survive a leader failure. The `survivors` benchmark covers more
 //! faults and measures latency.
 
 use std::sync::Arc;
@@ -45,8 +45,8 @@ fn puts_survive_leader_failover_and_apply_exactly_once() {
     });
 }
 
-/// Kills the leader while clients write through the others. Returns each key with its acknowledged
-/// puts, sorted.
+/// Kills the leader while clients write through the followers. Returns a sorted list of the keys,
+/// each with its number of acknowledged puts.
 async fn write_while_killed(
     three: &mut TestCluster,
     leader: usize,
@@ -71,7 +71,8 @@ async fn write_while_killed(
     puts
 }
 
-/// Puts a key without pauses or retries. The last put begins after the kill.
+/// Puts a key repeatedly, without pauses or retries. The last put starts after the leader has been
+/// killed.
 async fn write(channel: Channel, key: String, round: Arc<Round>) -> Result<(String, i64), Status> {
     let mut kv = KvClient::new(channel);
     let mut puts = 0;

@@ -22,8 +22,8 @@ use crate::three::TestCluster;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Returns malformed input for the ports: handshakes of other versions, truncated ones, and other
-/// data.
+/// Returns malformed input to send to the ports: handshakes for other protocol versions, truncated
+/// handshakes, and arbitrary data.
 fn garbage() -> Vec<Vec<u8>> {
     let noise = (0..100_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8);
     vec![
@@ -194,7 +194,7 @@ fn proposals_beyond_queue_limit_are_rejected() {
         for which in (0..COUNT).filter(|which| *which != alone) {
             three.replicas.start(which).expect("process should start");
         }
-        // Every write completes, even if the first leader appends it and is then replaced.
+        // Every write completes, even if the leader that appended it to the log is then replaced.
         let (mut done, mut rejected, begun) = (Vec::new(), vec![first.0], Instant::now());
         while let Some(put) = puts.join_next().await {
             let (key, answer) = put.expect("task should not panic");

@@ -1,4 +1,5 @@
-//! Clients with large responses must not block other reads, and must hold memory only temporarily.
+//! Clients that leave large responses unread must not block other reads, and the server must
+//! eventually free the memory used by those responses.
 
 use std::time::Duration;
 
@@ -71,8 +72,8 @@ fn unread_responses_do_not_block_other_reads() {
     });
 }
 
-/// At most 1 GiB of responses may be pending across all connections. A further response must wait
-/// until another has been unread for ten seconds.
+/// At most 1 GiB of responses may be pending across all connections. Once this limit is reached, a
+/// new response is delayed until a pending response has been left unread for ten seconds.
 #[test]
 fn single_key_responses_count_toward_global_limit() {
     let server = Server::ours();

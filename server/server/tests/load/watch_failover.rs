@@ -25,7 +25,8 @@ const END: &str = "key0";
 const LAST: &str = "key/last";
 /// The number of keys in each transaction.
 const TOGETHER: usize = 3;
-/// The number of responses after which a watcher leaves a healthy member.
+/// The number of responses after which a watcher switches to another member even if its current
+/// member is healthy.
 const ANSWERS: usize = 50;
 const KILLS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(5);
@@ -56,7 +57,8 @@ fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
                 ..TxnRequest::default()
             };
             let mut kv = KvClient::new(clients[number % COUNT].channel());
-            // Whether failed requests took effect is determined at the end.
+            // Ignore failures here. The test determines at the end whether the failed requests took
+            // effect.
             if let Ok(Ok(answer)) = tokio::time::timeout(REQUEST_TIMEOUT, kv.txn(txn)).await {
                 let header = answer
                     .into_inner()
@@ -88,8 +90,9 @@ fn next(received: &ReceivedEvents) -> i64 {
     received.last_key_value().map_or(1, |(last, _)| *last) + 1
 }
 
-/// Watches one member until it fails or has sent `ANSWERS` responses, and returns whether the last
-/// write was received. Each revision must be new and complete.
+/// Reads watch events from one member until the member fails or has sent `ANSWERS` responses.
+/// Returns whether the event for the last write was received. Each revision must arrive exactly
+/// once and with all of its events.
 async fn listen(client: &Client, received: &mut ReceivedEvents) -> Result<bool, Status> {
     let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(received)));
     let mut watches = Watches::open_with(client.channel(), first, false).await?;
@@ -129,8 +132,8 @@ async fn written(three: &mut TestCluster) -> ReceivedEvents {
     written
 }
 
-/// Asserts that every event up to the last write was received. A write that was in flight when the
-/// writer stopped may come after it.
+/// Asserts that every event up to the last write was received. A write that was still in flight
+/// when the writer stopped may be committed after the last write.
 async fn assert_complete(received: &ReceivedEvents, three: &mut TestCluster) {
     let written = written(three).await;
     let revisions = 0..next(received);
@@ -186,8 +189,8 @@ fn watcher_switching_members_receives_each_revision_once() {
     });
 }
 
-/// The leader has compacted the missing entries, so the member receives a snapshot while the watch
-/// is open.
+/// The leader has compacted the entries that a lagging member needs, so the member receives a
+/// snapshot while a watch on it is open.
 #[test]
 fn watch_across_snapshot_misses_nothing_or_is_canceled() {
     block_on(async {

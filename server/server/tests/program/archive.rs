@@ -65,7 +65,7 @@ impl Archive {
         )
     }
 
-    /// Writes a value, and waits until the archive has it.
+    /// Writes a value and waits until it has been archived.
     fn put(&self, endpoints: &str, value: &str) {
         soon(endpoints, &["put", "key", value]);
         until(value, || {
@@ -481,7 +481,7 @@ fn deletions_fall_back_to_an_older_snapshot() {
         let paths = fs::read_dir(&folder)
             .unwrap()
             .map(|entry| entry.unwrap().path());
-        // An unfinished upload has a `#` in its name.
+        // The file name of an unfinished upload contains a `#`.
         Vec::from_iter(paths.filter(|path| !path.to_string_lossy().contains('#')))
     };
     until("a second snapshot", || snapshots().len() > 1);

@@ -1,5 +1,5 @@
-//! Tests users, roles and permissions against a real etcd and against the fixes in its security
-//! advisories.
+//! Tests users, roles and permissions. The tests compare the behavior with a real etcd, and check
+//! that the vulnerabilities in etcd's security advisories are not present.
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`.
 
@@ -174,7 +174,7 @@ async fn scenario(channel: Channel) -> Vec<String> {
     let again = auth.authenticate(by("wrong.1", login("ann", "b"))).await;
     transcript.record("login with an old token", again);
 
-    // Reads and writes by ann, and by clients with a missing or invalid token.
+    // Test reads and writes by the user `ann`, and by clients with a missing or invalid token.
     transcript.record("nobody reads", kv.range(range("a", "")).await);
     transcript.record("nobody puts", kv.put(put("a")).await);
     let wrong = kv.range(by("wrong.1", range("a", ""))).await;
@@ -216,7 +216,7 @@ async fn scenario(channel: Channel) -> Vec<String> {
         transcript.record("ann's transaction", answer);
     }
 
-    // Revoking a lease deletes its keys, so it requires permission on them.
+    // Revoking a lease deletes its keys, so the user needs write permission on those keys.
     let granted = lease.lease_grant(by(&ann, LeaseGrantRequest { ttl: 60, id: 5 }));
     transcript.record("ann's lease", granted.await);
     let bound = |key| PutRequest {
@@ -229,7 +229,7 @@ async fn scenario(channel: Channel) -> Vec<String> {
     transcript.record("ann revokes", lease.lease_revoke(by(&ann, revoke)).await);
     transcript.record("root revokes", lease.lease_revoke(by(&root, revoke)).await);
 
-    // Only root can manage users and roles, but users can view their own.
+    // Only root can manage users and roles, but every user can view their own account and roles.
     transcript.record("add user", auth.user_add(by(&ann, user("eve", "e"))).await);
     let status = auth.auth_status(by(&root, AuthStatusRequest {})).await;
     transcript.record("status", status);
@@ -337,8 +337,9 @@ fn rejection(first: &WatchResponse) -> &str {
     &first.cancel_reason
 }
 
-/// A client may keep one stream open for days. The expected responses are those of etcd 3.7; after
-/// a rejection, etcd 3.5 stops serving the stream's first watch.
+/// A client may keep one watch stream open for days, during which its permissions can change. The
+/// expected responses are those of etcd 3.7, because etcd 3.5 stops serving the first watch on a
+/// stream after it rejects another watch.
 #[test]
 fn new_watch_on_old_stream_uses_current_permissions() {
     const DENIED: &str = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
@@ -402,7 +403,8 @@ fn new_watch_on_old_stream_uses_current_permissions() {
     });
 }
 
-/// With etcd, such a client has to authenticate again, which most clients do not do.
+/// With etcd, a client whose token expires while its stream is open has to authenticate again,
+/// which most clients do not do.
 #[test]
 fn stream_outlives_its_token() {
     let ttl = Duration::from_secs(1);
@@ -482,8 +484,8 @@ fn requests_from_etcd_advisories_are_denied() {
         denied("nested", kv.txn(by(&ann, nested)).await.map(drop));
         let nested = txn(vec![Op::RequestTxn(txn(vec![Op::RequestPut(put("z"))]))]);
         denied("nested", kv.txn(by(&ann, nested)).await.map(drop));
-        // A put in a transaction that returns the previous value or attaches a lease. Ann can write
-        // `c` but no longer read it.
+        // Test puts inside a transaction that return the previous value or attach a lease. From
+        // here on, `ann` can write the key `c` but not read it.
         let only_write = permit("reader", Type::Write, "c", "e");
         let changed = auth.role_grant_permission(by(&root, only_write)).await;
         changed.expect("root should be allowed");

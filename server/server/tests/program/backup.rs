@@ -154,8 +154,8 @@ fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
         let (key, value) = (format!("key{n}"), format!("value{n}"));
         assert_eq!(soon(&all, &["get", &key]), format!("{key}\n{value}\n"));
     }
-    // The new cluster never reuses a revision of the old one, so a client that remembers one can't
-    // get different data for it.
+    // The new cluster never reuses a revision of the old cluster, so a client that has cached an
+    // old revision cannot read different data at that revision.
     assert_eq!(revision(&urls[1]), saved_at + BUMP);
     assert!(revision(&urls[1]) > seen);
     for old in [2, saved_at, seen, seen + 1] {
@@ -170,7 +170,8 @@ fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
     let newest = revision(&urls[0]);
     assert!(newest > saved_at + BUMP);
 
-    // A new member receives the state that is not in the log, including the revisions.
+    // A new member receives the restored state, including the revisions, even though that state is
+    // not in the log.
     let url = format!("http://127.0.0.1:{}", free_port());
     soon(&all, &["member", "add", "four", "--peer-urls", &url]);
     let four = Server::joining("four", &url, &three[0].flag("--initial-cluster"), &[]);
@@ -185,7 +186,8 @@ fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
     );
     assert_eq!(revision(&four.client_url), newest);
 
-    // An old server returns with its old data. The new servers reject it and continue.
+    // Restart an old server with its original data. The new servers reject its connections and keep
+    // serving requests.
     three[2].kill();
     remove_data(&three[2]);
     fs::rename(kept.0.join("data"), three[2].flag("--data-dir"))
@@ -223,8 +225,8 @@ fn saved() -> (Server, TestDir, String) {
     (one, folder, file)
 }
 
-/// The remains of an interrupted restore are not a valid data directory, and the next attempt
-/// succeeds.
+/// The files left by an interrupted restore are not accepted as a data directory, and retrying the
+/// restore succeeds.
 #[test]
 fn p59_interrupted_restore_can_be_retried() {
     let (mut one, _folder, file) = saved();
@@ -239,7 +241,8 @@ fn p59_interrupted_restore_can_be_retried() {
     assert!(revision(&one.client_url) > BUMP);
 }
 
-/// A mounted volume already exists before the restore and cannot be replaced.
+/// If the data directory is a mount point, it already exists before the restore and cannot be
+/// replaced.
 #[test]
 fn restore_into_existing_empty_directory() {
     let (mut one, _folder, file) = saved();

@@ -1,5 +1,5 @@
-//! Invalid input from users and disks: the server must report what happened, where, and what to do,
-//! without losing acknowledged writes.
+//! Tests invalid user input and corrupt data on disk. The server must report the problem, its
+//! location and a remedy, and must not lose acknowledged writes.
 
 use std::fs;
 use std::net::TcpListener;
@@ -63,8 +63,8 @@ fn read_only_directory_is_reported() {
     kept.is_intact();
 }
 
-/// As in etcd, the initial flags are ignored after the first start, because service units often
-/// keep or update them.
+/// As in etcd, the `--initial-*` flags are ignored after the first start, because service units
+/// often keep passing these flags or change them later.
 #[test]
 fn data_directory_overrides_initial_flags() {
     let mut kept = SeededServer::killed();
@@ -187,7 +187,7 @@ fn torn_tail_is_truncated() {
     let path = kept.segment();
     let mut torn = fs::read(&path).expect("path should exist");
     let end = end_of_log(&torn);
-    // A crash during a write leaves the first half of a batch.
+    // Simulate a crash during a write, which leaves only the first half of a batch on disk.
     let begun = b"RLTB and then not all that was to come".repeat(3);
     torn[end..end + begun.len()].copy_from_slice(&begun);
     fs::write(&path, torn).expect("file should be writable");
@@ -251,8 +251,7 @@ fn large(bytes: usize) -> PutRequest {
     }
 }
 
-/// The largest limit that the server accepts is also the largest request that fits in a message
-/// between replicas.
+/// A request of the maximum configurable size must still fit in a message between replicas.
 #[test]
 fn maximum_request_size_can_be_replicated() {
     let three = Server::three_with(&["--max-request-bytes=16777216"]);
@@ -281,13 +280,14 @@ fn log_write_failure_stops_the_replica() {
     a_log_that_fails_ends_the_replica("pwrite64");
 }
 
-/// Injects an I/O error into the log's `call` system call, as a failing disk would cause.
+/// Simulates a failing disk by making the system call `call` return an I/O error for the log.
 fn a_log_that_fails_ends_the_replica(call: &str) {
     if Command::new("strace").arg("-V").output().is_err() {
         return skipped("strace is not installed");
     }
     let mut kept = SeededServer::killed();
-    // `strace` selects the file by its path. The restart creates the segment.
+    // `strace` selects the log segment by its path. The segment file is created when the server
+    // restarts.
     let strace = Command::new("strace")
         .args(["-f", "-qq", "-o", "/dev/null"])
         .args(["-e", &format!("trace={call}")])

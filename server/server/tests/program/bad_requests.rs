@@ -99,7 +99,8 @@ async fn leases(channel: Channel, transcript: &mut Transcript) {
     }
 }
 
-/// Locks and elections without a name, or with leases and keys that don't exist.
+/// Sends lock and election requests that have no name, or that refer to nonexistent leases and
+/// keys.
 async fn queues(channel: Channel, transcript: &mut Transcript) {
     transcript.without_codes = true;
     let mut lock = LockClient::new(channel.clone());
@@ -131,9 +132,9 @@ async fn queues(channel: Channel, transcript: &mut Transcript) {
     transcript.without_codes = false;
 }
 
-/// etcd responds to a membership change before its Raft core has marked it as applied, and silently
-/// drops a second change that arrives in between. Each change is therefore followed by a
-/// linearizable read, which waits for the core.
+/// etcd responds to a membership change before its Raft module has marked the change as applied,
+/// and silently drops a second change that arrives in the meantime. Each change is therefore
+/// followed by a linearizable read, which waits until the change has been applied.
 async fn members(channel: Channel, transcript: &mut Transcript) {
     let mut kv = KvClient::new(channel.clone());
     let mut cluster = ClusterClient::new(channel.clone());

@@ -33,7 +33,8 @@ fn hex_flag_prints_keys_and_values_in_hexadecimal() {
     assert_eq!(shown, "1\n\\x6b\\x65\\x79\n\\xc3\\xbf\n");
 }
 
-/// A killed leader either never responds or closes the connection.
+/// If the leader is killed during a request, the client either gets no response or sees the
+/// connection close.
 #[test]
 fn unanswered_membership_change_has_unknown_outcome() {
     for hangs_up in [false, true] {
@@ -75,7 +76,7 @@ fn only_timed_out_writes_have_unknown_outcome() {
     assert!(put.contains("the outcome is unknown"), "{put}");
 }
 
-/// A server that is starting or shutting down also accepts connections.
+/// A server that is starting or shutting down may accept a connection and then close it.
 #[test]
 fn read_fails_over_when_connection_breaks() {
     let breaks = TcpListener::bind("127.0.0.1:0").expect("a port should be free");

@@ -1,4 +1,5 @@
-//! Three replicas as processes: acknowledged writes survive `kill -9` of any replica and of all.
+//! Tests a cluster of three processes. Acknowledged writes must survive `kill -9` of any one
+//! replica, and of all replicas at once.
 
 use std::time::{Duration, Instant};
 
@@ -95,13 +96,15 @@ fn acknowledged_writes_survive_kill_9() {
     });
 }
 
-/// As in etcd, the index does not include entries that only the leader has in its log.
+/// As in etcd, the reported Raft index excludes uncommitted entries that exist only in the leader's
+/// log.
 #[test]
 fn status_reports_commit_index_as_raft_index() {
     block_on(async {
         let mut servers = Server::three();
         put(&servers, 0, "key").await;
-        // With a long election timeout, the leader does not step down without its followers.
+        // With a long election timeout, the leader does not step down while its followers are
+        // unavailable.
         disable_elections(servers.iter().map(Server::client)).await;
         let alone = leader(&servers).await;
         let others = servers.iter_mut().enumerate();
@@ -121,8 +124,8 @@ fn status_reports_commit_index_as_raft_index() {
     });
 }
 
-/// The writes are large enough that the store flushes its file and the log is compacted in the
-/// meantime.
+/// The writes are large enough to make the store flush its file and the log be compacted while one
+/// replica is down.
 #[test]
 fn lagging_replica_catches_up_after_compaction() {
     block_on(async {

@@ -1,5 +1,5 @@
-//! With more connections than the open file limit allows, unauthenticated clients are evicted and
-//! the replica can still open its log files.
+//! When connections would exceed the open file limit, the server closes the connections of
+//! unauthenticated clients, so that it can still open its log files.
 
 #[allow(dead_code)] // shared with another test
 #[path = "../chaos/random.rs"]
@@ -23,7 +23,8 @@ use crate::common::Server;
 use crate::hostile::HTTP_2;
 
 const FILES: usize = 200;
-/// More than the open file limit, but few enough for the rest to fit in the listen backlog.
+/// The number of connections to open. It exceeds the open file limit, but the excess connections
+/// still fit in the listen backlog.
 const FLOOD: usize = FILES + 20;
 
 #[cfg(target_os = "linux")]
@@ -59,7 +60,7 @@ fn incomplete_requests_block_neither_replica_nor_clients() {
                 stream
             })
             .collect();
-        // These writes fill several segments of the log, each a new file.
+        // These writes fill several log segments, each of which requires a new file.
         for number in 0..30 {
             put(&mut kv, format!("key{number}")).await;
         }
@@ -90,7 +91,7 @@ fn idle_connections_use_little_memory_and_block_nothing() {
         maximum,
     };
     setrlimit(Resource::Nofile, limit).expect("raising the soft limit should be allowed");
-    // The server limits clients to half of its open file limit.
+    // The server limits the number of client connections to half of its open file limit.
     let places = maximum.map_or(SILENT, |files| files as usize / 2 - 100);
     let server = Server::ours();
     let address = server.client_url.replace("http://", "");
@@ -100,7 +101,8 @@ fn idle_connections_use_little_memory_and_block_nothing() {
         let before = server.memory();
         let connect = |_| TcpStream::connect(&address).expect("connection should succeed");
         let silent: Vec<TcpStream> = (0..SILENT.min(places)).map(connect).collect();
-        // The server accepts connections in order, so it has now accepted all of them.
+        // The server accepts connections in order, so once this put succeeds, it has accepted all
+        // of the idle connections.
         put(&mut server.kv().await, "late".into()).await;
         let more = server.memory().saturating_sub(before);
         println!(
@@ -199,7 +201,8 @@ fn read_frame(stream: &mut TcpStream) -> (u8, u8) {
     (kind, request)
 }
 
-/// etcdctl 3.4 and the official client 3.5.0 do this.
+/// etcdctl 3.4 and version 3.5.0 of the official Go client send a full URL in the `:authority`
+/// header.
 #[test]
 fn full_url_is_accepted_as_authority() {
     let server = Server::ours();
@@ -223,7 +226,8 @@ fn full_url_is_accepted_as_authority() {
     assert_eq!(answer_kind, HEADERS, "the request should not be reset");
 }
 
-/// Each deadline is a distinct header, so together they fill the connection's HPACK table.
+/// Each deadline is sent as a distinct header value, so many deadlines fill the connection's HPACK
+/// table.
 #[test]
 fn connection_survives_many_distinct_deadlines() {
     let server = Server::ours();

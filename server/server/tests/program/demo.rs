@@ -55,7 +55,7 @@ impl Demo {
         Self { process, lines }
     }
 
-    /// Waits for a line that contains `text`, and returns the output up to it.
+    /// Waits for a line that contains `text`, and returns the output up to that line.
     fn tells(&self, text: &str) -> String {
         let begun = Instant::now();
         let mut told = String::new();
@@ -122,7 +122,7 @@ fn children_exit_when_demo_is_killed() {
     demo.tells("2. Write");
     let children = children(&demo.process);
     assert_eq!(children.len(), 3);
-    // A paused replica cannot notice that the demo has exited.
+    // While a replica is paused, it cannot detect that the demo has exited.
     kill_process(children[0], Signal::STOP).expect("process should be running");
     wait_until("the replica is paused", || {
         state(children[0]).as_deref() == Some("T")
@@ -218,8 +218,8 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Returns whether the process runs. A zombie counts as dead, since its new parent may not have
-/// waited for it yet.
+/// Returns whether the process is running. A zombie process counts as exited, because its new
+/// parent may not have reaped it yet.
 fn lives(pid: Pid) -> bool {
     state(pid).is_some_and(|state| state != "Z")
 }
@@ -228,7 +228,7 @@ fn state(pid: Pid) -> Option<String> {
     Some(stat(pid.as_raw_nonzero().get())?.swap_remove(0))
 }
 
-/// Returns the fields of `/proc/{pid}/stat` from the state on.
+/// Returns the fields of `/proc/{pid}/stat`, starting with the process state.
 fn stat(pid: i32) -> Option<Vec<String>> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, rest) = text.rsplit_once(") ")?;

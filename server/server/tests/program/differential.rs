@@ -222,8 +222,8 @@ fn puts_and_ranges() {
     for sort_order in 0..3 {
         for sort_target in 0..5 {
             for limit in [-1, 0, 1, 2, 100] {
-                // Here etcd applies the limit before it sorts, although its documentation promises
-                // the opposite.
+                // Skip this combination, for which etcd applies the limit before sorting, contrary
+                // to its documentation.
                 if sort_order == 0 && sort_target > 0 && limit > 0 {
                     continue;
                 }

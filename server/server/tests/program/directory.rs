@@ -13,7 +13,8 @@ use crate::common::free_port;
 use crate::ctl::{self, soon};
 use crate::kept::{FailedStart, PROGRAM, SeededServer};
 
-/// A leftover directory would be tied to members that never existed.
+/// If a failed start left a data directory behind, that directory would record members that never
+/// existed.
 #[test]
 fn port_in_use_leaves_no_directory_behind() {
     for flag in ["--listen-client-urls", "--listen-peer-urls"] {
@@ -65,7 +66,7 @@ fn until_there(path: &Path) {
     }
 }
 
-/// Each limit makes startup fail at a different point.
+/// Tries several open file limits, each of which makes startup fail at a different point.
 #[test]
 fn low_open_file_limit_is_not_blamed_on_disk_or_port() {
     let mut kept = SeededServer::killed();
@@ -84,7 +85,8 @@ fn low_open_file_limit_is_not_blamed_on_disk_or_port() {
     kept.is_intact();
 }
 
-/// Starting an empty cluster there would hide etcd's data.
+/// Starting an empty cluster in an etcd data directory would make the existing data appear to be
+/// lost.
 #[test]
 fn etcd_data_directory_is_left_untouched() {
     let kept = SeededServer::killed();
@@ -95,7 +97,7 @@ fn etcd_data_directory_is_left_untouched() {
     assert_eq!(fs::read_dir(&etcds).expect("path should exist").count(), 1);
 }
 
-/// The hint is the same for every part of the directory.
+/// The error contains the same hint, regardless of which file or subdirectory is inaccessible.
 #[test]
 fn permission_error_includes_path_and_hint() {
     let mut kept = SeededServer::killed();
@@ -126,7 +128,7 @@ fn permission_error_includes_path_and_hint() {
     kept.is_intact();
 }
 
-/// Runs the program without privileges, since root could ignore file permissions.
+/// Runs the binary without privileges, because root can bypass file permissions.
 fn run_unprivileged(args: &[String]) -> FailedStart {
     let around: &[&str] = if rustix::process::geteuid().is_root() {
         &["setpriv", "--bounding-set=-all", "--inh-caps=-all"]

@@ -1,4 +1,4 @@
-//! Requests that a web page can make a browser send, and the flags that restrict them.
+//! Tests for cross-origin requests from browsers, and for the flags that restrict such requests.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

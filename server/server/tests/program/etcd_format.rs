@@ -102,7 +102,7 @@ fn read(file: &File, bytes: usize) -> io::Result<(Snapshot, Vec<(Revision, Recor
     Ok((snapshot, records))
 }
 
-/// Two levels of branch pages require more than 100 pages.
+/// The store must span more than 100 pages, so that the B+tree has two levels of branch pages.
 #[test]
 fn store_round_trips_through_etcd_format() {
     let folder = TestDir::new();
@@ -175,7 +175,8 @@ fn corrupt_etcd_snapshot_is_rejected() {
     rejected(&args, "SHA-256 checksum mismatch");
 }
 
-/// Flips bits throughout the file and overwrites page references, including with cycles.
+/// Flips bits throughout the file and overwrites page references, in some cases creating reference
+/// cycles.
 #[test]
 fn corrupt_etcd_snapshot_never_panics() {
     let folder = TestDir::new();

@@ -67,8 +67,8 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     assert_eq!(seen(&second), seen(&first));
     assert_eq!(hash(&second), hash(&first));
 
-    // Have etcd modify every part of the restored file, then check that the result can be imported
-    // again.
+    // Make etcd modify every kind of data in the restored file, then check that the result can be
+    // imported again.
     let url = &second.client_url;
     block_on(async {
         let mut kv = second.kv().await;

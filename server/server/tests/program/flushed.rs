@@ -28,7 +28,8 @@ fn trace(server: &Server) -> Option<Child> {
         "-e",
         "trace=pwrite64,fdatasync",
     ];
-    // Slow down syncs to expose an acknowledgment that does not wait for them.
+    // Delay each sync, so that the test detects a write that is acknowledged before its sync has
+    // finished.
     let slow = ["-e", "inject=fdatasync:delay_enter=10000"];
     strace(server, &[&calls[..], &slow].concat())
 }

@@ -89,7 +89,8 @@ const SCRIPT: &[(&str, &str, usize)] = &[
         1,
     ),
     ("/v3beta/kv/put", r#"{"key":"Zm9w"}"#, 1),
-    // Names and numbers can be written in two ways. Unknown fields and trailing input are ignored.
+    // Field names and numbers each have two accepted spellings. Unknown fields and trailing input
+    // are ignored.
     ("/v3/kv/range", r#"{"key":"Zg==","rangeEnd":"Zw=="}"#, 1),
     (
         "/v3/kv/range",
@@ -187,8 +188,8 @@ fn gateway_responses_match_etcd() {
             let mut objects: Vec<_> = (0..*count).map_while(|_| answer.next()).collect();
             objects.iter_mut().for_each(blank);
             for object in &mut objects {
-                // Only our server sets this field, which repeats the message for clients of etcd
-                // 3.5 and earlier.
+                // Only Little Raft sets the `error` field, which duplicates the error message for
+                // clients of etcd 3.5 and earlier.
                 if let Some(fields) = object.as_object_mut() {
                     fields.remove("error");
                 }
@@ -212,8 +213,8 @@ impl Server {
         }
     }
 
-    /// Waits until etcd has decided its cluster version, which takes up to 5 s after the first
-    /// election. It rejects all downgrades until then.
+    /// Waits until etcd has determined its cluster version, which takes up to 5 s after the first
+    /// election. Until then, etcd rejects all downgrade requests.
     async fn has_agreed_on_a_version(&self) {
         while http(self.address(), "/version").contains("not_decided") {
             tokio::time::sleep(Duration::from_millis(20)).await;

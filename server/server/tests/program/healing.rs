@@ -20,7 +20,7 @@ use crate::kept::Disk;
 const VALUE: &str = "a value that is found in the files";
 const REPAIRED: &str = "repair finished after";
 
-/// Starts three servers, writes a key, and waits for their member files.
+/// Starts three servers, writes a key, and waits until each server has written its member file.
 fn three(flags: &[&str]) -> Vec<Server> {
     let three = Server::three_with(flags);
     soon(&three[0].client_url, &["put", "key", VALUE]);
@@ -38,7 +38,8 @@ fn wipe(server: &mut Server) {
     fs::remove_dir_all(data(server)).expect("path should exist");
 }
 
-/// Corrupts every copy of `VALUE` in a file. Returns `true` if there was one.
+/// Corrupts every occurrence of `VALUE` in a file. Returns `true` if the file contained at least
+/// one occurrence.
 fn rot(path: &Path) -> bool {
     let bytes = fs::read(path).expect("path should exist");
     let file = fs::File::options()
@@ -79,7 +80,8 @@ fn corrupt_store_is_fetched_again() {
     soon(&three[2].client_url, &["put", "its vote", "counts"]);
 }
 
-/// Writes until the logs no longer contain the first entries. Each stop persists the store.
+/// Writes until the earliest entries have been compacted from the logs. Stopping a server persists
+/// its store.
 fn shorten_logs(three: &mut [Server]) {
     for round in 0..2 {
         for number in 0..5 {
@@ -119,8 +121,8 @@ fn member_with_corrupt_or_lost_store_keeps_its_vote() {
         await_repaired(&three[2]);
     }
     assert!(three[2].logged().contains("fetches the state"));
-    // The data went directly into the store, leaving no snapshot that `recover` could mistake for a
-    // copy.
+    // The received data was written directly to the store, so there is no snapshot file that
+    // `recover` could mistake for a copy of the store.
     let snapshots = fs::read_dir(data(&three[2]).join("raft/snapshots"));
     assert_eq!(snapshots.expect("path should exist").count(), 0);
 }
@@ -247,7 +249,7 @@ fn two_wiped_members_wait_but_three_bootstrap_again() {
         wipe(server);
         server.restart();
     }
-    // Without their member files, they would bootstrap a new cluster after ten seconds.
+    // Without their member files, the two servers would bootstrap a new cluster after ten seconds.
     let both = format!("{},{}", three[0].client_url, three[1].client_url);
     let begun = std::time::Instant::now();
     while begun.elapsed().as_secs() < 13 {
@@ -271,8 +273,8 @@ fn two_wiped_members_wait_but_three_bootstrap_again() {
     });
 }
 
-/// Only the replaced member has the newest entry, and it needs the vote of a member that has never
-/// seen its new directory.
+/// Only the replaced member has the newest entry. To be elected, it needs the vote of a member that
+/// was offline during the replacement and has no record of its new data directory.
 #[test]
 fn replaced_member_gets_vote_from_member_that_was_offline() {
     let mut five = Server::group(&[&[][..]; 5]);
@@ -283,8 +285,8 @@ fn replaced_member_gets_vote_from_member_that_was_offline() {
             data(server).with_extension("member").exists()
         });
     }
-    // A linearizable read applies all earlier entries, including the record of each member's
-    // directory.
+    // After a linearizable read, the server has applied all earlier entries, including those that
+    // record each member's data directory.
     soon(&five[4].client_url, &["get", "key"]);
     five[4].stop();
 

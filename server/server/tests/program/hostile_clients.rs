@@ -88,7 +88,7 @@ fn unfinished_messages_use_bounded_memory() {
         let before = server.memory();
         let put = |_| call(channel.clone(), PUT, "", never_ending(message.clone()));
         let mut puts: FuturesUnordered<_> = (0..CALLS).map(put).collect();
-        // Only 67 of them fit in 128 MiB.
+        // Only 67 unfinished messages fit within the 128 MiB limit.
         for _ in 0..CALLS - 70 {
             let rejected = puts.next().await.expect("requests should be pending");
             let rejected = rejected.expect_err("unfinished message should be rejected");
@@ -169,7 +169,7 @@ fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
         ]
         .concat()
     };
-    // POST, http, the path and the content type, in HPACK.
+    // The HPACK-encoded request headers: method (POST), scheme (http), path and content type.
     let head = b"\x83\x86\x04\x1f/etcdserverpb.Auth/Authenticate\x0f\x10\x10application/grpc";
     let calls = (1..20).step_by(2);
     let mut burst = HTTP_2.to_vec();
@@ -178,7 +178,7 @@ fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
         [frame(1, 4, call, head), length].concat()
     }));
     burst.extend(calls.flat_map(|call| frame(0, 0, call, b"x").repeat(10_000)));
-    // The response to this ping shows that all earlier frames were read.
+    // The response to this ping confirms that the server has read all earlier frames.
     burst.extend(frame(6, 0, 0, b"its ping"));
     let before = server.memory();
     let send = |_| {
@@ -225,7 +225,8 @@ fn rejected_handshakes_do_not_flood_the_log() {
 
 #[test]
 fn p82_nested_transaction_is_cheap_with_or_without_permission() {
-    // The request timeout is twice the election timeout, and must be long on a busy host.
+    // Set a long election timeout, because the request timeout is twice that value and must be long
+    // enough for a busy host.
     let server = Server::ours_with(&["--election-timeout", "20000"]);
     block_on(async {
         let channel = server.channel().await;
@@ -238,7 +239,7 @@ fn p82_nested_transaction_is_cheap_with_or_without_permission() {
             let rejected = rejected.expect_err("transaction should be rejected");
             assert!(rejected.message().contains(reason), "{rejected}");
         }
-        // Scanning all of its ranges would take a minute.
+        // Scanning all ranges in the transaction would take a minute of CPU time.
         let seconds = seconds(&server) - before;
         assert!(seconds < 15, "{seconds} s");
     });
@@ -457,7 +458,8 @@ fn client_with_backlog_of_small_messages_gets_all_responses() {
             are_sent.await.expect_err("sender should only be dropped");
             answer
         };
-        // Responses on the second stream are blocked until those on the first are read.
+        // Responses on the second stream are blocked until the client has read the responses on the
+        // first stream.
         for answer in join_all((0..2).map(renew)).await {
             let answers = count_messages(answer.expect("stream should open")).await;
             assert_eq!(answers.expect("stream should not be truncated"), MESSAGES);

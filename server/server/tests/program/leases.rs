@@ -51,7 +51,8 @@ async fn leases(channel: Channel) -> Vec<String> {
     for request in [put("b", 7), put("a", 7), put("c", 99), put("d", 7)] {
         transcript.record("put", kv.put(request).await);
     }
-    // A put either detaches the key from its lease or keeps the lease.
+    // A put either detaches the key from its lease or, with `ignore_lease`, leaves the key
+    // attached.
     transcript.record("release", kv.put(put("d", 0)).await);
     let kept = PutRequest {
         ignore_lease: true,
@@ -126,7 +127,8 @@ async fn locks(channel: Channel) -> Vec<String> {
     transcript.record("lock again", lock.lock(request(1)).await);
     transcript.record("without a lease", lock.lock(request(77)).await);
 
-    // The second client waits for the first. It is in the queue once its key exists.
+    // The second client waits for the first client to release the lock. It has joined the queue
+    // once its lock key exists.
     let mut second = tokio::spawn({
         let mut lock = lock.clone();
         async move { lock.lock(request(2)).await }
@@ -137,7 +139,7 @@ async fn locks(channel: Channel) -> Vec<String> {
             .await
             .is_err()
     );
-    // The third client cancels, which removes its key.
+    // The third client cancels its request, which deletes its lock key.
     let mut third = tokio::spawn({
         let mut lock = lock.clone();
         async move { lock.lock(request(3)).await }

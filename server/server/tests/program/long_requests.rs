@@ -21,9 +21,10 @@ use crate::common::skipped::skipped;
 const KEYS: usize = 30_000;
 /// etcd's limit on operations per transaction.
 const PUTS: usize = 128;
-/// More concurrent reads than the server has client threads.
+/// The number of concurrent reads, which exceeds the number of server threads that handle client
+/// requests.
 const READS: usize = 8;
-/// The latency that any put may see on a busy host.
+/// The put latency that is always tolerated, because other load on the host can cause it.
 const NOISE: Duration = Duration::from_millis(300);
 
 fn put(key: String) -> PutRequest {
@@ -120,7 +121,8 @@ fn put_latency_during_long_requests_is_comparable_to_etcd() {
     block_on(async {
         let etcd = longest_waits(Server::etcd(Path::new(&etcd))).await;
         let mut all = Vec::new();
-        // Noise can only increase latency, so one good run is enough.
+        // Other load on the host can only increase latency, so the test passes if any one run is
+        // fast enough.
         for _ in 0..3 {
             let ours = longest_waits(Server::ours()).await;
             println!("maximum latency during reads and deletion: etcd {etcd:?}, ours {ours:?}");

@@ -192,7 +192,7 @@ fn kill_during_defrag_loses_nothing() {
             let url = url.clone();
             move || ctl(&["--endpoints", &url, "defrag"])
         });
-        // Interrupt the copy at a different point each time.
+        // Kill the server at a different point during defragmentation each time.
         std::thread::sleep(Duration::from_millis(pause));
         server.kill();
         drop(asked.join().expect("task should not panic"));
@@ -282,7 +282,7 @@ fn check_perf_runs_and_cleans_up_its_keys() {
     soon(&server.client_url, &["put", "key", "x"]);
     let checked = run(&["check", "perf", "--duration=500ms"]);
     let shown = text(&checked.stdout);
-    // The check itself may fail on a busy host.
+    // Check only the output, because `check perf` may report a failure on a busy host.
     assert!(shown.contains("Throughput is "), "{checked:?}");
     let left = soon(&server.client_url, &["get", "", "--prefix", "--keys-only"]);
     assert_eq!(left.trim(), "key");

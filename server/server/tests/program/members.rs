@@ -1,4 +1,4 @@
-//! Membership changes of a running cluster with our own commands: add, remove, promote and update.
+//! Tests the `member` commands (add, remove, promote and update) against a running cluster.
 
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -95,7 +95,7 @@ fn ended(server: &mut Server) -> Option<i32> {
 
 #[test]
 fn member_is_added_catches_up_and_is_removed() {
-    // A joining server does not need the token.
+    // A joining server does not need the cluster token.
     let three = Server::three_with(&["--initial-cluster-token", "own"]);
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     for n in 0..20 {
@@ -117,8 +117,8 @@ fn member_is_added_catches_up_and_is_removed() {
     );
     let unstarted = row(&all, &peer).expect("member should be listed");
     assert_eq!(unstarted[1..3], ["unstarted", ""]);
-    // The list shows the name only once the member has started. The member starts with the printed
-    // flags.
+    // `member list` shows the new member's name only after that member has started. Start it with
+    // the flags that `member add` printed.
     let mut four = Server::joining("four", &peer, &cluster, &[]);
     until("the new member to become a voter", || is_voter(&all, &peer));
     assert_eq!(done(&four.client_url, &["get", "key7"]), "key7\nx\n");
@@ -130,7 +130,8 @@ fn member_is_added_catches_up_and_is_removed() {
         "all members should agree"
     );
 
-    // It keeps its identity after a restart, also with the flags of an initial member.
+    // The new member keeps its identity after a restart, even if it is restarted with the flags of
+    // an initial member.
     four.kill();
     four.set_flag("--initial-cluster-state", "new");
     four.restart();
@@ -154,7 +155,8 @@ fn member_is_added_catches_up_and_is_removed() {
     four.restart();
     assert_eq!(ended(&mut four), Some(0), "{}", four.logged());
 
-    // A server with an empty directory joins under the old address, and so with the old id.
+    // A server with an empty data directory joins with the old member's address, and therefore gets
+    // the old member's ID.
     drop(four);
     done(&all, &["member", "add", "again", "--peer-urls", &peer]);
     assert_eq!(
@@ -166,7 +168,7 @@ fn member_is_added_catches_up_and_is_removed() {
     assert_eq!(done(&again.client_url, &["get", "key7"]), "key7\nx\n");
 }
 
-/// As with etcd, service units often contain these flags only for the first start.
+/// As with etcd, service units often pass the bootstrap flags only on the first start.
 #[test]
 fn member_restarts_without_bootstrap_flags() {
     let mut three = Server::three_with(&["--initial-cluster-token", "own"]);
@@ -187,7 +189,8 @@ fn member_restarts_without_bootstrap_flags() {
     assert_eq!(members(&last.client_url), before);
 }
 
-/// The returning member can learn the new leader's address only from that leader.
+/// The leader joined the cluster while the member was down, so the restarted member can obtain the
+/// leader's address only from the leader itself.
 #[test]
 fn returning_member_follows_leader_added_in_its_absence() {
     let mut three = Server::three();
@@ -198,7 +201,7 @@ fn returning_member_follows_leader_added_in_its_absence() {
     });
     three[2].kill();
     let peer = format!("http://127.0.0.1:{}", free_port());
-    // The killed member may have been the leader.
+    // Use a long timeout, because the killed member may have been the leader.
     let add = ["--command-timeout=20s", "member", "add", "four"];
     done(&all, &[&add[..], &["--peer-urls", &peer]].concat());
     let cluster = three[0].flag("--initial-cluster");
@@ -467,8 +470,8 @@ fn invalid_arguments_are_reported() {
     }
 }
 
-/// A majority of the remaining voters must be running, so a dead member can be removed but a member
-/// needed for the quorum cannot.
+/// A majority of the remaining voters must be running after a removal. A failed member can
+/// therefore be removed, but a member that is needed for the quorum cannot.
 #[test]
 fn removal_that_would_lose_quorum_is_rejected() {
     let mut three = Server::three();
@@ -500,7 +503,8 @@ fn removal_that_would_lose_quorum_is_rejected() {
     assert_eq!(members(&three[0].client_url).len(), 1);
 }
 
-/// A new member learns of its membership from the snapshot, which this test delivers slowly.
+/// A new member's own membership is recorded only in the snapshot that it receives, and this test
+/// delays that snapshot.
 #[test]
 fn member_awaiting_snapshot_does_not_log_add_hint() {
     if Command::new("strace").arg("-V").output().is_err() {
@@ -552,8 +556,8 @@ fn member_awaiting_snapshot_does_not_log_add_hint() {
     until("the log message", || {
         logged().contains("waiting for a snapshot from the leader")
     });
-    // It cannot know before the leader contacts it. The first warning would be logged two seconds
-    // after startup.
+    // A warning is acceptable until the leader first contacts the new member. Wait two seconds,
+    // which is when the first warning would be logged after startup.
     std::thread::sleep(std::time::Duration::from_secs(2));
     let all = logged();
     let (_, since) = all
@@ -590,7 +594,7 @@ fn joining_member_logs_what_it_waits_for() {
     });
     assert_eq!(soon(&joiner.client_url, &["get", "key"]), "key\nx\n");
 
-    // The only member that this server knows does not exist.
+    // The only other member in this server's `--initial-cluster` does not exist.
     let nobody = format!("nobody=http://127.0.0.1:{}", free_port());
     let mut lost = Server::joining(
         "lost",
@@ -606,8 +610,8 @@ fn joining_member_logs_what_it_waits_for() {
     );
 }
 
-/// Joining needs neither `member add` nor a member list, and restarting at another address needs no
-/// `member update`.
+/// A server can join without `member add` or a list of members, and can restart with a different
+/// address without `member update`.
 #[test]
 fn member_joins_through_one_peer_and_changes_address() {
     let server = Server::ours();

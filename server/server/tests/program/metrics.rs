@@ -58,7 +58,8 @@ fn value(page: &str, series: &str) -> Option<f64> {
     values.find_map(|value| value.strip_prefix(' ')?.parse().ok())
 }
 
-/// Returns a metric's type and its series without values, excluding our own gRPC services.
+/// Returns a metric's type and the names and labels of its series, excluding the series for Little
+/// Raft's own gRPC services.
 fn shape(page: &str, name: &str) -> (Option<String>, BTreeSet<String>) {
     let kind = format!("# TYPE {name} ");
     let kind = page.lines().find_map(|line| line.strip_prefix(&kind[..]));
@@ -168,7 +169,7 @@ fn witness_exports_log_metrics_but_no_store_metrics() {
         loop {
             let page = page(&group[2]);
             let flushes = value(&page, "etcd_disk_wal_fsync_duration_seconds_count");
-            // The witness may know the leader before its first sync.
+            // The witness may report a leader before it has synced its log for the first time.
             if value(&page, "etcd_server_has_leader") == Some(1.0) && flushes >= Some(1.0) {
                 return page;
             }

@@ -1,5 +1,5 @@
-//! A service definition written for etcd must start our server too, with warnings about the
-//! differences.
+//! A service definition written for etcd must also start a Little Raft server, which logs warnings
+//! about any differences in behavior.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;

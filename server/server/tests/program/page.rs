@@ -30,7 +30,7 @@ pub fn frames(address: &str, headers: &str) -> impl Iterator<Item = Frame> {
     data.map(|json| serde_json::from_str(&json).expect("frame should be valid JSON"))
 }
 
-/// Starts three servers, and returns them with the address of the first one's dashboard.
+/// Starts three servers. Returns the servers and the address of the first server's dashboard.
 fn three_with_a_page() -> (Vec<Server>, String) {
     let mut servers = Server::three();
     let page = format!("127.0.0.1:{}", free_port());
@@ -56,7 +56,7 @@ fn all_run(frame: &Frame) -> bool {
 fn late_subscriber_gets_history_and_does_not_delay_shutdown() {
     let (mut servers, page) = three_with_a_page();
     soon(&servers[0].client_url, &["put", "key", "value"]);
-    // Make the history older than the tolerance checked below.
+    // Wait until the recorded events are older than the time tolerance that is checked below.
     std::thread::sleep(Duration::from_secs(2));
     let past = || {
         let moments = frames(&page, "").take_while(|frame| !frame.events.is_empty());

@@ -1,5 +1,5 @@
-//! Calls every method unauthenticated, as a user with access to one key, and as root. Our server
-//! must reject the same requests as a real etcd, for the same reasons.
+//! Calls every gRPC method without authentication, as a user with access to one key, and as root.
+//! Little Raft must reject the same requests as a real etcd, for the same reasons.
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`.
 
@@ -30,7 +30,7 @@ use tonic::{Request, Status};
 
 use crate::transcript::compare;
 
-/// A key that ann can read and write, and one that only root can access.
+/// A key that the user `ann` can read and write, and a key that only root can access.
 const ANN_KEY: &str = "ann's";
 const ROOT_KEY: &str = "root's";
 /// The leases of these keys.
@@ -110,8 +110,8 @@ impl Call {
                     Ok(())
                 }
             }
-            // Compare only the message, because etcd rejects a watch within its stream and has no
-            // status codes for locks and elections.
+            // Compare only the error message, because etcd reports a rejected watch in a response
+            // on the stream, and does not set status codes for lock and election errors.
             ("Watch.Watch", Err(status)) => Err(status.message().into()),
             (_, Err(status)) if self.service.starts_with("v3") => Err(status.message().into()),
             (_, Err(status)) => Err(format!("{:?}: {}", status.code(), status.message())),
@@ -124,7 +124,8 @@ impl Call {
         channel: &Channel,
         token: Option<&str>,
     ) -> Result<Option<Bytes>, Status> {
-        // Other methods wait for the request stream to end.
+        // Keep the request stream open only for these two methods. The other methods do not respond
+        // until the request stream ends.
         let goes_on = ["Watch.Watch", "Lease.LeaseKeepAlive"].contains(&&*self.name());
         let rest = pending().take(if goes_on { usize::MAX } else { 0 });
         let mut request = Request::new(iter([self.request.clone()]).chain(rest));
@@ -292,7 +293,8 @@ fn locks_and_elections() -> Vec<Call> {
     ]
 }
 
-/// The user and role `none` do not exist, so these requests change nothing.
+/// Returns the requests to the Auth service. They change nothing, because they refer to a user and
+/// a role named `none`, which do not exist.
 fn auth() -> Vec<Call> {
     const AUTH: &str = "etcdserverpb.Auth";
     let none = || "none".to_owned();

@@ -181,7 +181,7 @@ fn unread_streams_use_little_memory_and_block_nothing() {
         let mut unread = Vec::new();
         for _ in 0..100 {
             let opened = timeout(TIMEOUT, other.range_stream(all())).await;
-            // A connection with too much unread data is blocked.
+            // Opening further streams blocks once the connection has too much unread data.
             let Ok(opened) = opened else { break };
             unread.push(opened.expect("stream should start"));
         }

@@ -1,5 +1,5 @@
-//! Quorum-loss recovery with real processes: a cluster that has permanently lost two of three
-//! servers continues from the third.
+//! Tests quorum-loss recovery with real processes: after two of three servers are permanently lost,
+//! the cluster is recovered from the remaining server.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -60,7 +60,7 @@ fn p59_cluster_recovers_from_its_last_member() {
     }
     three.iter_mut().for_each(Server::kill);
 
-    // Without the confirmation flag it only reports, and changes nothing.
+    // Without the confirmation flag, the command only prints a report and changes nothing.
     let before = contents(Path::new(&dir));
     let (code, told, error) = recover(&dir, &[]);
     assert_eq!(contents(Path::new(&dir)), before);
@@ -121,7 +121,8 @@ fn p59_cluster_recovers_from_its_last_member() {
         let (key, value) = (format!("key{n}"), format!("value{n}"));
         assert_eq!(soon(&first, &["get", &key]), format!("{key}\n{value}\n"));
     }
-    // An old revision never refers to different data.
+    // The recovered cluster skips ahead to a much higher revision, so that an old revision never
+    // refers to different data.
     assert!(revision(&first) >= seen + 1_000_000_000);
     for old in [2, seen, seen + 1, seen + 999_999_999] {
         let ended = ctl(&[
@@ -147,8 +148,8 @@ fn p59_cluster_recovers_from_its_last_member() {
         "{logged}"
     );
 
-    // The two lost servers return and are a majority of the old cluster. Each side continues by
-    // itself.
+    // The two lost servers restart and form a majority of the old cluster. The old cluster and the
+    // recovered cluster then operate independently.
     three[1].restart();
     three[2].restart();
     let others = urls[1..].join(",");
@@ -166,7 +167,8 @@ fn p59_cluster_recovers_from_its_last_member() {
     three[1].kill();
     three[2].kill();
 
-    // Two servers join: a new one, and an old one whose directory was wiped.
+    // Two servers join the recovered cluster: a new server, and an old server whose data directory
+    // was wiped.
     let url = format!("http://127.0.0.1:{}", free_port());
     soon(&first, &["member", "add", "four", "--peer-urls", &url]);
     let four = Server::joining("four", &url, &format!("m0={peer}"), &[]);
@@ -213,7 +215,7 @@ fn unrecoverable_directory_is_reported() {
     assert_eq!(ended.status.code(), Some(2));
     assert!(text(&ended.stderr).contains("--data-dir <DATA_DIR>"));
 
-    // A cluster of one server can't lose its majority.
+    // A single-server cluster cannot lose its quorum, so there is nothing to recover.
     let mut alone = Server::ours();
     soon(&alone.client_url, &["put", "key", "value"]);
     alone.kill();
@@ -221,14 +223,15 @@ fn unrecoverable_directory_is_reported() {
     let (code, _, error) = recover(&dir, CONFIRM);
     assert_eq!(code, Some(1));
     assert!(
-        error.contains("is already the only voter; there is nothing to recover, start it"),
+        error.contains("is already the only voter; there is nothing to recover"),
         "{error}"
     );
     alone.restart();
     assert_eq!(soon(&alone.client_url, &["get", "key"]), "key\nvalue\n");
 
-    // Recovery rejects corrupt files and newer formats. Write twice, because a corrupt write is
-    // detected only if a valid one follows it; otherwise it looks like a torn write.
+    // Recovery rejects corrupt files and files in a newer format. Write twice, because a corrupt
+    // log record is detected only if a valid record follows it; otherwise it is treated as a torn
+    // write.
     let mut three = Server::three();
     soon(&three[0].client_url, &["put", "key", "value"]);
     soon(&three[0].client_url, &["put", "key", "again"]);
@@ -242,7 +245,7 @@ fn unrecoverable_directory_is_reported() {
             "identity has format version 99, but this binary reads version 4",
         ),
         ("raft/identity", &[20], 3, "identity is corrupt at byte 0"),
-        // Either of the manifest's two slots is enough.
+        // Corrupt both slots of the manifest, because one intact slot is enough to read it.
         (
             "raft/manifest",
             &[0, 4096],

@@ -1,5 +1,5 @@
-//! The disk reserve: on a full disk, puts are rejected, but deletions and compactions still work
-//! even though they need space in the log and the store.
+//! Tests the reserved disk space. On a full disk, puts are rejected, but deletions and compactions
+//! still succeed even though they need space in the log and the store.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -57,8 +57,8 @@ fn deletion(key: &str, range_end: &str) -> DeleteRangeRequest {
     }
 }
 
-/// Deletes a key and compacts it out of the history. The transaction compares the key with a large
-/// value, which forces the log to grow.
+/// Deletes a key and removes it from the history by compaction. The transaction includes a
+/// comparison with a large value, which forces the log to grow.
 async fn delete_for_good(kv: &mut KvClient<Channel>, key: &str) {
     let other_value = TargetUnion::Value(vec![b'y'; VALUE_BYTES].into());
     let compare = vec![Compare {
@@ -88,7 +88,7 @@ async fn delete_for_good(kv: &mut KvClient<Channel>, key: &str) {
     compact(kv, revision).await;
 }
 
-/// Compacts the history and waits until it is removed from the file.
+/// Compacts the history and waits until the old revisions have been removed from the store's file.
 async fn compact(kv: &mut KvClient<Channel>, revision: i64) {
     let compaction = CompactionRequest {
         revision,
@@ -120,8 +120,8 @@ fn deletions_and_compactions_work_on_full_disk_across_restarts() {
                 .expect("write should succeed");
         }
         assert_eq!(reserve_bytes(&disk), RESERVE_BYTES);
-        // Wait for the store to go idle, because a write in progress would run out of space and
-        // stop the server.
+        // Wait until the store is idle before filling the disk, because a write in progress would
+        // run out of space and stop the server.
         compact(&mut kv, 2).await;
         disk.fill();
         let rejected = put(&mut kv, "more")
@@ -175,7 +175,8 @@ fn deleting_keys_frees_a_full_disk() {
             number
         );
         delete_for_good(&mut kv, "key0").await;
-        // Log compaction also frees some space, but only the deleted keys can free this much.
+        // Log compaction also frees some space, but these puts only fit if the space of the deleted
+        // keys was freed too.
         for _ in 0..number / 2 {
             until_there_is_room(&mut kv).await;
         }

@@ -31,7 +31,7 @@ fn fails(args: &[&str], code: i32, text: &str) {
     assert_eq!(output.status.code(), Some(code), "{args:?}: {stderr}");
 }
 
-/// Reads a key once the server is the leader.
+/// Waits until the server is the leader, then reads a key.
 fn value(server: &Server, key: &str) -> Vec<u8> {
     let request = RangeRequest {
         key: Bytes::from(key.to_owned()),
@@ -196,7 +196,7 @@ fn sigterm_stops_gracefully_and_keeps_data() {
     assert_eq!(value(&server, "key"), b"xxx");
 }
 
-/// A log file on a full disk fails in the same way.
+/// Writing to standard error also fails if it is redirected to a file on a full disk.
 #[test]
 fn broken_stderr_does_not_stop_the_server() {
     let mut server = Server::ours();
@@ -318,8 +318,8 @@ fn quota_rejects_puts_but_allows_other_requests() {
         kv.compact(compact)
             .await
             .expect("compaction should succeed");
-        // The alarm stays listed so that an operator can disarm it, but it no longer blocks
-        // anything.
+        // The alarm remains listed until an operator disarms it, but it no longer blocks any
+        // requests.
         assert_eq!(alarms(&server).await, [AlarmType::Nospace]);
         assert!(http(server.address(), "/health").starts_with("HTTP/1.1 200"));
         let stored = kv.put(put("key", 10_000)).await;
@@ -331,8 +331,9 @@ fn quota_rejects_puts_but_allows_other_requests() {
     });
 }
 
-/// Decoders limit the nesting depth, and the log's commands are one level deeper than requests. A
-/// request that can be decoded but whose command can't would crash every replica at every start.
+/// Protobuf decoders limit the nesting depth, and a command in the log is nested one level deeper
+/// than the request that it contains. If the server accepted a request whose command cannot be
+/// decoded, every replica would crash on every start.
 #[test]
 fn too_deeply_nested_transaction_is_rejected() {
     let server = Server::ours();
@@ -357,7 +358,7 @@ fn too_deeply_nested_transaction_is_rejected() {
     });
 }
 
-/// Returns the active alarms, which `etcdctl endpoint health` requests too.
+/// Returns the active alarms. `etcdctl endpoint health` sends the same request.
 async fn alarms(server: &Server) -> Vec<AlarmType> {
     let mut client = MaintenanceClient::new(server.channel().await);
     let answer = client.alarm(AlarmRequest::default()).await;
@@ -426,7 +427,8 @@ fn sends(server: &Server, bytes: &[u8]) -> TcpStream {
 fn garbage_on_client_port_does_not_affect_other_clients() {
     let mut server = Server::ours();
     block_on(server.kv());
-    // This HTTP/2 frame announces 16 MB. The server must respond with GOAWAY and FRAME_SIZE_ERROR.
+    // The header of this HTTP/2 frame declares a length of 16 MB. The server must respond with
+    // GOAWAY and FRAME_SIZE_ERROR.
     let oversized = [PREFACE, b"\xff\xff\xff\0\0\0\0\0\x01"].concat();
     let mut stream = sends(&server, &oversized);
     let mut answer = Vec::new();
@@ -441,8 +443,8 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
     let mut answer = String::new();
     drop(stream.read_to_string(&mut answer));
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer:?}");
-    // Unfinished requests stay open, and one of them continues byte by byte between the writes of a
-    // good client.
+    // Leave several incomplete requests open. One of them is continued one byte at a time, between
+    // the writes of a well-behaved client.
     let half_sent = [
         &b"GET /hea"[..],
         &PREFACE[..20],
@@ -528,8 +530,8 @@ fn message(message: &impl Message) -> Vec<u8> {
     [&[0][..], &length.to_be_bytes(), &message].concat()
 }
 
-/// Deadlines that expire together cancel requests that the server has not started yet. Other
-/// requests on the connection must be unaffected.
+/// When many deadlines expire at once, the client cancels requests that the server has not started
+/// to process. This must not affect other requests on the same connection.
 #[test]
 fn mass_cancellation_does_not_affect_other_requests() {
     let server = Server::ours();
@@ -552,7 +554,8 @@ fn mass_cancellation_does_not_affect_other_requests() {
     assert_eq!(value(&server, "key"), b"xxx");
 }
 
-/// A client may never read its responses, so the server must limit how many it prepares in advance.
+/// A client may never read its responses, so the server must limit the number of responses that it
+/// buffers.
 #[test]
 fn unread_responses_are_bounded() {
     const MEGABYTES: usize = 10;

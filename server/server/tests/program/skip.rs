@@ -1,5 +1,5 @@
-//! The `skip` command. No known command makes the store panic, so skipping itself is covered by the
-//! library's tests.
+//! Tests the `skip` command. Skipping an entry is covered by the library's tests instead, because
+//! no known request makes the store panic.
 
 use std::io::{self, Read};
 use std::path::Path;

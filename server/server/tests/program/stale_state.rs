@@ -17,7 +17,8 @@ use crate::watches::Watches;
 
 const KILLS: usize = 3;
 const LARGE: usize = 40;
-/// Long enough for a member to respond if it were going to serve stale state.
+/// How long to wait for a response. A member that serves stale state would respond within this
+/// time.
 const SILENCE: Duration = Duration::from_millis(300);
 
 /// Performs a serializable read.
@@ -65,7 +66,8 @@ async fn ask(channel: Channel) -> (RangeResponse, Watches, i64) {
     (read, watches, begun)
 }
 
-/// Starts the last member while the others are paused, queries it, and then resumes the others.
+/// Starts the last member while the other members are paused, sends it a read and a watch request,
+/// and then resumes the other members.
 async fn ask_first(three: &mut [Server]) -> (RangeResponse, Watches, i64) {
     signal(&three[..2], "-STOP");
     three[2].restart();
@@ -116,7 +118,8 @@ fn p75_restarted_member_serves_no_stale_reads_or_watches() {
 fn p75_readded_wiped_member_never_returns_empty_state() {
     let mut three = Server::three();
     let others = [&three[0].client_url[..], &three[1].client_url].join(",");
-    // Large values delay the transfer of the key that is written after them.
+    // Write large values first, so that the key written after them takes longer to reach the
+    // restarted member.
     block_on(async {
         let mut kv = three[0].kv().await;
         for number in 0..LARGE {

@@ -4,7 +4,8 @@ use std::fs::File;
 
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-/// Opens a pseudoterminal and returns the user's end and the program's end.
+/// Opens a pseudoterminal and returns its two ends: the one used by the simulated user, and the one
+/// attached to the child process.
 pub fn terminal() -> (File, File) {
     let user = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("openpt should succeed");
     grantpt(&user).expect("grantpt should succeed");

@@ -186,7 +186,7 @@ fn auto_tls_certificate_can_be_trusted_by_clients() {
     assert!(page.contains("etcdserver"), "{page}");
 }
 
-/// etcd supports this so that a cluster can migrate to TLS.
+/// etcd supports TLS and plaintext on the same port, so that a running cluster can migrate to TLS.
 #[test]
 fn one_port_serves_both_tls_and_plaintext() {
     let address = format!("127.0.0.1:{}", free_port());

@@ -1,5 +1,5 @@
 //! Checks which certificates, TLS versions and cipher suites are accepted on the client and peer
-//! ports, and compares with a real etcd.
+//! ports, and compares the results with those of a real etcd.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -56,8 +56,8 @@ impl Site {
         flags
     }
 
-    /// Runs `check` with the client URL and the peer URL of our server, and then with those of
-    /// etcd.
+    /// Runs `check` twice: first with the client and peer URLs of a Little Raft server, and then
+    /// with the URLs of an etcd server.
     fn on_both(&self, more: &[&str], check: impl Fn(&str, &str)) {
         let flags = self.flags(more);
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -97,8 +97,9 @@ impl Site {
             .set_read_timeout(Some(BOUND))
             .expect("timeout should be set");
         let mut stream = StreamOwned::new(session.expect("TLS session should start"), socket);
-        // A rejection is a TLS alert. Otherwise the server responds, or closes the connection
-        // because this is not a peer handshake.
+        // The server rejects a client by sending a TLS alert. If it accepts the client, it either
+        // responds or, on the peer port, closes the connection because this request is not a peer
+        // handshake.
         let request = format!("GET /version HTTP/1.0\r\nFiller: {:200}x\r\n\r\n", "");
         let sent = stream.write_all(request.as_bytes());
         let answer = sent.and_then(|()| stream.read(&mut [0]));
@@ -121,8 +122,8 @@ impl Site {
     }
 }
 
-/// Waits until the server responds. Before that, it briefly opens the peer port to check that it is
-/// free.
+/// Waits until the server responds to a client request. An open peer port is not sufficient,
+/// because the server briefly binds that port during startup to check that it is free.
 fn wait_for(site: &Site, client: &str, own: &Issued) {
     let flags = [
         format!("--endpoints={client}"),
@@ -137,7 +138,8 @@ fn wait_for(site: &Site, client: &str, own: &Issued) {
 #[test]
 fn versions_and_cipher_suites_are_restricted_on_both_ports() {
     let site = Site::new();
-    // We do not support the second suite. etcd requires the third, which differs from `AES`.
+    // Little Raft does not support the second suite. The third suite is required by etcd, and is
+    // not the one in `AES`.
     let suites = "--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_RSA_WITH_AES_128_CBC_SHA,\
         TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     for (flag, expected) in [
@@ -260,7 +262,7 @@ fn ca_certificate_is_accepted_as_leaf_certificate() {
             assert_eq!(got_in, [*expected; 2], "{own:?}");
         }
     });
-    // Members and our client also accept it as a server certificate.
+    // The members and the command-line client also accept this certificate as a server certificate.
     site.own = cases[0].0.clone();
     site.three_agree(&[]);
 }

@@ -1,4 +1,4 @@
-//! Simple tokens: who can issue them and where they are valid.
+//! Tests which servers can issue simple auth tokens, and which servers accept them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ fn log_in(server: &Server) -> String {
     token.expect("wait should have set a value")
 }
 
-/// Returns `true` if `server` accepts `token` once it has caught up with the cluster.
+/// Waits until `server` has caught up with the cluster, and returns `true` if it accepts `token`.
 fn counts(token: &str, server: &Server) -> bool {
     // Authentication performs a linearizable read.
     log_in(server);
@@ -168,8 +168,8 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
     assert!(!counts(&second, &three[1]));
 }
 
-/// The member that signed the token is not started in the new cluster, so it never publishes a new
-/// key.
+/// The member that signed the token is not started in the restored cluster, so it never publishes a
+/// new signing key to replace its old one.
 #[test]
 fn tokens_are_invalid_in_restored_cluster() {
     let mut three = Server::three_with(&CHEAP_PASSWORDS);

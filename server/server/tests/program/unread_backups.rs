@@ -1,4 +1,4 @@
-//! Unread backups must not occupy the threads that other clients' reads need.
+//! Backup streams that are never read must not occupy the threads that serve other clients' reads.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::bound::block_on;
 use crate::common::Server;
 
 const MEGABYTES: usize = 8;
-/// More than the server has threads for reads.
+/// The number of concurrent backups, which exceeds the number of server threads for reads.
 const BACKUPS: usize = 600;
 const TIMEOUT: Duration = Duration::from_secs(20);
 

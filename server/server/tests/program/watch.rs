@@ -36,7 +36,8 @@ enum Action {
     RequestProgress,
     Put(&'static str, &'static str),
     Delete(&'static str, &'static str),
-    /// Deletes all keys from this one onward and recreates it, in one transaction.
+    /// Deletes all keys greater than or equal to this key and then recreates this key, in one
+    /// transaction.
     Replace(&'static str),
     Compact(i64),
 }
@@ -187,7 +188,8 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
         for _ in 0..count {
             answers.push(plain(watches.next().await));
         }
-        // Watches of one stream are independent, so their order doesn't matter.
+        // Watches on the same stream are independent, so the order of their responses does not
+        // matter.
         answers.sort_by_key(|answer| (answer.watch_id, !answer.created));
         all.push(answers);
     }
@@ -209,7 +211,8 @@ fn watch_responses_match_etcd() {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// etcd used to accept such a watch and serve it from revision 1.
+/// Older versions of etcd accepted a watch with a negative start revision and served it from
+/// revision 1.
 #[test]
 fn watch_from_negative_revision_is_rejected() {
     let server = Server::ours();
@@ -281,8 +284,8 @@ fn progress_is_reported_only_after_all_events() {
             }
         };
         assert_eq!((received, revision(&progress)), (KEYS, newest));
-        // A client resumes after the reported revision, so progress must not be reported before a
-        // watch's start revision is reached.
+        // A reconnecting client resumes after the reported revision, so the server must not report
+        // progress until it has reached the watch's start revision.
         watches.watch(watch("key", "", newest + 4)).await;
         watches.request_progress().await;
         for _ in 0..3 {
@@ -322,7 +325,8 @@ fn idle_watch_gets_requested_progress_notifications() {
     }
 }
 
-/// etcd just closes the connections. Clients fail over in either case.
+/// On shutdown, etcd closes the connections instead of canceling the requests. Clients fail over in
+/// either case.
 #[test]
 fn shutdown_cancels_long_running_requests_immediately() {
     let mut server = Server::ours();
@@ -398,7 +402,7 @@ fn shutdown_cancels_long_running_requests_immediately() {
     });
 }
 
-/// A revision is split across responses only if the watch allows fragments.
+/// The events of one revision are split across responses only if the watch allows fragmentation.
 #[test]
 fn large_revision_is_fragmented_if_allowed() {
     const VALUE_BYTES: usize = 700_000;

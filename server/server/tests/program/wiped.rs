@@ -1,5 +1,5 @@
-//! When self-healing is disabled, the other members ignore a wiped replica, and both sides log the
-//! reason and the remedy.
+//! When self-healing is disabled, the other members ignore a replica whose data was wiped. Both the
+//! wiped replica and the other members log the reason and the remedy.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
-//! Two full replicas and a witness as real processes: either full replica may fail, and no
-//! acknowledged write is lost.
+//! Tests two full replicas and a witness, running as real processes. No acknowledged write may be
+//! lost if either full replica fails.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -183,7 +183,8 @@ fn witness_identifies_itself_and_redirects_clients() {
     ] {
         rejected(witness, args, &why);
     }
-    // The client fails over even for writes, because the witness has applied nothing.
+    // The client can safely retry even a write on another endpoint, because a witness never applies
+    // client requests.
     let both = format!("{witness},{full}");
     assert_eq!(soon(&both, &["put", "a", "b"]), "OK\n");
     assert_eq!(soon(&both, &["get", "a"]), "a\nb\n");
@@ -234,7 +235,7 @@ fn witness_joins_and_leaves() {
     assert!(added.contains("LITTLE_RAFT_WITNESS=\"true\""), "{added}");
     second.kill();
     assert_eq!(soon(&first.client_url, &["put", "key", "y"]), "OK\n");
-    // It keeps its identity after a restart with the same flags.
+    // The witness keeps its identity after a restart with the same flags.
     witness.kill();
     witness.restart();
     assert_eq!(soon(&first.client_url, &["put", "key", "z"]), "OK\n");
@@ -287,7 +288,7 @@ fn data_directory_cannot_switch_between_witness_and_full() {
     }
 }
 
-/// A member that was added as a witness but started as a full replica, or the reverse, stops and
+/// A member that was added as a witness but started as a full replica, or vice versa, exits and
 /// reports the mismatch.
 #[test]
 fn member_started_as_wrong_kind_reports_mismatch() {

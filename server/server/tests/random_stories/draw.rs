@@ -1,4 +1,5 @@
-//! Generates random requests over a few keys and leases, so that they interact.
+//! Generates random requests. They use only a few keys and leases, so that the requests often
+//! affect each other.
 
 use bytes::Bytes;
 use little_raft_api::etcdserverpb::compare::TargetUnion;
@@ -17,7 +18,7 @@ const ENDS: &[&str] = &["", "", "", "b", "c", "d", "a", "\0"];
 /// Lease IDs. The last one is never granted.
 const LEASES: &[i64] = &[1, 2, 3, 99];
 const VALUES: &[&str] = &["", "1", "2"];
-/// Much longer than a scenario, so that no lease expires.
+/// The range of lease TTLs. They are much longer than a scenario, so that no lease expires.
 const TTL: (u64, u64) = (1_000, 1_003);
 /// The limits on operations per branch and on transaction nesting.
 const OPERATIONS: u64 = 4;
@@ -86,8 +87,8 @@ impl Generator {
 
     fn range(&mut self) -> RangeRequest {
         let (sort_order, sort_target) = (self.random.below(3) as i32, self.random.below(5) as i32);
-        // Here etcd applies the limit before it sorts, although its documentation promises the
-        // opposite.
+        // If a sort target is given without a sort order, etcd applies the limit before sorting,
+        // contrary to its documentation.
         let has_limit = sort_order != 0 || sort_target == 0;
         RangeRequest {
             key: self.key(),
@@ -182,8 +183,8 @@ impl Generator {
             3..6 => Request::RequestPut(self.put()),
             6..8 => {
                 let mut delete = self.delete();
-                // etcd 3.5.1 does not detect that such a range overlaps the transaction's puts, and
-                // may panic.
+                // etcd 3.5.1 does not detect that an open-ended delete range overlaps the
+                // transaction's puts, and may panic.
                 if delete.range_end == "\0" {
                     delete.range_end = "d".into();
                 }

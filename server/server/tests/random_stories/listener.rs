@@ -1,7 +1,8 @@
-//! The watches of a scenario.
+//! The watches that are created during a scenario.
 //!
-//! Servers batch events and time their responses differently, so a scenario continues until the
-//! events matter and then waits for all of them.
+//! The two servers batch events and time their responses differently. A scenario therefore does not
+//! compare events after each step. Instead, it waits for all pending events at the points where
+//! they are needed.
 
 use std::time::Duration;
 
@@ -79,8 +80,9 @@ impl Listener {
         }
     }
 
-    /// Cancels the watches that have received no events. In etcd, whether a compaction cancels such
-    /// a watch depends on whether the server has already scanned for its past events.
+    /// Cancels the watches that have not received any events. This avoids a race in etcd, where a
+    /// compaction may or may not cancel such a watch, depending on whether the server has already
+    /// scanned the history for it.
     pub async fn end_silent(&mut self) {
         let silent = self
             .received
@@ -125,8 +127,8 @@ impl Listener {
         Some(created)
     }
 
-    /// Cancels a watch. The server does not respond to an unknown ID. Watches that have already
-    /// ended are skipped, because etcd would repeat their cancellation.
+    /// Cancels a watch. The server does not respond if the watch ID is unknown. Watches that have
+    /// already ended are skipped, because etcd would send a second cancellation response for them.
     pub async fn cancel(&mut self, watch_id: i64) {
         let has_ended = |watch: &ReceivedEvents| watch.id == watch_id && !watch.is_open;
         if self.received.iter().any(has_ended) {

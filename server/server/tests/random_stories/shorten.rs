@@ -1,7 +1,7 @@
 //! Shrinks failing scenarios.
 
-/// Removes as many steps as possible while `fails` still holds, starting with large chunks and
-/// ending with single steps.
+/// Removes as many steps as possible while `fails` still returns `true`. It first tries to remove
+/// long runs of steps, and finally single steps.
 pub fn shorten<T: Clone>(scenario: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
     let mut scenario = scenario;
     let mut length = scenario.len().div_ceil(2);
@@ -23,8 +23,8 @@ pub fn shorten<T: Clone>(scenario: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) 
     }
 }
 
-/// Simplifies each step as far as possible while `fails` still holds. `simpler` returns the
-/// candidates for a step.
+/// Simplifies each step as far as possible while `fails` still returns `true`. `simpler` returns
+/// the simplified variants of a step to try.
 pub fn simplify<T: Clone>(
     mut scenario: Vec<T>,
     simpler: impl Fn(&T) -> Vec<T>,

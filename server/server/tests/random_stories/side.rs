@@ -64,8 +64,8 @@ impl Side {
             }
             Step::Txn(request) => transcript.record("txn", self.kv.txn(request).await),
             Step::Compact(request) => {
-                // Whether a compaction cancels a lagging watch is nondeterministic, so catch up
-                // first.
+                // Whether a compaction cancels a lagging watch is nondeterministic, so wait for all
+                // watches to catch up first.
                 transcript.answers = self.settle().await;
                 self.listener.end_silent().await;
                 let compacted = self.kv.compact(request).await;

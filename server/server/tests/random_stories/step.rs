@@ -24,8 +24,8 @@ pub enum Step {
 }
 
 impl Step {
-    /// Returns every variant of a transaction with one comparison or operation removed. Other
-    /// requests have no variants.
+    /// Returns every variant of a transaction with one comparison or operation removed. Returns an
+    /// empty list for other kinds of request.
     pub fn simpler(&self) -> Vec<Self> {
         let Self::Txn(txn) = self else {
             return Vec::new();

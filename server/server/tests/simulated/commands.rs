@@ -40,8 +40,8 @@ pub fn command(chance: &mut Chance<'_>, seen: &Model) -> Vec<u8> {
         }),
         9..=14 => lease_command(chance),
         15..=21 if !seen.rights.are_enabled => enable_auth_step(chance),
-        // Make most permission changes while authentication is disabled, because each one
-        // invalidates the callers of all pending commands.
+        // Make most permission changes while authentication is disabled, because each change
+        // invalidates the credentials of all pending commands.
         22..=44 if !seen.rights.are_enabled => auth_command(chance),
         15..=18 => {
             user = pick(chance, &["root", "root", "root", &user]);
@@ -114,7 +114,7 @@ fn auth_command(chance: &mut Chance<'_>) -> Kind {
         _ => Kind::GrantPermission(AuthRoleGrantPermissionRequest {
             name: role,
             perm: Some(Permission {
-                // Half of them allow both reads and writes.
+                // Half of the generated permissions allow both reads and writes.
                 perm_type: chance.below(4).min(2) as i32,
                 key,
                 range_end,

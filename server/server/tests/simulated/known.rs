@@ -1,5 +1,5 @@
-//! The states that any replica has reached, keyed by the store's digest. A store that restarts or
-//! installs a snapshot uses its digest to find the matching model.
+//! The states that any replica has reached, keyed by the store's digest. After a store restarts or
+//! installs a snapshot, its digest is used to look up the matching model state.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,8 +15,8 @@ pub struct KnownStates(Arc<Mutex<Seen>>);
 #[derive(Default)]
 struct Seen {
     /// The hash of a store's contents, keyed by digest and compacted revision, because compaction
-    /// changes the hash but not the digest. The first store sets the value, and later ones must
-    /// match it.
+    /// changes the hash but not the digest. The first store to reach a state records its hash, and
+    /// every other store that reaches the same state must have the same hash.
     hashes: BTreeMap<(u64, i64), u32>,
     models: BTreeMap<u64, Arc<Model>>,
     /// The model of the most recently inspected store.

@@ -58,8 +58,8 @@ const SITUATIONS: [&str; 6] = [
     "a watcher received an event from a snapshot",
     "a watcher's next events were compacted",
 ];
-/// The minimum lifetime of a lease, which allows for a new leader's clock lagging by a message
-/// delay.
+/// The minimum time for which a lease must last. It allows for the clock of a new leader to lag by
+/// one message delay.
 const TTL_LEAST: Duration = Duration::from_secs(1);
 
 /// The simulated file of the store, as a backend for redb.
@@ -102,7 +102,7 @@ fn store_in(disk: &SimDisk, path: &'static str, file: Arc<dyn DiskFile>) -> io::
     Store::on(Path::new(path), File { path, disk, file }).map_err(io::Error::other)
 }
 
-/// The store, flushed periodically as its background thread would do.
+/// A store that is flushed periodically, to simulate the background thread of a real store.
 struct Simulated {
     store: Store,
     known: KnownStates,
@@ -110,7 +110,7 @@ struct Simulated {
     commits: u64,
     /// Whether the next commit follows a snapshot restore.
     is_restored: bool,
-    /// The grant times of the leases that this replica has seen granted.
+    /// The time at which each lease was granted, for the grants that this replica has applied.
     granted: BTreeMap<i64, u64>,
 }
 
@@ -118,7 +118,8 @@ impl Simulated {
     fn open(disk: &SimDisk, known: KnownStates) -> io::Result<Self> {
         let store = match disk.open(Path::new(PATH)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                // As on a real disk, a new file gets its final name only when it is complete.
+                // As on a real disk, a new file is renamed to its final name only after it has been
+                // completely written.
                 let half_made = disk.create(Path::new(HALF_MADE))?;
                 store_in(disk, HALF_MADE, half_made)?;
                 disk.rename(Path::new(HALF_MADE), Path::new(PATH))?;
@@ -131,7 +132,8 @@ impl Simulated {
             }
         };
         known.compare(&store);
-        // Make clients use this state instead of one from an earlier run of the seed.
+        // Make clients generate commands from this state, rather than from a state left by an
+        // earlier run with the same seed.
         known.model(&store);
         Ok(Self {
             watchers: Watchers::new(store.reader(), known.clone())?,
@@ -325,7 +327,8 @@ fn stores_on_faulty_disks_lose_nothing_and_agree() {
     }
     println!("{all:?}");
     assert!(all.applied > 100 * all.seeds, "{all:?}");
-    // Skip this check with fewer seeds, which are only used to reproduce a failure.
+    // Skip the coverage check if fewer seeds than the default were run, which is only done to
+    // reproduce a failure.
     for situation in SITUATIONS.into_iter().filter(|_| all.seeds >= SEEDS) {
         let count = all.reached.get(situation);
         assert!(

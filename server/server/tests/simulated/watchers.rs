@@ -1,9 +1,10 @@
-//! Clients that watch one replica's store through the server's hub. Each must receive the model's
-//! events exactly once and in order.
+//! Simulated clients that watch one replica's store through the server's watch hub. Each client
+//! must receive the events predicted by the model, exactly once and in order.
 //!
-//! A client that switches members or reconnects after a restart supplies only its next revision.
-//! New watchers are therefore created at each start and periodically, with revisions both before
-//! and after the store's.
+//! A client that switches members or reconnects after a restart supplies only the next revision
+//! that it expects. To simulate such clients, new watchers are created at each start and
+//! periodically afterwards, with start revisions both lower and higher than the store's current
+//! revision.
 
 use std::io;
 use std::sync::Arc;
@@ -18,13 +19,13 @@ use tokio::time::timeout;
 use crate::known::KnownStates;
 use crate::model::Model;
 
-/// Each watcher's key range and the number of commits between its reads. Slow watchers read from
-/// the file.
+/// Each watcher's key range and the number of commits between its reads. Events for slow watchers
+/// have to be read from the store's file.
 const WATCHERS: [(u8, u8, u64); 3] = [(b'a', b'z', 1), (b'c', b'e', 5), (b'a', b'p', 23)];
 /// The number of commits after which a watcher is replaced.
 const STAY: u64 = 71;
-/// The runtime's clock is paused, so this timeout expires immediately, but only if all tasks are
-/// blocked.
+/// A timeout that detects a deadlock. Because the runtime's clock is paused, the timeout expires as
+/// soon as all tasks are blocked, and never before.
 const FOR_EVER: Duration = Duration::from_secs(3600);
 
 pub struct Watchers {
@@ -38,7 +39,7 @@ pub struct Watchers {
 struct Watcher {
     follow: EventFollower,
     wanted: EventFilter,
-    /// The first revision that it has not received.
+    /// The first revision that the watcher has not yet received.
     next: i64,
 }
 
@@ -58,7 +59,8 @@ impl Watchers {
         Ok(watchers)
     }
 
-    /// Returns a watcher that resumes from another member or from before a restart.
+    /// Returns a watcher that simulates a client resuming its watch after a failover or a server
+    /// restart.
     fn newcomer(&self, number: usize) -> Watcher {
         let (first, end, _) = WATCHERS[number];
         let wanted = EventFilter {
@@ -127,13 +129,13 @@ impl Watchers {
         }
     }
 
-    /// Runs the hub and one watcher until the watcher gets a response. Returns `None` if its next
-    /// events are compacted.
+    /// Runs the watch hub and one watcher until the watcher receives a response. Returns `None` if
+    /// the next events for that watcher have been compacted.
     fn next_answer(&mut self, number: usize) -> io::Result<Option<Vec<Event>>> {
         let (hub, watcher) = (&self.hub, &mut self.all[number]);
         let next = watcher.next;
-        // Let the hub go idle first, because concurrent access to the simulated disk would make the
-        // run nondeterministic.
+        // Wait until the watch hub is idle, because concurrent access to the simulated disk would
+        // make the run nondeterministic.
         let answer = async {
             hub.reach(hub.revisions().0).await;
             watcher.follow.next().await

@@ -23,7 +23,8 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// Opens a stream by sending a watch that is rejected, and consumes the rejection.
+    /// Opens a watch stream without any watches, by sending an invalid watch request and discarding
+    /// the response.
     pub async fn open(channel: Channel) -> Self {
         let rejected = RequestUnion::CreateRequest(watch("a", "", -1));
         let opened = Self::open_with(channel, rejected, false).await;
@@ -32,7 +33,8 @@ impl Watches {
         watches
     }
 
-    /// Opens a stream with its first request, without which etcd does not respond.
+    /// Opens a watch stream and sends the first request, because etcd does not respond until it has
+    /// received a request.
     pub async fn open_with(
         channel: Channel,
         first: RequestUnion,

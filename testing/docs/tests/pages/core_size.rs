@@ -1,4 +1,4 @@
-//! Checks the size of the Raft core that the READMEs state.
+//! Checks that the line count of the Raft core in the READMEs is accurate.
 
 use crate::repository::{files, read, root};
 

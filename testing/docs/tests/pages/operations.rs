@@ -26,7 +26,7 @@ const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The length at which a phrase is unlikely to match by accident.
+/// The minimum length of a phrase that is unlikely to match by accident.
 const DISTINCTIVE_LEN: usize = 18;
 
 /// The key phrases of library errors that the server cannot trigger.
@@ -73,8 +73,8 @@ fn error_messages(source: &str, name: &str) -> Vec<String> {
         .collect()
 }
 
-/// Returns the phrase that identifies a message: its first distinctive literal part before the
-/// hint, or else the longest one.
+/// Returns the phrase that identifies a message. This is the first sufficiently long literal text
+/// before the hint or, if there is none, the longest literal text.
 fn key_phrase(message: &str) -> String {
     let without_hint = message.split(';').next().unwrap_or_default();
     let literals = without_hint
@@ -156,7 +156,8 @@ fn every_documented_message_exists() {
     assert!(missing.is_empty(), "{missing:#?}");
 }
 
-/// A data directory may hold the last complete copy of the data.
+/// Error messages must never advise deleting a data directory, because it may hold the last
+/// complete copy of the data.
 #[test]
 fn no_message_advises_deleting_data() {
     let sources = server_sources();

@@ -1,4 +1,4 @@
-//! Checks that every item in the tour's table of Figure 2 exists in the core.
+//! Checks that every item that the code tour maps to Figure 2 of the Raft paper exists in the core.
 
 use crate::repository::read;
 

@@ -109,8 +109,9 @@ fn recover_cluster(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: Position
     Ok(())
 }
 
-/// Opens the log, reads, appends and reopens it. If the first open succeeds, so must the second,
-/// unless checksums were forged: it may then find corruption that the first did not check for.
+/// Opens the log, reads from it, appends to it and reopens it. If the first open succeeds, the
+/// second must succeed too, unless checksums were forged. In that case, the second open may detect
+/// corruption that the first did not check for.
 fn use_log(disk: &Arc<SimDisk>, is_forged: bool) {
     let open = || Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &bootstrap());
     let Ok((mut wal, recovered)) = open() else {
@@ -159,8 +160,8 @@ fn damage(u: &mut Unstructured<'_>, path: &Path, bytes: &mut Vec<u8>, fix: bool)
     }
     mutate(u, bytes)?;
     if fix {
-        // The identity, the plan and both manifest slots start with a magic number, a version and
-        // the checksum of the rest.
+        // The identity file, the recovery plan and both manifest slots start with a magic number, a
+        // version and a checksum of the remaining bytes.
         let whole = 16..bytes.len();
         match path.file_name().and_then(|name| name.to_str()) {
             Some("manifest") => [0, 4096]

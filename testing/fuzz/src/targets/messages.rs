@@ -12,7 +12,8 @@ use crate::memory::within;
 use crate::mutate::mutate;
 use crate::values;
 
-/// An encoded member takes at least 21 bytes, and 96 in memory.
+/// The maximum ratio of allocated memory to input size. A member takes as few as 21 bytes when
+/// encoded, but 96 bytes in memory.
 const MAX_AMPLIFICATION: usize = 16;
 const SLACK_BYTES: usize = 1 << 10;
 

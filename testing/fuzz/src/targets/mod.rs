@@ -1,4 +1,4 @@
-//! The list of fuzz targets. Each tests one decoder.
+//! The list of fuzz targets. Each target tests one decoder.
 
 mod files;
 mod messages;

@@ -53,7 +53,7 @@ fn input(u: &mut Unstructured<'_>, replica: &Replica) -> Result<Input> {
     })
 }
 
-/// Replica 1 of three, with an empty log.
+/// The replica under test, which is replica 1 in a cluster of three and starts with an empty log.
 struct Replica {
     raft: Raft,
     now: Now,

@@ -16,7 +16,8 @@ use crate::mutate::mutate;
 use crate::requests::{command, put, range, txn};
 
 const COMMANDS_MAX: usize = 12;
-/// An empty message takes two bytes, and up to 200 in memory.
+/// The maximum ratio of allocated memory to input size. An empty message takes two bytes when
+/// encoded, but up to 200 bytes in memory.
 const MAX_AMPLIFICATION: usize = 256;
 const SLACK_BYTES: usize = 4 << 10;
 /// The fixed memory overhead of the store's database.
@@ -82,7 +83,7 @@ fn apply(u: &mut Unstructured<'_>) -> Result<()> {
             committed
         })
         .or_else(|error| match error.kind() {
-            // The store stops permanently at an unknown command.
+            // The store stops permanently when it encounters an unknown command.
             std::io::ErrorKind::Other => Ok::<(), std::io::Error>(()),
             _ => panic!("an in-memory store should not fail: {error}"),
         })

@@ -11,7 +11,8 @@ use crate::values::list;
 
 const MAX_AMPLIFICATION: usize = 512;
 const SLACK_BYTES: usize = 1 << 20;
-/// The listen flags are omitted, because the server would resolve their host names.
+/// The flags to fuzz. The listen flags are omitted, because the server would try to resolve the
+/// host names in their values.
 const FLAGS: &[(&str, &str)] = &[
     ("--name", "a"),
     ("--data-dir", "/nowhere"),

@@ -1,5 +1,5 @@
-//! Targets that corrupt a store snapshot from a peer, or the store's file. Checksums are sometimes
-//! repaired afterwards.
+//! Targets that corrupt either a store snapshot received from a peer or the store's database file.
+//! Checksums are sometimes recomputed after the corruption.
 
 use std::path::{Path, PathBuf};
 
@@ -69,8 +69,8 @@ pub fn run_snapshots(u: &mut Unstructured<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Recomputes the checksums of the attributes, the records and the whole snapshot, as far as their
-/// lengths are readable.
+/// Recomputes the checksums of the attributes, the records and the whole snapshot, stopping at the
+/// first length field that cannot be read.
 fn fix_snapshot(bytes: &mut [u8]) {
     const HEAD: usize = 8 + 8 + 8 + 4;
     let mut at = HEAD + 4;

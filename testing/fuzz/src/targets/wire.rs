@@ -45,7 +45,7 @@ fn read_all(
     within(bound, || frames(source, &Options::default()))
 }
 
-/// Recomputes the checksums of all frames, as far as their lengths are readable.
+/// Recomputes the checksum of each frame, stopping at the first length field that cannot be read.
 fn fix(bytes: &mut [u8]) {
     let mut at = 0;
     while at + HEADER_BYTES <= bytes.len() {

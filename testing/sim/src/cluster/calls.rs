@@ -1,6 +1,8 @@
-//! Checks the guarantees for proposals beyond a correct response: an outcome is unknown only for
-//! one of three documented causes, every error reports its real cause, and commands submitted to
-//! the same replica are applied in order.
+//! Checks three guarantees for proposals, in addition to the correctness of their responses:
+//!
+//! - An outcome is unknown only for one of the three documented causes.
+//! - Every error reports its actual cause.
+//! - Commands submitted to the same replica are applied in submission order.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -25,7 +27,7 @@ pub(super) struct Call {
     installs: u64,
     /// The replica's term.
     pub(super) term: u64,
-    /// The highest version under which any replica had applied a command.
+    /// The highest cluster version at which any replica had applied a command.
     version: u32,
     /// The only term in which the command may be applied.
     only_in: Option<u64>,
@@ -37,7 +39,7 @@ impl Call {
         Self { within, ..self }
     }
 
-    /// Returns this call, optionally restricted to one term.
+    /// Returns this request, optionally restricted to one term.
     pub(super) fn only_in(self, only_in: Option<u64>) -> Self {
         Self { only_in, ..self }
     }
@@ -65,7 +67,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Checks that each proposal error reports its real cause.
     pub(super) fn check_errors(&mut self) {
         for (then, error) in std::mem::take(&mut self.clients.errors) {
-            // Any error is acceptable if the replica has stopped since.
+            // Any error is acceptable if the replica has stopped since the command was submitted.
             let Some(now) = self
                 .call(then.incarnation.id)
                 .filter(|now| now.incarnation == then.incarnation)

@@ -36,7 +36,7 @@ pub(super) fn sessions_max(random: &mut Random) -> usize {
 pub(super) enum Operation<M: RawStateMachine> {
     Command {
         tag: u64,
-        /// The only term in which it may be applied.
+        /// The only term in which the command may be applied.
         term: Option<u64>,
         pending: Pending<M::Response, ProposeError>,
     },
@@ -181,7 +181,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         self.next_tag - 1
     }
 
-    /// Tags a command whose response is not checked.
+    /// Adds a tag to a command whose response is not checked.
     pub(super) fn tag_unchecked(&mut self, command: &[u8]) -> Bytes {
         tagged(self.tag(), command)
     }
@@ -290,7 +290,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                     self.applied(tag, &response);
                     self.session.iter_mut().for_each(|known| known.settle(once));
                 }
-                // This error leaves open whether an earlier attempt was applied.
+                // This error does not indicate whether an earlier attempt was applied.
                 Err(ProposeError::SessionExpired { session }) => {
                     self.reached.push("session expired");
                     self.session.take_if(|known| known.id() == session);

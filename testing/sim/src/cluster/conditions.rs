@@ -35,7 +35,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Checks all completed membership changes. At most one conditional change may succeed for each
-    /// version.
+    /// membership version.
     pub(super) fn poll_changes(&mut self) {
         let all = std::mem::take(&mut self.changes).into_iter();
         let (ended, open): (Vec<_>, Vec<_>) = all.partition(|change| change.pending.is_ready());

@@ -1,8 +1,8 @@
 //! An in-memory disk with realistic failure modes.
 //!
-//! After a power failure, unsynced data may be intact, lost or torn. A failed sync loses data that
-//! remains readable until then. A file name is durable only after its directory has been synced.
-//! Any operation can fail, and the disk can fill up.
+//! After a power failure, unsynced data may be intact, lost or torn. After a failed sync, some data
+//! remains readable but is lost at the next power failure. A file name is durable only after its
+//! directory has been synced. Any operation can fail, and the disk can fill up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -68,8 +68,8 @@ pub struct SimDisk(Arc<Mutex<State>>);
 struct SimFile {
     disk: SimDisk,
     id: usize,
-    /// False for the state machine's own files, because it cannot report a read error while
-    /// applying a command.
+    /// Whether reads of this file can fail. This is `false` for the state machine's own files,
+    /// because the state machine cannot report a read error while applying a command.
     can_fail_to_read: bool,
 }
 
@@ -181,13 +181,15 @@ impl SimDisk {
         state.room = more.map(|more| used + more);
     }
 
-    /// Sets the duration of each sync, in real time. Only for replicas that run on real threads.
+    /// Sets the duration of each sync, in real time. Use this only for replicas that run on real
+    /// threads.
     #[cfg(test)]
     pub(super) fn set_flush_time(&self, flush_time: Duration) {
         self.state().flush_time = flush_time;
     }
 
-    /// Makes one in `one_in` log and snapshot reads fail. `None` disables read failures.
+    /// Makes log and snapshot reads fail with probability `1 / one_in`. `None` disables read
+    /// failures.
     pub(super) fn fail_reads(&self, one_in: Option<u64>) {
         self.state().failing_reads = one_in;
     }
@@ -217,7 +219,7 @@ impl SimDisk {
         self.state().has_failed_operation
     }
 
-    /// Cancels a scheduled power failure. Returns `false` if it has already happened.
+    /// Cancels a scheduled power failure. Returns `false` if the failure has already happened.
     pub(super) fn cancel_power_failure(&self) -> bool {
         let mut state = self.state();
         let power = |(_, failure): &mut (u64, Failure)| *failure == Failure::Power;

@@ -13,7 +13,7 @@ pub(super) struct Environment {
     /// Whether all latencies are fixed and all replicas start simultaneously, so that only their
     /// randomized timeouts differ.
     pub(super) is_symmetric: bool,
-    /// The number of messages per thousand that are lost, duplicated and delayed.
+    /// The rates of message loss, duplication and delay, per thousand messages.
     pub(super) loss: u64,
     pub(super) copies: u64,
     pub(super) late: u64,

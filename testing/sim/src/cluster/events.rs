@@ -9,7 +9,8 @@ use little_raft_core::Codec;
 use super::world::{SimEvent, World};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Logs an event before it runs. Events not handled here are logged where they happen.
+    /// Logs an event before it is processed. Events that are not handled here are logged by the
+    /// code that processes them.
     pub(super) fn note(&mut self, due: &SimEvent) {
         let (now, journal) = (self.now, &mut self.journal);
         match due {

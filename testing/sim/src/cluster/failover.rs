@@ -12,14 +12,15 @@ use super::world::World;
 use crate::clock::MILLI;
 use crate::report::Violation;
 
-/// The number of commands submitted before the leader fails, and again after.
+/// The number of commands that are submitted before the leader fails. The same number is submitted
+/// afterward.
 const COMMANDS: u64 = 4;
 /// The timeout of each command. Slow disks and split votes may require several elections.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Fails the leader of a settled cluster while the other members have pending commands. Only a
-    /// snapshot installation may cause an unknown outcome.
+    /// Makes the leader of a settled cluster fail while the other members have pending commands. A
+    /// command may have an unknown outcome only if its replica installed a snapshot.
     pub(super) fn check_failover(&mut self) -> Result<(), Violation> {
         let can_be_spared = |leader: &u64| self.checks.are_enough(|other| other != *leader);
         let Some(leader) = self.leader().filter(can_be_spared) else {

@@ -1,6 +1,6 @@
-//! Simulated self-healing. A corrupted replica requests re-admission through any member, discards
-//! its log once that is committed, and restarts empty. The library's `heal` module does the same
-//! with real files and connections.
+//! Simulated self-healing. A replica with corrupt data requests re-admission through any member,
+//! discards its log once the re-admission is committed, and restarts with an empty data directory.
+//! The library's `heal` module does the same with real files and connections.
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -23,7 +23,7 @@ use crate::clock::MILLI;
 pub(super) type Renewal = Pending<Membership, MembersError>;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Requests through another member that this corrupted member is demoted to learner.
+    /// Asks another member to demote this member to learner, because its data is corrupt.
     pub(super) fn ask_for_renewal(&mut self, id: u64) {
         let Some(by) = self.other_member(id).filter(|_| self.renewal.is_none()) else {
             return;
@@ -40,7 +40,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.give(by, EngineInput::ChangeMembers(Box::new(request)));
     }
 
-    /// Returns the re-admission request for this replica's data directory or a clone of it.
+    /// Returns the re-admission request for this replica's data directory, or for a clone of that
+    /// directory.
     pub(super) fn renewal_of(&self, id: u64) -> Change {
         let old = CorruptDirectory::read(&self.hosts[&id].disk.copy(), LOG_DIR.as_ref());
         Change::Renew(
@@ -67,12 +68,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Discards the corrupted data. A durable state machine keeps its state if it is intact.
+    /// Discards the corrupt data. The files of a durable state machine are kept if they are intact.
     fn move_aside(&mut self, id: u64, has_state: bool) {
         if self.checks.members().is_voter(ReplicaId(id)) {
             let text = format!(
-                "replica {id} discards its data while it is a voter in the committed \
-                     membership"
+                "replica {id} discarded its data while it was a voter in the committed membership"
             );
             return self.violate("demote before discarding", text);
         }
@@ -85,8 +85,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.begin_healing(id, disk);
     }
 
-    /// Restarts a member on a disk without a log. It does not bootstrap a cluster without all
-    /// members listed in its member file.
+    /// Restarts a member on a disk that has no log. The member does not bootstrap a cluster unless
+    /// all members listed in its member file take part.
     pub(super) fn begin_healing(&mut self, id: u64, disk: SimDisk) {
         let members = self.checks.members().clone();
         self.give_new_directory(id, disk);
@@ -139,8 +139,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         true
     }
 
-    /// Corrupts the new data directory if this member is being repaired, and returns whether it
-    /// did.
+    /// Corrupts the new data directory if this member is being repaired. Returns `true` if the
+    /// directory was corrupted.
     pub(super) fn damage_during_repair(&mut self, id: u64) -> bool {
         if !self.may_lose_again(id) {
             return false;

@@ -1,5 +1,5 @@
-//! Checks that a healthy leader, even an idle one, keeps its leadership regardless of what happens
-//! to one other replica.
+//! Checks that a healthy leader keeps its leadership when any one other replica fails, even if the
+//! cluster is idle.
 
 use std::fmt::Debug;
 
@@ -10,8 +10,8 @@ use super::world::World;
 use crate::report::Violation;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Takes one follower of a settled cluster offline for several election timeouts and brings it
-    /// back. The leader must not change.
+    /// Takes one follower of a settled cluster offline for several election timeouts, and then
+    /// brings it back online. The leader must not change.
     pub(super) fn check_leader_stability(&mut self) -> Result<(), Violation> {
         let Some(leader) = self.leader() else {
             return Ok(());

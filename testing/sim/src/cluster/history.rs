@@ -51,8 +51,8 @@ impl History {
         });
     }
 
-    /// Checks the whole history. Because all replicas agree on the order of commands, each
-    /// command's previous value is known.
+    /// Checks the whole history. All replicas agree on the order of commands, so the value that
+    /// each command overwrote is known.
     pub(super) fn check(&self, ledger: &Ledger) -> Result<(), Violation> {
         let mut held = Held(None);
         let mut indices = Vec::new();
@@ -113,7 +113,7 @@ mod tests {
     use super::super::ledger::{Applied, Incarnation};
     use super::*;
 
-    /// The second read is only wrong because of what the first read observed.
+    /// Each read is valid in isolation, but the second read observes an older state than the first.
     #[test]
     fn non_monotonic_read_is_detected() {
         let mut ledger = Ledger::default();

@@ -1,5 +1,5 @@
-//! Scenario: a disk hangs indefinitely. The other replicas must make progress until the operator
-//! kills the affected one.
+//! Scenario: one replica's disk hangs indefinitely. The other replicas must make progress until the
+//! operator kills the affected replica.
 
 use std::fmt::Debug;
 
@@ -14,7 +14,8 @@ use crate::report::Violation;
 const WITHOUT_NANOS: u64 = 10 * SECOND;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Hangs the disk of one replica in a settled cluster that can tolerate its loss.
+    /// Makes one replica's disk hang, provided that the cluster has settled and can tolerate the
+    /// loss of that replica.
     pub(super) fn hang_a_disk(&mut self) -> Result<(), Violation> {
         let members = self.members();
         let mut spared = members.clone();

@@ -1,5 +1,5 @@
 //! Scenario: a member gets a new data directory while another replica is offline. Afterward, both
-//! are needed for a majority.
+//! replicas are needed to form a majority.
 
 use std::fmt::Debug;
 

@@ -172,7 +172,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         self.reach("forged message delivered");
         self.log_event(format!("{id} receives a forged {:?}", forged.body));
-        // The message may be the first one from a new incarnation of its sender.
+        // The forged message may be the first message that the receiver sees from a new incarnation
+        // of the sender.
         self.checks.arrives(self.now, &forged);
         self.give(id, EngineInput::message(forged));
     }
@@ -205,7 +206,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.part(&ours, after);
     }
 
-    /// Partitions `ours` from the other replicas, and schedules the repair.
+    /// Partitions the replicas in `ours` from the other replicas, and schedules the end of the
+    /// partition.
     pub(super) fn part(&mut self, ours: &BTreeSet<u64>, after: u64) {
         let others = self.hosts.keys().filter(|id| !ours.contains(id));
         for other in others {
@@ -281,8 +283,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn repair_all(&mut self) {
         self.log_event("all faults are repaired".into());
         (self.environment, self.strand_until) = (self.environment.calm(), 0);
-        // Cancel scheduled repairs, because they would end faults that are injected later. Cancel
-        // scheduled faults too, because each is followed by a repair.
+        // Cancel scheduled repairs, because they would prematurely end faults that later scenarios
+        // inject. Cancel scheduled faults too, because each of them would schedule another repair.
         let is_off = |due: &SimEvent| {
             let breaks = matches!(
                 due,
@@ -294,13 +296,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let ids: Vec<u64> = self.hosts.keys().copied().collect();
         for id in ids {
             self.repair(id);
-            // An idle replica writes so rarely that a scheduled failure would happen much later.
+            // Cancel any pending disk failure. An idle replica writes so rarely that the failure
+            // would be triggered much later.
             self.hosts[&id].disk.cancel_failure();
             self.at(MILLI, SimEvent::Start(id));
         }
     }
 
-    /// Requests on replica `id` that a member is added, removed or replaced.
+    /// Submits a request to replica `id` to add, remove or replace a member.
     fn change_members(&mut self, id: u64) {
         let running = self.hosts[&id].running.as_ref();
         let Some(running) = running.filter(|_| self.data_loss.is_none()) else {
@@ -322,7 +325,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 _ => changes.push(Change::Remove(old)),
             }
         }
-        // With a wrong address, an offline member might never find the others again.
+        // Do not combine wrong addresses with address changes, because an offline member might then
+        // never find the other members again.
         let may_be_wrong = !self.faults.allows(Fault::Move);
         if may_be_wrong && !members.is_empty() && self.random.chance(200) {
             let moved = ReplicaId(self.random.pick(&members));
@@ -354,13 +358,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Changes the timeouts of one replica or of the whole cluster.
     fn change_timing(&mut self, id: u64) {
         let mut timing = draw_timing(&mut self.random);
-        // Followers must catch up between two digest comparisons.
+        // Do not lengthen the heartbeat interval, because followers must catch up between two
+        // digest comparisons.
         timing.heartbeat = timing.heartbeat.min(self.timing.heartbeat);
         // Timing-dependent checks use the longest election timeout.
         self.timing.election = self.timing.election.max(timing.election);
         if self.random.chance(500) {
-            // A replica with its own timeouts must remain compatible with the others, both as
-            // leader and as follower.
+            // If only one replica's timeouts change, they must remain compatible with those of the
+            // other replicas, whether that replica is the leader or a follower.
             timing.heartbeat = Duration::from_millis(20);
             timing.election = self.timing.election;
             self.give(id, EngineInput::Raft(Input::SetTiming(timing)));

@@ -1,6 +1,6 @@
-//! Scenario: a leader is partitioned while its clients keep sending requests. Its responses must
-//! remain correct after another leader is elected, and its unreplicated entries must not disrupt
-//! the new leader.
+//! Scenario: a leader is partitioned while its clients keep sending requests. The old leader's
+//! responses must remain correct after a new leader is elected, and its unreplicated entries must
+//! not disrupt the new leader.
 
 use std::fmt::Debug;
 
@@ -10,8 +10,8 @@ use super::world::{SimEvent, World};
 use crate::clock::{MICRO, MILLI, SECOND};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Delays messages to the leader and schedules the partition, so that replies sent before the
-    /// partition arrive after it.
+    /// Delays messages to the leader and schedules the partition, so that replies that were sent
+    /// before the partition arrive after it has started.
     pub(super) fn strand_leader(&mut self) {
         let Some(id) = self.leader() else {
             return;
@@ -24,15 +24,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(after, SimEvent::Strand(id));
     }
 
-    /// Partitions the leader. In half of the cases it first transfers leadership, which is the
-    /// fastest way to elect a successor.
+    /// Partitions the leader. In half of the cases, the leader first starts a leadership transfer,
+    /// which is the fastest way to elect a successor.
     pub(super) fn strand(&mut self, id: u64) {
         if self.random.chance(500) {
             self.hand_over(id);
         }
         let after = self.random.below(5 * MILLI);
         self.at(after, SimEvent::CutOff(id));
-        // Enough time for another leader to be elected and for this one to step down.
+        // Allow enough time for a new leader to be elected and for the old leader to step down.
         let until = self.now + after + 2 * self.election_nanos();
         self.at(after, SimEvent::ReadOn { id, until });
     }

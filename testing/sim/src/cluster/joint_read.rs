@@ -16,8 +16,8 @@ use super::world::World;
 use crate::clock::SECOND;
 use crate::report::Violation;
 
-/// The old leader's timeouts during the scenario. With the normal ones, it almost always steps down
-/// before another leader is elected.
+/// The old leader's timeouts during the scenario. With the normal timeouts, the old leader would
+/// almost always step down before a new leader is elected.
 const PATIENT: Timing = Timing {
     heartbeat: Duration::from_millis(50),
     election: Duration::from_millis(600),

@@ -1,8 +1,8 @@
 //! Unrecoverable data loss: a majority is wiped, or members are restored from outdated backups.
 //! Acknowledged writes may be lost, so these scenarios run last and disable the usual checks.
 //!
-//! One replica, the last copy, still has all data. It must keep that data, stop serving once it
-//! detects that the others have diverged, and report the cause.
+//! One replica, called the *last copy*, still has all the data. It must keep that data, stop
+//! serving requests once it detects that the other replicas have diverged, and report the cause.
 
 use std::fmt::Debug;
 
@@ -16,14 +16,15 @@ use super::world::{SimEvent, World};
 use crate::clock::{MILLI, SECOND};
 use crate::report::{Violation, ensure};
 
-/// The deadline for the others to elect a leader, or for the last copy to detect the divergence.
+/// The time allowed for the other replicas to elect a leader, or for the replica with the last copy
+/// of the data to detect the divergence.
 const PATIENCE: u64 = 20 * SECOND;
-/// A delay longer than the time for which an initial member without data waits for unreachable
-/// members.
+/// A delay that exceeds the bootstrap timeout, during which an initial member without data waits
+/// for unreachable members.
 const LATE: u64 = 12 * SECOND;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Makes all replicas except one lose data, in some runs.
+    /// In some runs, makes all replicas except one lose data.
     pub(super) fn leave_one_copy(&mut self) -> Result<(), Violation> {
         let kinds = [Fault::OlderCopy, Fault::WipedMajority];
         let kinds = kinds.into_iter().filter(|fault| self.faults.allows(*fault));
@@ -99,8 +100,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.check_kept(last, &kept)
     }
 
-    /// Checks that wiped initial members do not bootstrap the cluster again while the last copy is
-    /// reachable.
+    /// Checks that wiped initial members do not bootstrap the cluster again while the replica with
+    /// the last copy of the data is reachable.
     fn empty_majority(&mut self, voters: Vec<u64>) -> Result<(), Violation> {
         let majority = voters.len() / 2 + 1;
         let mut wiped = self.in_any_order(voters);
@@ -128,7 +129,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let late = self.random.pick(&[0, SECOND, LATE]);
         self.pass(late)?;
         self.start(last);
-        // Initial members only contact each other, and only until a timeout.
+        // While bootstrapping, an initial member contacts only the other initial members, and waits
+        // for them only until a timeout expires.
         let is_initial_member = !self.hosts[&last].setup.bootstrap.initial_members.is_empty();
         let is_asked = is_initial_member && late < LATE;
         let until = self.now + LATE;
@@ -147,8 +149,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.check_kept(last, &kept)
     }
 
-    /// Stops all replicas and disables the usual checks. Returns the log that the last copy must
-    /// keep.
+    /// Stops all replicas and disables the usual checks. Returns the log of replica `last`, which
+    /// that replica must preserve.
     fn begin_last_copy(&mut self, last: u64) -> LogImage {
         self.ledger.open().is_closed = true;
         for id in self.hosts.keys().copied().collect::<Vec<_>>() {
@@ -197,7 +199,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok((now == term && committed >= before + 3).then_some(committed))
     }
 
-    /// Submits commands to these replicas until one is applied. Returns `false` on timeout.
+    /// Submits commands to these replicas until a command is applied. Returns `false` on timeout.
     pub(super) fn commit_by(&mut self, ids: &[u64]) -> Result<bool, Violation> {
         let (before, until) = (self.clients.counts.applied, self.now + PATIENCE);
         while self.clients.counts.applied == before && self.now < until {
@@ -216,7 +218,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         ensure(holds, invariant, what).map_err(|violation| self.with_context(violation))
     }
 
-    /// Checks that the last copy has stopped and reports that the others have lost entries.
+    /// Checks that replica `last` has stopped, and that its error reports that the other replicas
+    /// have lost entries.
     fn check_cause(&self, last: u64) -> Result<(), Violation> {
         let seat = &self.hosts[&last];
         let names_it = seat.last_error.contains("have lost committed entries");
@@ -225,7 +228,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             "last copy stops",
             || {
                 let words = &seat.last_error;
-                format!("the others lost entries that {last} has, but its last error is {words:?}")
+                format!(
+                    "the other replicas lost entries that {last} has, but the last error of \
+                     {last} is {words:?}"
+                )
             },
         )
     }

@@ -35,13 +35,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(())
     }
 
-    /// Makes the leader start reading entries that no other replica has, and returns whether that
-    /// worked. This requires a restart, because uncommitted entries otherwise stay in memory.
+    /// Makes the leader start reading entries from disk that no other replica has, and returns
+    /// `true` on success. The leader is restarted first, because uncommitted entries otherwise stay
+    /// in memory.
     fn read_uncommitted(&mut self, leader: u64, others: &[u64]) -> Result<bool, Violation> {
         for id in others.iter().chain([&leader]) {
             self.break_down(*id, Fault::Isolated);
         }
-        // Use several writes, because startup always loads the last one into memory.
+        // Use several writes, because startup always loads the entries of the last write into
+        // memory.
         for _ in 0..3 {
             self.ask_for_command(leader);
             self.pass(self.election_nanos() / 6)?;
@@ -51,16 +53,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         seat.setup.tail_bytes = 0;
         self.start(leader);
         self.delay_reads(leader, true);
-        // The others cannot reach each other, so only this replica can be elected.
+        // The other replicas cannot reach each other, so only this replica can be elected.
         self.cut.retain(|link| link.0 != leader && link.1 != leader);
         let leads = self.step_until(|world| world.claims_leadership(leader))?;
         self.pass(self.election_nanos() / 2)?;
         Ok(leads)
     }
 
-    /// Waits for a successor to be elected and to overwrite those entries. One follower is
-    /// partitioned before it receives the new entries. Returns the successor if all steps
-    /// succeeded.
+    /// Waits for a successor to be elected and to overwrite the old leader's uncommitted entries.
+    /// One follower is partitioned before it receives the new entries. Returns the successor if all
+    /// steps succeeded.
     fn replace_entries(&mut self, leader: u64, others: &[u64]) -> Result<Option<u64>, Violation> {
         self.cut.clear();
         self.break_down(leader, Fault::Isolated);
@@ -80,8 +82,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(self.commit_by(&[leader])?.then_some(successor))
     }
 
-    /// Transfers leadership back. The leader then reads the same indexes again for the partitioned
-    /// follower.
+    /// Transfers leadership back to the original leader, which then reads the same log indexes
+    /// again to send them to the partitioned follower.
     fn lead_again(&mut self, leader: u64, successor: u64) -> Result<(), Violation> {
         self.delay_reads(leader, false);
         let (answer, pending) = Answer::new();

@@ -1,5 +1,5 @@
-//! Background tasks that run on the leader, such as expiring leases. If a leader's commands are
-//! rejected or it steps down, the next leader must complete the tasks.
+//! Background tasks that run on the leader, such as lease expiration. If a leader steps down or its
+//! commands are rejected, the next leader must complete the tasks.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -26,8 +26,8 @@ pub trait LeaderTasks: Send {
     /// Called when this replica is the leader of `term` and its state machine has applied the
     /// entries of all earlier terms.
     fn lead(&mut self, term: u64, time: u64);
-    /// Returns the commands that are due, each with an identifying number. They are only applied in
-    /// this term.
+    /// Returns the commands that are due, each with an identifying number. The commands can only be
+    /// applied in the current term.
     fn due(&mut self, time: u64) -> Vec<(u64, Vec<u8>)>;
     /// Reports the outcome of the command with this number.
     fn ended(&mut self, number: u64, outcome: Result<(), ProposeError>);
@@ -39,8 +39,8 @@ pub trait LeaderTasks: Send {
 /// Creates a leader's background tasks from its state machine.
 pub(super) type TaskFactory<M> = Arc<dyn Fn(&M) -> Box<dyn LeaderTasks> + Send + Sync>;
 
-/// A leader's running tasks. They are dropped with the replica, because files that they hold open
-/// could otherwise modify the disk after a restart.
+/// A leader's running tasks. They are dropped together with the replica, because they could
+/// otherwise write to the disk through their open files after the replica has restarted.
 pub(super) struct RunningTasks<M: RawStateMachine> {
     term: u64,
     found: Option<Pending<Box<dyn LeaderTasks>, ReadError>>,

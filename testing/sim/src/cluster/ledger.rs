@@ -47,7 +47,7 @@ pub(super) struct Applied {
 pub(super) struct Ledger {
     /// The simulated time, in nanoseconds.
     pub(super) now: u64,
-    /// The first application of each command, with its time.
+    /// For each log index, the time and the result of the first application of its command.
     applied: BTreeMap<LogIndex, (u64, Applied)>,
     places: BTreeMap<u64, LogIndex>,
     pub(super) upgrade: Observed,

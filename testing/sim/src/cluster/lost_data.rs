@@ -1,6 +1,6 @@
-//! Data loss on one replica, through a wiped disk or a corrupted file. The replica either repairs
-//! itself (`healing.rs`) or is replaced by the operator, possibly under the same ID. Until then, no
-//! other replica loses data and no other member is removed.
+//! Data loss on one replica, caused by a wiped disk or a corrupted file. The replica either repairs
+//! itself (`healing.rs`) or is replaced by the operator, possibly under the same ID. Until the
+//! repair or replacement is complete, no other replica loses data and no other member is removed.
 
 use std::ffi::OsStr;
 use std::fmt::Debug;
@@ -16,12 +16,12 @@ use super::fault::Fault;
 use super::world::{SimEvent, World, address};
 use crate::clock::{MILLI, SECOND};
 
-/// The minimum number of voters needed to tolerate the loss of one.
+/// The minimum number of voters that a cluster needs to tolerate the loss of one voter.
 const VOTERS_MIN: usize = 3;
 /// The directory of the log and the snapshots.
 pub(super) const LOG_DIR: &str = "replica";
 pub(super) const SNAPSHOTS_DIR: &str = "replica/snapshots";
-/// The time after a membership change by which none of its messages can still be in flight.
+/// The time after which no message related to a membership change can still be in flight.
 const QUIET_NANOS: u64 = 2 * SECOND;
 
 /// The state of the replica that has lost data.
@@ -32,8 +32,8 @@ pub(super) enum DataLoss {
     /// The replica has detected corruption and is requesting re-admission. The flag is true if its
     /// state machine's files are intact.
     Corrupt(u64, bool),
-    /// Only the replica's state is corrupted, and it is fetching a snapshot. The flag is the same
-    /// as above.
+    /// Only the replica's state is corrupted, and the replica is fetching a snapshot. The flag is
+    /// true if its state machine's files are intact.
     Stateless(u64, bool),
     /// The replica has restarted empty and has not been promoted to voter yet.
     Healing(u64),
@@ -49,8 +49,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         matches!(&self.data_loss, Some(DataLoss::Corrupted(rotten, _)) if *rotten == id)
     }
 
-    /// Returns whether this replica may have lost entries, which happens when their only local copy
-    /// is a received snapshot that has been corrupted.
+    /// Returns whether this replica may have lost entries. This happens if the only local copy of
+    /// the entries is a received snapshot, and that snapshot has been corrupted.
     pub(super) fn may_forget(&self, id: u64) -> bool {
         let has_arrived = |path: &Path| {
             path.extension()
@@ -103,7 +103,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.give_new_directory(id, SimDisk::default());
         let seat = self.hosts.get_mut(&id).expect("replica should exist");
         if seat.setup.bootstrap.initial_members.len() == 1 {
-            // A sole initial member would bootstrap the cluster again, so start it as a new member.
+            // If this replica is the only initial member, it would bootstrap the cluster again, so
+            // start it as a new member instead.
             seat.setup.bootstrap.initial_members.clear();
         }
         self.data_loss = Some(DataLoss::Lost(id));
@@ -111,7 +112,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(SECOND, SimEvent::Operate);
     }
 
-    /// Gives a stopped replica a disk on which it creates a new data directory at the next startup.
+    /// Gives a stopped replica a new disk, on which the replica creates a new data directory at its
+    /// next startup.
     pub(super) fn give_new_directory(&mut self, id: u64, disk: SimDisk) {
         let directory_id = self.random.next() | 1;
         self.replace_disk(id, disk);
@@ -121,8 +123,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         seat.is_gone = false;
     }
 
-    /// Corrupts a file right after a checkpoint, because the loss of later writes can be
-    /// indistinguishable from a torn write.
+    /// Corrupts a file immediately after a checkpoint. Corruption of data written after the
+    /// checkpoint could be indistinguishable from a torn write.
     pub(super) fn rot(&mut self, id: u64) {
         if self.damage_during_repair(id) {
             return;
@@ -198,9 +200,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Returns the path that the error must contain. A missing snapshot can only be reported by its
-    /// directory. A received snapshot is renamed when it is installed, so its final name is
-    /// reported.
+    /// Returns the path that the error must contain. For a missing snapshot, the error can only
+    /// name the snapshot directory. For a received snapshot, the error names the path that the file
+    /// has after installation.
     fn known_as<'p>(&self, id: u64, path: &'p Path) -> &'p Path {
         let is_gone = !self.hosts[&id]
             .disk
@@ -230,8 +232,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let seat = self.hosts.get_mut(&id).expect("replica should exist");
                 (seat.running, seat.is_gone) = (None, true);
                 let is_witness = seat.setup.is_witness;
-                // A replica is added at the original address of its ID, which another replica may
-                // have taken after a move.
+                // Do not reuse the ID if replicas can move. A replica is added at the original
+                // address of its ID, and another replica may have moved to that address.
                 let new = if self.random.chance(500) && !self.faults.allows(Fault::Move) {
                     self.return_under_old_id(id)
                 } else {
@@ -246,8 +248,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(after, SimEvent::Operate);
     }
 
-    /// Checks whether the replacement is complete. A delayed message may have bound the old data
-    /// directory again, in which case a replica without self-healing is replaced once more.
+    /// Checks whether the replacement is complete. A delayed message may have bound the member to
+    /// its old data directory again. If self-healing is disabled, the replica is then replaced a
+    /// second time.
     fn poll_replacement(&mut self, new: u64) {
         let member = self.checks.members().member(ReplicaId(new));
         match member.and_then(|member| member.directory_id) {
@@ -260,8 +263,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Starts a new replica with the ID of a removed one, like a server that derives its ID from
-    /// its address.
+    /// Starts a new replica that reuses the ID of a removed replica, as a server that derives its
+    /// ID from its address would.
     fn return_under_old_id(&mut self, id: u64) -> u64 {
         self.reach("replica ID reused");
         self.give_new_directory(id, SimDisk::default());

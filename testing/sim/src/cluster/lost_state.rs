@@ -37,8 +37,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.down(id);
     }
 
-    /// Records that a replica has started. If it had lost its state, it can rebuild it because its
-    /// log starts at the first entry.
+    /// Records that a replica has started. If the replica had lost its state, it can rebuild the
+    /// state from its log, which starts at the first entry.
     pub(super) fn has_state(&mut self, id: u64) {
         if self.data_loss == Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into())) {
             self.checks.regain(id);
@@ -95,8 +95,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let text = format!("replicas {id} and {from} committed different entries at {at}");
                 self.violate("state machine safety", text);
             }
-            // The data directory was bound after this snapshot was saved. A real member would fetch
-            // the latest state; the simulated one is re-admitted instead.
+            // The snapshot predates the entry that bound the member's data directory. A real member
+            // would fetch the latest state, but the simulated member is re-admitted instead.
             Err(SnapshotRejected::OtherCluster) => {
                 self.data_loss = Some(DataLoss::Corrupt(id, false));
             }
@@ -105,7 +105,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         stored.map_err(|error| error.to_string())
     }
 
-    /// Restarts the replica, which from now on must have everything that it ever acknowledged.
+    /// Restarts the replica with the fetched state. From now on, the replica must have every entry
+    /// that it has ever acknowledged.
     fn start_with_fetched_state(&mut self, id: u64, from: u64) {
         self.reach("snapshot fetched before startup");
         self.log_event(format!("{id} fetched a snapshot from {from}"));

@@ -210,9 +210,9 @@ pub fn simulate<M: RawStateMachine<Response: Debug>>(
     Simulation::new(make, workload).run_all(seeds)
 }
 
-/// Like [`simulate`], but for a state machine that persists its own state. `make` opens it on the
-/// replica's disk at each startup. All its paths must start with `machine/`. Its files are subject
-/// to the same power failures and I/O errors as the log.
+/// Like [`simulate`], but for a state machine that persists its own state. `make` opens the state
+/// machine on the replica's disk at each startup. The paths of all its files must start with
+/// `machine/`. These files are subject to the same power failures and I/O errors as the log.
 ///
 /// # Errors
 ///

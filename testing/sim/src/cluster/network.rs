@@ -1,5 +1,6 @@
 //! Replica addresses. Messages are routed with the real transport's address discovery, so replicas
-//! can move: one to a new address, two by swapping addresses, or a majority at once.
+//! can change their addresses. One replica may move to a new address, two replicas may swap
+//! addresses, or a majority may move at once.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -19,7 +20,7 @@ use crate::clock::MILLI;
 /// Faults that can remove a member permanently.
 const DESTRUCTIVE: [Fault; 4] = [Fault::Members, Fault::Wipe, Fault::Rot, Fault::LostMajority];
 
-/// The address of each replica, and the addresses that it has for its peers.
+/// The address of each replica, and the peer addresses that each replica has stored.
 #[derive(Default)]
 pub(super) struct Network {
     homes: BTreeMap<u64, Endpoint>,
@@ -62,8 +63,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         seat.is_some_and(|seat| seat.running.is_some())
     }
 
-    /// Resets the connections and known addresses of a restarted replica, and reports its own
-    /// address to it.
+    /// Clears the connections and stored peer addresses of a restarted replica, and passes the
+    /// replica its current address.
     pub(super) fn reset_addresses(&mut self, id: u64) {
         if !self.has_addresses() {
             return;
@@ -76,8 +77,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.give(id, found);
     }
 
-    /// Returns whether `from` can reach `to`. The sender connects to all members, even those that
-    /// it has no messages for, because a new learner may be the only member that all others can
+    /// Returns whether `from` can reach `to`. The sender connects to all members, even if it has no
+    /// messages for them, because a new learner may be the only member that all other members can
     /// reach.
     pub(super) fn finds(&mut self, from: u64, to: u64) -> bool {
         if !self.has_addresses() {
@@ -174,8 +175,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Performs the handshake: the dialer sends its address and receives those of replicas that
-    /// have moved.
+    /// Performs the handshake, in which the dialing replica sends its own address and receives the
+    /// addresses of replicas that have moved.
     fn greet(&mut self, from: u64, to: u64) {
         let report = Report {
             replica: ReplicaId(from),
@@ -213,8 +214,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         misplaced.map(|member| member.id.0)
     }
 
-    /// Returns whether a fault must wait until all address changes are recorded, because it could
-    /// remove the only member that all others can reach.
+    /// Returns whether a fault must be postponed until all address changes are recorded, because
+    /// the fault could remove the only member that all other members can reach.
     pub(super) fn must_wait(&self, fault: Fault) -> bool {
         DESTRUCTIVE.contains(&fault) && self.may_lose_contact()
     }
@@ -229,8 +230,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let version = |id: &u64| {
             let raft = self.hosts[id].running.as_ref()?.raft();
             let settled = raft.settled_membership()?;
-            // A promotion is still pending, and the learner may replace the only member that does
-            // not move.
+            // Wait for pending promotions, because a promoted learner may replace the only member
+            // that does not move.
             let is_complete = !settled
                 .members
                 .iter()
@@ -242,8 +243,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         first.is_some() && versions.all(|version| version == first)
     }
 
-    /// Restarts replicas at different addresses. Each move must be recorded before the next one
-    /// starts, because a replica that is offline while all others move cannot find them.
+    /// Restarts replicas at different addresses. Each move must be recorded in the membership
+    /// before the next move starts, because a replica that is offline while all its peers move
+    /// cannot find them again.
     pub(super) fn move_to_other_addresses(&mut self, id: u64) {
         let members = self.members();
         let is_whole = self.data_loss.is_none()
@@ -284,7 +286,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Makes a new replica join through `asked`. It starts once it is a member.
+    /// Makes a new replica join the cluster through the member `asked`. The new replica starts once
+    /// it has been added.
     pub(super) fn join_at(&mut self, asked: u64) {
         let members = self.members();
         if self.data_loss.is_some() || !members.contains(&asked) || members.len() >= 6 {

@@ -12,11 +12,11 @@ use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Repairs only part of the cluster, and checks that it commits without the other replicas,
-    /// even if those have additional entries.
+    /// Repairs only part of the cluster, and checks that the repaired replicas can commit entries
+    /// on their own, even if the remaining replicas have additional entries.
     pub(super) fn repair_half(&mut self) -> Result<(), Violation> {
-        // The majority might depend on a replica that has lost its data, or on one that the others
-        // need for address discovery.
+        // Skip the check if the majority might depend on a replica that has lost its data, or on a
+        // replica that is needed for address discovery.
         if self.data_loss.is_some() || self.may_lose_contact() {
             return Ok(());
         }
@@ -33,7 +33,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let kind = self.random.pick(&kinds);
             self.break_down(*id, kind);
         }
-        // After all replicas restart, none has a known leader.
+        // Sometimes restart all replicas, so that none of them starts with a known leader.
         let restarts = self.random.chance(400);
         let well: Vec<u64> = self.hosts.keys().copied().collect();
         let well: Vec<u64> = well.into_iter().filter(|id| !broken.contains(id)).collect();

@@ -1,6 +1,6 @@
 //! Scenario: a leader is paused during a read confirmation round. When it resumes, it receives both
-//! the delayed replies and new reads. The replies must not confirm those reads, because another
-//! leader may have been elected.
+//! the delayed replies and new read requests. The delayed replies must not confirm the new reads,
+//! because another leader may have been elected during the pause.
 
 use std::fmt::Debug;
 

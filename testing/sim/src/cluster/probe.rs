@@ -14,8 +14,8 @@ use super::disk::SimDisk;
 use super::ledger::{Applied, Incarnation, SharedLedger};
 use super::stored::Stored;
 
-/// The length of the unique tag that prefixes each command. The user's state machine does not see
-/// it.
+/// The length of the unique tag that prefixes each command. The tag is removed before the command
+/// reaches the user's state machine.
 const TAG_BYTES: usize = 8;
 
 pub(super) struct Probe<M> {

@@ -18,8 +18,8 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Returns the progress of a replica that started at `began`. The core reports that time as the
-    /// last contact until real contact is made.
+    /// Returns the progress of a replica that started at `began`. Until the replica's first contact
+    /// with the cluster, the core reports `began` as the time of last contact.
     pub(super) fn of(raft: &Raft, began: u64) -> Self {
         let contact = raft.last_contact();
         Self {

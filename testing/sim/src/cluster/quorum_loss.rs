@@ -1,6 +1,6 @@
 //! Quorum-loss recovery. The operator recovers the cluster from the surviving replica with
-//! `recover_cluster`. That replica has all committed entries, so nothing may be lost. Some of the
-//! lost replicas return later and must not be able to rejoin.
+//! `recover_cluster`. That replica has all committed entries, so no data may be lost. Some of the
+//! lost replicas restart later and must not be able to rejoin.
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -50,7 +50,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .leader()
             .filter(|id| !self.hosts[id].setup.is_witness)?;
         let progress = self.hosts[&leader].running.as_ref()?.progress();
-        // A leader may be unaware of a higher term on a replica that has since crashed.
+        // A replica may have reached a higher term and then crashed before the leader received a
+        // message from that term.
         let is_newest = self
             .members_running()
             .all(|replica| replica.progress().term <= progress.term);

@@ -1,4 +1,4 @@
-//! The kinds of reads, and the state that each must observe.
+//! The kinds of reads, and the state that each kind must observe.
 
 use std::fmt::Debug;
 
@@ -65,8 +65,8 @@ impl Read {
         self.pending.is_ready()
     }
 
-    /// Returns the read's coverage label if it succeeded, `None` if it failed, or a violation if it
-    /// observed too old a state.
+    /// Returns the read's coverage label if the read succeeded, `None` if it failed, or a violation
+    /// if it observed a state older than its minimum index.
     pub(super) fn ended(self) -> Result<Option<&'static str>, Violation> {
         let (invariant, floor) = (self.invariant, self.floor);
         match self.pending.wait() {
@@ -84,8 +84,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Reads the local state, as `read_stale` does, and checks that the replica does not understate
     /// its staleness.
     pub(super) fn read_stale(&mut self, id: u64) {
-        // A leader's last contact starts at its election, which a slow disk may have delayed until
-        // after the votes arrived.
+        // A new leader counts its election as contact with the cluster, but a slow disk may have
+        // delayed the election until well after the votes arrived.
         let campaign = 2 * self.election_nanos();
         let Some(seat) = self.hosts.get_mut(&id) else {
             return;
@@ -100,8 +100,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let heard = seat.clock.shows(seat.heard);
         if contact > heard + campaign + SLACK_NANOS && !is_alone {
             let late = (contact - heard) / MILLI;
-            let text =
-                format!("replica {id} reports contact {late} ms after its last received message");
+            let text = format!(
+                "replica {id} reported a contact time {late} ms after the last message \
+                     that it received"
+            );
             self.violate("stale reads", text);
         }
         self.clients.open.push(Operation::Read(read));

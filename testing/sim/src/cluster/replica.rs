@@ -51,7 +51,8 @@ pub(super) struct Setup {
     pub(super) is_witness: bool,
     /// Whether self-healing is enabled. If not, the operator replaces a replica that loses data.
     pub(super) heals: bool,
-    /// Whether a member file shows that the directory was used by a member before.
+    /// Whether a member file exists, which shows that the directory was previously used by a
+    /// member.
     pub(super) is_marked: bool,
     /// Whether its flight recording is kept.
     pub(super) is_recorded: bool,
@@ -60,8 +61,8 @@ pub(super) struct Setup {
     pub(super) segment_bytes: u64,
     pub(super) tail_bytes: usize,
     pub(super) chunk_bytes: usize,
-    /// The state machine persists its state once in this many commits. Zero means that it is in
-    /// memory only.
+    /// The number of commits between two writes of the state machine's state to disk. Zero means
+    /// that the state is kept only in memory.
     pub(super) stored_every: u64,
     /// The maximum delay before each snapshot chunk, which limits the transfer rate.
     pub(super) piece_pause_max: u64,
@@ -99,8 +100,8 @@ pub(super) struct Replica<M: RawStateMachine> {
     /// Entries read from the log but not yet delivered to the core. The log may change in the
     /// meantime.
     fetched: Option<Read>,
-    /// Reads that finished after this replica lost leadership, by follower. Each is held back until
-    /// the same entries are requested again.
+    /// The log reads that finished after this replica lost leadership, by follower. Each result is
+    /// held back until the same entries are requested again.
     late_reads: BTreeMap<ReplicaId, Read>,
     /// Whether all reads are held back in `late_reads`.
     delays_reads: bool,
@@ -164,8 +165,8 @@ pub(super) struct StepOutput {
     pub(super) reached: Option<&'static str>,
     /// Whether the replica started to receive a snapshot.
     pub(super) begins_snapshot: bool,
-    /// The leader that the replica campaigned against despite contact within the last election
-    /// timeout.
+    /// The replica's leader, if the replica started a campaign even though it had been in contact
+    /// with that leader within the last election timeout.
     pub(super) deserted: Option<ReplicaId>,
     /// A second coverage point.
     pub(super) noted: Option<&'static str>,
@@ -194,8 +195,8 @@ impl<M: RawStateMachine> Replica<M> {
             snapshots,
             ..
         } = begun.map_err(|error| error.to_string())?;
-        // Only some replicas are recorded, because replay costs as much CPU time as the core
-        // itself.
+        // Enable the flight recorder on only some replicas, because replaying a recording costs as
+        // much CPU time as running the core.
         if setup.is_recorded || setup.bootstrap.replica.0.is_multiple_of(3) {
             engine.record(now);
         }
@@ -462,7 +463,8 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     fn run_log(&mut self, random: &mut Random) -> Result<StepOutput, String> {
-        // The last writes may have arrived during the sync, so they wait for the next one.
+        // Defer some of the newest writes to the next sync, as if they had arrived while this sync
+        // was running.
         let waiting = self.writes.len() as u64;
         let later = self
             .writes
@@ -496,8 +498,8 @@ impl<M: RawStateMachine> Replica<M> {
         if let Some(applied) = done.applied {
             let before = self.reported.replace(applied.index);
             self.give(EngineInput::Applied(applied));
-            // The core must tolerate delayed reports, so occasionally repeat an old one after a
-            // newer one.
+            // The core must tolerate delayed reports of the applied index, so occasionally repeat
+            // an old report after a newer one.
             let late = before.filter(|_| random.chance(20));
             let late = late.map(|index| EngineInput::Raft(Input::Applied(index)));
             self.inbox.extend(late);

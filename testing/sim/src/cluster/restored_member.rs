@@ -1,5 +1,6 @@
-//! Scenario: a member is restored from an outdated backup, and its leader notifies it that it has
-//! lost entries. The member must remember the loss under later leaders, which are unaware of it.
+//! Scenario: a member is restored from an outdated backup, and the leader notifies the member that
+//! it has lost entries. The member must persist this information, because later leaders have no
+//! record of the loss.
 
 use std::fmt::Debug;
 
@@ -18,8 +19,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     ///   third    restored from a backup, and notified of its loss before the restart
     /// ```
     ///
-    /// The second and third replicas then form a majority, but neither may become leader, because
-    /// committed entries would be lost.
+    /// Runs the scenario. At its end, the second and third replicas form a majority, but neither
+    /// may become leader, because committed entries would be lost.
     pub(super) fn remember_a_loss(
         &mut self,
         [first, second, third]: [u64; 3],

@@ -32,8 +32,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.pass(2 * SECOND)?;
         let now = self.clients.counts;
         let applied = now.applied - before.applied;
-        // A few concurrent commands can reach a low limit on uncommitted bytes. `check_errors`
-        // checks that the limit is low in this run.
+        // Tolerate some `Busy` errors, because a few concurrent commands can reach a low limit on
+        // uncommitted bytes. `check_errors` verifies that the limit is actually low in this run.
         let busy = (now.busy - before.busy).min(COMMANDS / 4);
         if applied + busy < COMMANDS {
             let refused = now.not_applied - before.not_applied;

@@ -14,9 +14,9 @@ use super::world::{SimEvent, World};
 use crate::clock::MILLI;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Returns the leader with the highest term, unless one of its members has a later term.
-    /// Non-members are ignored: a forged message may have raised their term, and they are not
-    /// notified if their addition was lost.
+    /// Returns the leader with the highest term, unless a member of its cluster has a higher term.
+    /// The terms of non-members are ignored, because a forged message may have raised them, and
+    /// because a replica is not notified if the change that added it was lost.
     pub(super) fn leader(&self) -> Option<u64> {
         let running = self
             .hosts
@@ -75,8 +75,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         hosts.filter_map(|(_, seat)| seat.running.as_ref())
     }
 
-    /// Stops non-members, as an operator would, because a replica is not notified if its addition
-    /// was lost.
+    /// Stops replicas that are not members, as an operator would. They do not stop by themselves,
+    /// because a replica is not notified if the change that added it was lost.
     pub(super) fn stop_unknown_peers(&mut self) {
         let members = self.members();
         if members.is_empty() || !self.is_unchanging() {

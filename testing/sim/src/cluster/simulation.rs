@@ -34,8 +34,8 @@ pub struct Options {
     pub trace: bool,
     /// Whether to keep the flight recordings of all replicas in [`Report::records`].
     pub record: bool,
-    /// Whether the replicas go through a rolling upgrade between two simulated versions, which
-    /// replace the version of the state machine.
+    /// Whether the replicas go through a rolling upgrade between two simulated versions. The
+    /// simulated versions override the state machine's own version.
     pub upgrade: bool,
 }
 
@@ -104,7 +104,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     }
 
     /// Runs these seeds, stopping at the first violation. If the environment variable
-    /// `LITTLE_RAFT_REPEAT` is set, runs only the specified run and prints each event.
+    /// `LITTLE_RAFT_REPEAT` is set, only the run that it specifies is executed, and each event is
+    /// printed.
     ///
     /// # Errors
     ///

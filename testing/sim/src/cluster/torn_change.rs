@@ -1,5 +1,6 @@
-//! A partition between the steps of a joint membership change. The leader is either alone, or with
-//! a majority of the old or the new voters. The other side may commit in the meantime.
+//! A partition between the steps of a joint membership change. The leader's side of the partition
+//! contains either only the leader, or a majority of the old or the new voters. The other side may
+//! commit entries during the partition.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -79,8 +80,8 @@ fn side_of(leader: u64, members: &Membership, random: &mut Random) -> BTreeSet<u
         .iter()
         .filter(|member| member.id.0 != leader);
     let mut others: Vec<&Member> = others.filter(belongs).collect();
-    // Prefer voters that are only in this half, so that the other side keeps a majority of the
-    // other half.
+    // Prefer replicas that vote in only one of the two configurations, so that the other side of
+    // the partition keeps a majority of the other configuration.
     others.sort_by_key(|member| votes(member) && will_vote(member));
     let majority = others.len().div_ceil(2);
     let count = random.pick(&[0, majority]);

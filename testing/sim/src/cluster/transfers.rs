@@ -11,7 +11,7 @@ use little_raft_engine::{Answer, EngineInput, TransferRequest};
 use super::world::{SimEvent, World};
 use crate::clock::MILLI;
 
-/// A pending leadership transfer, with the replica that it was requested on.
+/// A pending leadership transfer, with the ID of the replica that received the request.
 pub(super) type Handover = (u64, Pending<ReplicaId, TransferError>);
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {

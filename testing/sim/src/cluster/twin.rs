@@ -1,7 +1,7 @@
-//! A clone of a data directory that runs on another host alongside the original. The clone's
-//! messages are delivered, but all messages to its ID go to the original. All invariants must still
-//! hold, and the original must not be ignored. The clone may also request re-admission, as if it
-//! were corrupted.
+//! A clone of a data directory that runs on another host alongside the original replica. Messages
+//! from the clone are delivered, but all messages addressed to the shared ID go to the original.
+//! All invariants must still hold, and the cluster must not ignore the original. The clone may also
+//! request re-admission, as if its data were corrupted.
 
 use std::fmt::Debug;
 
@@ -52,8 +52,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Sends a re-admission request from the clone. The cluster grants it only if the original has
-    /// been unreachable for a long time, and promotes the original again when it returns.
+    /// Sends a re-admission request from the clone. The cluster grants the request only if the
+    /// original replica has been unreachable for a long time, and promotes the original again once
+    /// it is reachable.
     fn let_copy_ask(&mut self, id: u64) {
         if let Some(by) = self.other_member(id) {
             self.reach("clone requested re-admission");
@@ -79,7 +80,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.check()
     }
 
-    /// Runs the clone's timers. It receives no messages, so it only sends vote requests.
+    /// Runs the clone's timers. The clone receives no messages, so it only sends vote requests.
     pub(super) fn run_twin(&mut self) {
         let Some(twin) = self.twin.as_mut().filter(|_| self.injects_faults) else {
             self.twin = None;

@@ -1,7 +1,7 @@
 //! A rolling upgrade under faults.
 //!
-//! The old binary supports version 1 of the state machine and the new one version 2, which adds a
-//! kind of command. Any restart may upgrade a replica or roll it back.
+//! The old binary supports version 1 of the state machine. The new binary supports version 2, which
+//! adds a new kind of command. Any restart may upgrade a replica or roll it back.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -52,7 +52,10 @@ impl Ledger {
         let Context { index, version, .. } = *context;
         self.upgrade.version = self.upgrade.version.max(version);
         if version > binary {
-            let text = format!("{by} supports {binary}, but applied {index} at version {version}");
+            let text = format!(
+                "{by} supports only version {binary}, but applied index {index} at version \
+                 {version}"
+            );
             self.violate("versions", text);
         }
         if version < NEW && self.upgrade.new_commands.contains(&tag) {
@@ -90,7 +93,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Restarts one old replica, and schedules the next step.
+    /// Restarts one replica that runs the old binary, and schedules the next step of the upgrade.
     pub(super) fn continue_upgrade(&mut self) {
         if !self.upgrades || !self.injects_faults {
             return;
@@ -110,7 +113,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         !seat.binary.is_new && !seat.setup.is_witness
     }
 
-    /// Returns whether this is the error of an old binary in an upgraded cluster.
+    /// Returns whether this error reports that the binary is too old for the cluster version.
     pub(super) fn is_too_old(&self, error: &str) -> bool {
         let (binary_version, cluster_version) = (OLD, NEW);
         let at_start = StartError::BinaryTooOld {
@@ -124,8 +127,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.upgrades && (error == at_start.to_string() || error == later.to_string())
     }
 
-    /// Handles a replica whose binary is too old. That may only happen after a rollback, or to a
-    /// replica that joined later.
+    /// Handles a replica whose binary is too old. This is allowed only if the replica was rolled
+    /// back, or if it joined after the upgrade.
     pub(super) fn lock_out(&mut self, id: u64) {
         self.reach(LOCKED_OUT);
         self.holdout.take_if(|holdout| *holdout == id);
@@ -140,7 +143,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.down(id);
     }
 
-    /// Upgrades the remaining replicas after all faults have ended. The version must then rise.
+    /// Upgrades the remaining replicas after all faults have ended. The cluster version must then
+    /// increase.
     pub(super) fn finish_upgrade(&mut self) -> Result<(), Violation> {
         if !self.upgrades {
             return Ok(());

@@ -46,7 +46,7 @@ const RECOVERY_NANOS: u64 = 60 * SECOND;
 const EVENTS_SHOWN: usize = 60;
 /// The maximum number of scheduled events. Only a message storm exceeds it.
 const DUE_MAX: usize = 50_000;
-/// The choices for the number of entries between snapshots.
+/// The possible values for the number of entries between snapshots.
 const SNAPSHOT_ENTRIES: [u64; 5] = [3, 10, 30, 100, 200];
 const WITNESSES_SEED: u64 = 0x7769_746e_6573_7365;
 const ENVIRONMENT_SEED: u64 = 0x7765_6174_6865_7221;
@@ -177,15 +177,17 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     is_recorded: bool,
     /// Whether the run includes a rolling upgrade.
     pub(super) upgrades: bool,
-    /// A replica that keeps the old binary until all others are upgraded and all faults have ended.
+    /// A replica that keeps the old binary until all other replicas are upgraded and all faults
+    /// have ended.
     pub(super) holdout: Option<u64>,
     /// How often durable state machines persist their state. See [`Setup`].
     stored_every: u64,
     pub(super) timing: Timing,
-    /// The maximum clock drift, in parts per million. Leases, if enabled, allow for it.
+    /// The maximum clock drift, in parts per million. If leases are enabled, they are configured to
+    /// tolerate this drift.
     drift: u64,
     pub(super) leases: Option<Leases>,
-    /// The number of entries between snapshots. If `None`, each replica picks its own.
+    /// The number of entries between snapshots. If `None`, each replica uses its own random value.
     snapshot_entries: Option<u64>,
     /// Until this time, each new leader is partitioned soon after its election.
     pub(super) strand_until: u64,
@@ -216,8 +218,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let leases = random.chance(300).then(|| leases(drift));
         let sessions_max = sessions_max(&mut random);
         let ledger = SharedLedger::default();
-        // Witnesses use a separate random number generator, so that they do not affect runs without
-        // witnesses.
+        // Use a separate random number generator for witnesses, so that selecting them does not
+        // change the random sequence of runs that have no witnesses.
         let mut other = Random::new(seed ^ WITNESSES_SEED);
         let mut witnesses = other.chance(250).then_some(other);
         let initial_members = initial_members(replicas, witnesses.as_mut());
@@ -469,8 +471,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 timeout: Duration::from_secs(2),
                 // Room for 10 to 300 empty entries.
                 held_bytes_max: random.between(10, 300) * Entry::OVERHEAD_BYTES as u64,
-                // Followers receive the commit index with the next heartbeat, and must catch up
-                // between two digests.
+                // Followers receive the commit index with the next heartbeat, so the digest
+                // interval must span several heartbeats for them to catch up between two
+                // comparisons.
                 digest_interval: self.timing.heartbeat * random.pick(&[10, 50, 1_000]),
                 tail_entries: random.pick(&[0, 10, 100]),
                 tail_bytes: sizes.pick(&[1 << 10, 64 << 20]),
@@ -564,8 +567,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         };
         let slow = if seat.is_slow { 40 } else { 1 };
         let environment = self.environment;
-        // At a low transfer rate, a snapshot might never catch up with a log that keeps growing and
-        // being compacted.
+        // Limit the transfer rate only during the fault phase. At a low rate, the log may be
+        // compacted past each snapshot before its transfer completes.
         let pause = if self.injects_faults {
             seat.setup.piece_pause_max
         } else {
@@ -600,7 +603,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             .deadline()
             .and_then(|deadline| seat.clock.reaches(deadline));
         let earlier = wake.filter(|wake| seat.wake_at.is_none_or(|scheduled| *wake < scheduled));
-        // A busy engine checks its deadline without being woken.
+        // A busy engine needs no wake-up event, because it checks its deadline each time it runs.
         if let Some(wake) = earlier.filter(|_| !seat.busy.contains(&Part::Core)) {
             seat.wake_at = Some(wake);
             todo.push((
@@ -642,7 +645,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             });
         }
         if let Some(leader) = output.deserted {
-            let text = format!("{id} campaigns despite recent contact with its leader {leader}");
+            let text =
+                format!("{id} started a campaign despite recent contact with its leader {leader}");
             return self.violate("no disruptive campaigns", text);
         }
         if let Some(reason) = output.stop {
@@ -705,13 +709,13 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         } else {
             self.violate(
                 "no unexpected stops",
-                format!("replica {id} stops: {reason}"),
+                format!("replica {id} stopped: {reason}"),
             );
         }
     }
 
-    /// Handles a replica that stopped with an error. Only a disk failure, corruption or an outdated
-    /// binary justifies that.
+    /// Handles a replica that stopped with an error. The stop is a violation unless it was caused
+    /// by a disk failure, corruption or an outdated binary.
     pub(super) fn handle_error(&mut self, id: u64, error: &str) {
         match self.hosts[&id].disk.has_failed_operation() {
             true => self.stop_after_disk_failure(id, error),
@@ -719,7 +723,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             false if self.is_corrupted(id) => self.give_up(id, error),
             false => self.violate(
                 "no unexpected stops",
-                format!("replica {id} stops: {error}"),
+                format!("replica {id} stopped: {error}"),
             ),
         }
     }

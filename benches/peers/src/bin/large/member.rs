@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{Client, GetOptions};
 
-/// The readiness timeout, which is enough for a server to read 20 GB.
+/// The readiness timeout, which is long enough for a server to read 20 GB.
 const TIMEOUT: Duration = Duration::from_secs(1200);
 
 /// A running server. Dropping it kills the process and deletes its data.
@@ -19,8 +19,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Starts `program`, which may include a subcommand. The server joins `others` unless that is
-    /// empty.
+    /// Starts `program`, which may include a subcommand. If `others` is not empty, the server joins
+    /// the cluster of those members.
     pub fn start(program: &str, parent: &Path, name: &str, peer: &str, others: &str) -> Self {
         let dir = parent.join(format!("large-{}-{name}", std::process::id()));
         let client = free_url();

@@ -66,8 +66,8 @@ pub struct Group {
 impl Group {
     pub async fn start() -> Self {
         let config = Config {
-            // Ten times the value in openraft's benchmark, because the leader would otherwise time
-            // out on two busy cores.
+            // Use ten times the timeouts of openraft's benchmark, because shorter timeouts cause
+            // spurious elections on a busy two-core host.
             election_timeout_min: 2000,
             election_timeout_max: 4000,
             purge_batch_size: 1024,

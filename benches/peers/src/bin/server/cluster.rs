@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use etcd_client::Client;
 
 const MEMBERS: usize = 3;
-/// The startup timeout, which is enough for three servers on a busy host.
+/// The startup timeout, which is long enough for three servers to start on a busy host.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The unit in which Linux reports CPU time.
 const TICK: Duration = Duration::from_millis(10);

@@ -83,7 +83,8 @@ fn clusters(options: &Options) -> Vec<(&'static str, Cluster)> {
     sides
 }
 
-/// Runs one round. All clients write to the leader, with one put in flight each.
+/// Runs one round. All clients write to the leader, and each client has one put in flight at a
+/// time.
 async fn measure(cluster: &Cluster, load: Load) -> Round {
     let leader = cluster.leader().await;
     let mut connections = Vec::new();

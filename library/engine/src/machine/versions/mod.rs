@@ -1,14 +1,14 @@
-//! The cluster version, which decides how the state machine behaves during a rolling upgrade.
+//! The cluster version, which determines how the state machine behaves during a rolling upgrade.
 //!
-//! The log alone determines it, so it changes at the same index on every replica:
+//! The version is derived only from the log, so it changes at the same index on every replica:
 //!
 //! 1. The first leader appends its own version before any other entry except no-ops. Without that
 //!    entry, the cluster starts at version 0.
-//! 2. A member that restarts with another binary reports the version that it now supports.
-//! 3. Once all members except witnesses support a higher version, each repeats its report, and the
-//!    last confirmation raises the version. An earlier report is not enough, because its member
-//!    may have been rolled back since. Any change of a version or of the membership starts a new
-//!    round of confirmations.
+//! 2. A member that restarts with a different binary reports the version that it now supports.
+//! 3. Once all members except witnesses support a higher version, each member confirms by repeating
+//!    its report, and the last confirmation raises the cluster version. The earlier report is not
+//!    enough, because the member may have been downgraded since. Any change to a member's version
+//!    or to the membership starts a new round of confirmations.
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +20,7 @@ use little_raft_core::{Codec, Entry, EntryKind, Membership, ReplicaId, codec_enu
 /// The payload of an entry of kind [`EntryKind::Version`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VersionCommand {
-    /// Sets the version of a new cluster. It has no effect later.
+    /// Sets the version of a new cluster. It has no effect once the cluster has a version.
     Initial(u32),
     Report(Report),
 }
@@ -40,7 +40,8 @@ pub(crate) struct Report {
 pub struct Versions {
     /// `None` while the log contains only no-ops.
     cluster: Option<u32>,
-    /// All members except witnesses. It is kept here because a replay has no initial membership.
+    /// All members except witnesses. They are stored here because the initial membership is not
+    /// available during a replay.
     members: BTreeMap<ReplicaId, Support>,
     /// The index at which the current round of confirmations started.
     round: u64,
@@ -80,7 +81,8 @@ impl Versions {
         self.cluster.unwrap_or(0)
     }
 
-    /// Returns the members that the next upgrade waits for, or none if no member is upgraded.
+    /// Returns the members that block the next upgrade. The result is empty if no member supports a
+    /// higher version yet.
     pub fn blockers(&self) -> Vec<ReplicaId> {
         let is_upgraded = |member: &Support| member.version > self.cluster();
         if !self.members.values().any(is_upgraded) {
@@ -137,7 +139,7 @@ impl Versions {
     fn set_members(&mut self, index: u64, membership: &Membership) {
         let full = membership.members.iter().filter(|member| !member.witness);
         let members = full.map(|member| {
-            // A member with another data directory may also have another binary.
+            // If the member's data directory has changed, its binary may have changed too.
             let known = self.members.get(&member.id).copied();
             let known = known.filter(|known| known.directory_id == member.directory_id);
             let new = Support {

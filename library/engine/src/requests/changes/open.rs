@@ -16,7 +16,8 @@ use crate::error::MembersError;
 use crate::pending::Wait;
 use crate::{RETRY, after};
 
-/// The margin between the last attempt and the deadline, which leaves time for the response.
+/// The time between the last attempt to propose a change and the request's deadline, which leaves
+/// time for the leader's response.
 const ANSWER: Duration = Duration::from_secs(1);
 
 /// A pending membership change.
@@ -33,15 +34,16 @@ pub struct PendingChange {
 #[derive(Clone, Copy, PartialEq)]
 enum Step {
     Change,
-    /// The promotion of new voters. The leader does this automatically, so it is only proposed
-    /// once, to learn the reason for a delay.
+    /// The promotion of new voters. The leader promotes them automatically, so this step is
+    /// proposed only once, to find out why a promotion is delayed.
     Votes,
 }
 
 enum StepState {
-    /// To be proposed at or after this time.
+    /// The step will be proposed at or after this time.
     Waiting(Option<u64>),
-    /// Sent with this number to the leader of `term`, when the local commit index was `committed`.
+    /// The step was sent with this number to the leader of `term`, when the local commit index was
+    /// `committed`.
     Sent {
         number: u64,
         term: u64,
@@ -105,7 +107,7 @@ impl PendingChange {
         }
     }
 
-    /// Records the position of the step, if this is its entry.
+    /// Records the position of `entry` if it is the log entry for the current step.
     pub fn appended(&mut self, entry: &Entry) {
         let StepState::Sent { number, term, .. } = self.stage else {
             return;
@@ -162,8 +164,8 @@ impl PendingChange {
         ended.add(move || self.request.answer.send(outcome));
     }
 
-    /// Completes the request because the replica is stopping. If it has `left` the cluster, a
-    /// request to remove only this replica has succeeded.
+    /// Completes the request because the replica is stopping. `left` is set if the replica was
+    /// removed from the cluster, in which case a request to remove only this replica has succeeded.
     pub fn stop(self, left: Option<&Raft>, error: &MembersError, ended: &mut Completions) {
         let is_asked = |us| self.request.changes == [Change::Remove(us)];
         let left = left.filter(|raft| is_asked(raft.config().id));
@@ -247,8 +249,8 @@ fn is_transient(error: &ChangeError) -> bool {
     matches!(error, Lagging(..) | NoQuorum(_) | NoEligibleLeader)
 }
 
-/// Returns the membership without this replica. A removed replica never receives it, so it is
-/// derived from the previous one.
+/// Returns the membership without this replica. A removed replica never receives that membership
+/// from the leader, so it is derived from the previous membership.
 fn membership_without_self(raft: &Raft) -> Membership {
     let mut members = raft.membership().leave_joint();
     let us = raft.config().id;
@@ -260,16 +262,16 @@ fn membership_without_self(raft: &Raft) -> Membership {
 enum StepOutcome {
     Open,
     Committed,
-    /// It can never commit, because another entry has replaced it or an entry of a later term
-    /// precedes it.
+    /// The step can never commit, because its entry was replaced or an entry of a later term was
+    /// committed first.
     Lost,
     /// A snapshot may cover its entry.
     Unknown,
 }
 
 impl StepState {
-    /// Terms never decrease along the log, so once an entry of a later term is committed, a step
-    /// that does not precede it is lost.
+    /// Returns the outcome of the step. Terms never decrease along the log, so once an entry of a
+    /// later term is committed, the step is lost unless its entry precedes that entry.
     fn step_outcome(&self, raft: &Raft) -> StepOutcome {
         match *self {
             Self::Waiting(_) | Self::Committed => StepOutcome::Open,

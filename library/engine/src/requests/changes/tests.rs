@@ -96,7 +96,7 @@ impl SingleReplica {
     }
 }
 
-/// This also holds if each response takes a third of a second.
+/// The change times out with the same error even if each response takes a third of a second.
 #[test]
 fn blocked_change_times_out_as_under_way() {
     let mut alone = SingleReplica::new();
@@ -113,13 +113,13 @@ fn blocked_change_times_out_as_under_way() {
     }
     let error = pending.wait().expect_err("change should time out");
     assert_eq!(error, MembersError::InProgress);
-    let text = "another membership change is still in progress; nothing was changed, retry when it has \
+    let text = "another membership change is still in progress; nothing was changed; retry when that change has \
          finished";
     assert_eq!(error.to_string(), text);
     assert_eq!(alone.raft.membership().version, 1);
 }
 
-/// Otherwise, the replica would busy-loop until a leader is elected.
+/// A retry scheduled without a leader would make the replica busy-loop until a leader is elected.
 #[test]
 fn no_retry_is_scheduled_without_a_leader() {
     let mut alone = SingleReplica::new();

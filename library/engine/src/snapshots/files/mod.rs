@@ -38,7 +38,7 @@ pub struct FileWorker {
     reader: Arc<dyn LogReader>,
     /// The store for incoming snapshots.
     pub snapshots: Arc<dyn SnapshotFiles>,
-    /// The incoming snapshot. Starting another one replaces it.
+    /// The incoming snapshot. It is replaced when the transfer of another snapshot starts.
     receiving: Option<Receiving>,
     /// Receives warnings about non-fatal failures.
     pub observer: Option<Observer>,
@@ -183,8 +183,8 @@ impl Receiving {
         })
     }
 
-    /// Returns whether the chunk belongs to this snapshot. Two replicas may serialize the same
-    /// state differently.
+    /// Returns whether the chunk belongs to this snapshot. Comparing positions is not enough,
+    /// because two replicas may serialize the same state differently.
     fn is_of(&self, from: ReplicaId, chunk: &InstallSnapshot) -> bool {
         let may_come = match self.content {
             Content::Streamed(_) => self.from == from,

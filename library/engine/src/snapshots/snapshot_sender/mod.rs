@@ -23,8 +23,8 @@ use little_raft_core::{Follower, Position, ReplicaId};
 use crate::machine::applier::SourceRequest;
 use crate::snapshots::source::ChunkReader;
 
-/// The time for which a snapshot is kept in case an unreachable or departed follower returns, in
-/// nanoseconds.
+/// How long a snapshot is kept for a follower that has become unreachable or has left the cluster,
+/// in nanoseconds. The transfer can resume if the follower reconnects within this time.
 const KEPT: u64 = 60_000_000_000;
 
 /// The state of all outgoing snapshot transfers. The caller supplies the time and performs the
@@ -40,9 +40,9 @@ pub(crate) struct SnapshotSender {
 /// A follower that needs a snapshot, or recently needed one.
 #[derive(Default)]
 struct Recipient {
-    /// The minimum snapshot index that it needs, or `None` if it needs no snapshot.
+    /// The minimum snapshot index that the follower needs, or `None` if it needs no snapshot.
     needs: Option<u64>,
-    /// The last time at which it needed a snapshot.
+    /// The last time at which the follower needed a snapshot.
     needed_at: u64,
     snapshot: Option<Snapshot>,
     /// The position of the previous snapshot, if that was unreadable or rejected.
@@ -220,8 +220,8 @@ impl SnapshotSender {
         reply.outcome == SnapshotOutcome::Received
     }
 
-    /// Returns how many bytes of its latest snapshot this follower has stored, and when that last
-    /// changed.
+    /// Returns how many bytes of the latest snapshot this follower has stored, and when that number
+    /// last changed.
     pub fn stored(&self, by: ReplicaId) -> StoredBytes {
         let recipient = self.recipients.get(&by);
         recipient
@@ -259,7 +259,8 @@ impl Recipient {
         timeout: u64,
         last_number: &mut u64,
     ) -> Option<SenderAction> {
-        // An older snapshot no longer connects to the log.
+        // A snapshot before `index_min` is unusable, because the entries that follow it have been
+        // compacted.
         let is_old = |snapshot: &mut Snapshot| snapshot.position().index < index_min;
         self.snapshot.take_if(is_old);
         self.due = None;

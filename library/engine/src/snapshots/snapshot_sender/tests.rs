@@ -172,7 +172,7 @@ fn p45_lost_chunk_is_resent() {
     assert_eq!(leader.reads, 1, "a view cannot be read backwards");
 }
 
-/// Resending a chunk would delay the next one even further.
+/// On a slow link, resending a chunk would further delay the next chunk.
 #[test]
 fn p53_slow_link_gets_each_chunk_once() {
     let mut leader = Leader::sending();
@@ -269,7 +269,7 @@ fn unreadable_snapshot_is_retried_after_backoff() {
     assert_eq!(leader.run_after(1), "find 9");
 }
 
-/// The follower would need a second snapshot afterwards.
+/// After installing an outdated snapshot, the follower would immediately need another snapshot.
 #[test]
 fn transfer_of_outdated_snapshot_is_abandoned() {
     let mut leader = Leader::sending();

@@ -130,8 +130,8 @@ async fn watch_forever(stage: &DemoState, key: &str, sender: &Sender<Value>) {
     }
 }
 
-/// Waits until a replica is paused, killed or partitioned, which does not always close its
-/// connections.
+/// Waits until a replica is paused, killed or partitioned. These faults do not always close the
+/// replica's connections.
 async fn until_unreachable(stage: &DemoState, which: usize) {
     while stage.reachable().contains(&which) {
         tokio::time::sleep(PAUSE).await;
@@ -156,8 +156,8 @@ async fn watch_at(
     let requests = stream::iter([request]).chain(stream::pending());
     let answers = WatchClient::new(client.channel()).watch(requests).await?;
     let mut answers = answers.into_inner();
-    // The watch is active once the first response arrives, so reading the key afterwards misses no
-    // change.
+    // The watch is active once the first response arrives. Reading the key only after that point
+    // ensures that no change is missed.
     let begun = answers
         .message()
         .await?

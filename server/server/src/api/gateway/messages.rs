@@ -14,7 +14,7 @@ use crate::api::Api;
 use crate::status::message_too_large;
 use crate::work::Origin;
 
-/// Larger JSON documents are parsed on a blocking thread.
+/// The size limit for parsing JSON inline. Larger documents are parsed on a blocking thread.
 const SMALL_BYTES_MAX: usize = 32 << 10;
 
 /// Serializes a message as JSON, using the field names from the `.proto` file.
@@ -31,7 +31,7 @@ pub struct Messages {
     pub body: BodyDataStream,
     pub kind: MessageDescriptor,
     pub origin: Origin,
-    /// `None` on a witness, whose port accepts only small requests.
+    /// The API, or `None` on a witness, whose port accepts only small requests.
     pub api: Option<Arc<Api>>,
 }
 

@@ -140,7 +140,8 @@ fn readers(method: Algorithm) -> (Reader<EncodingKey>, Reader<DecodingKey>) {
     }
 }
 
-/// Returns whether the algorithm is symmetric, so that any verifier can also issue tokens.
+/// Returns whether the algorithm is symmetric, in which case anyone who can verify tokens can also
+/// issue them.
 fn is_by_secret(method: Algorithm) -> bool {
     use Algorithm::{HS256, HS384, HS512};
     [HS256, HS384, HS512].contains(&method)

@@ -96,8 +96,8 @@ impl Api {
         }
     }
 
-    /// Returns the key that verifies a member's tokens. Keys of removed members are not trusted,
-    /// because their disks may have changed hands.
+    /// Returns the key that verifies a member's tokens. The keys of removed members are not
+    /// trusted, because someone else may now have access to their disks.
     fn token_key(&self, member: u64) -> Option<Bytes> {
         let key = self.reader.attributes().get(&member)?.token_key.clone()?;
         let members = self.node.status().members;

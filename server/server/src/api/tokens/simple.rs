@@ -1,7 +1,8 @@
 //! Simple tokens. Each member signs its own tokens with a key that never leaves its data directory.
 //!
-//! The member publishes the public key through the log, so every member can verify its tokens even
-//! after it has failed, and tokens cannot be forged from a backup or from the log.
+//! The public key is published through the Raft log, so any member can verify a token even after
+//! the member that issued it has failed. Tokens cannot be forged from a backup or from the log,
+//! because neither contains the private key.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -35,7 +36,7 @@ struct CachedToken {
     claims: Claims,
     /// The member that signed the token.
     member: u64,
-    /// That member's public key at the time of verification.
+    /// The issuing member's public key at the time of verification.
     key: Bytes,
     last: Instant,
 }
@@ -131,8 +132,8 @@ impl Simple {
     }
 }
 
-/// Reads the key from a file. A missing or corrupt key is replaced, which only forces users to log
-/// in again.
+/// Reads the signing key from a file. A missing or corrupt key is replaced with a new one. The only
+/// consequence is that users must log in again.
 fn read_or_make(path: &Path) -> io::Result<KeyPair> {
     let pem = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-/// The maximum number of bursts to keep. A cluster may delete single keys continuously.
+/// The maximum number of bursts to keep. A limit is needed because clients may delete single keys
+/// continuously.
 const KEPT_MAX: usize = 20;
 /// A burst ends after a pause of this length.
 const PAUSE: Duration = Duration::from_secs(3);
-/// A command that deletes this many keys is never merged with others.
+/// A command that deletes at least this many keys is never merged with other commands.
 const LARGE: usize = 100;
-/// A burst with fewer keys is merged with simultaneous small bursts in other directories.
+/// A burst with fewer keys than this is merged with concurrent small bursts in other directories.
 const SMALL: usize = 10;
 
 /// The cause of a deletion.
@@ -62,7 +63,8 @@ impl Burst {
         self.last + PAUSE < time
     }
 
-    /// Adds `next` to the open burst with this key. If that has ended, replaces and returns it.
+    /// Adds `next` to the open burst for `key`. If that burst has already ended, replaces it with
+    /// `next` and returns the ended burst.
     fn join<K: Ord>(open: &mut BTreeMap<K, Self>, key: K, next: Self) -> Option<Self> {
         match open.get_mut(&key) {
             Some(burst) if !burst.has_ended_at(next.first) => {
@@ -139,7 +141,8 @@ impl Bursts {
         }
     }
 
-    /// Keeps the largest bursts, and the newest among those of equal size.
+    /// Adds `burst` and keeps only the largest bursts. Among bursts of equal size, newer bursts are
+    /// preferred.
     fn rank(&mut self, burst: Burst) {
         self.largest.push(burst);
         self.largest

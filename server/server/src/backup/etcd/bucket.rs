@@ -10,14 +10,15 @@ use super::page::{Entry, Page, Pages};
 /// The maximum tree depth. Every branch has at least two children.
 const DEPTH_MAX: usize = 48;
 
-/// An iterator over the entries of a bucket. It ends after the first error.
+/// An iterator over the entries of a bucket. Iteration stops after the first error.
 ///
 /// Keys must be strictly increasing and child pages must not be empty, so a cycle in the tree
 /// results in an error.
 #[derive(Debug)]
 pub struct Entries<'a> {
     pages: &'a Pages,
-    /// The pages from the root to the next entry, each with the index of its next element.
+    /// The pages on the path from the root to the next entry, and the index of the next element in
+    /// each page.
     path: Vec<(Page, usize)>,
     newest: Bytes,
 }

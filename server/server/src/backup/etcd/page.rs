@@ -68,8 +68,8 @@ impl Pages {
     /// Returns an error if the file is unreadable, is truncated or has no valid meta page.
     pub fn open(file: File, bytes: u64) -> io::Result<Self> {
         let mut found: Vec<Meta> = Meta::read(&file, 0)?.into_iter().collect();
-        // The offset of the second meta page is the page size, which is unknown if the first one is
-        // corrupt. Try every possible size.
+        // The offset of the second meta page equals the page size, which is unknown if the first
+        // meta page is corrupt. Try every possible page size.
         for size in PAGE_SIZES {
             let second = Meta::read(&file, size)?;
             found.extend(second.filter(|meta| meta.page_bytes == size));

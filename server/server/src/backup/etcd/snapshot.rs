@@ -11,7 +11,8 @@ use super::page::{Entry, Pages};
 use super::{KEY, META, corrupt, registry, version};
 use crate::store::{Checkpoint, REVISION_MAX, Record, Revision, Summary};
 
-/// The keys of the finished and the scheduled compaction revision.
+/// The keys under which etcd stores the revisions of the last finished and the last scheduled
+/// compaction.
 pub const COMPACTED: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
 /// The key of the storage version, present since etcd 3.6.
 const STORAGE_VERSION: &str = "storageVersion";
@@ -92,7 +93,7 @@ impl Snapshot {
     }
 
     /// Returns the entries of a bucket. A missing bucket is treated as empty, because older etcd
-    /// versions lack some.
+    /// versions do not create all buckets.
     fn entries(&self, name: &str) -> io::Result<impl Iterator<Item = io::Result<Entry>>> {
         let value = self.buckets.get(name.as_bytes()).cloned();
         let entries = value.map(|value| Entries::of_bucket(&self.pages, value));

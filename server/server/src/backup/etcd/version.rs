@@ -22,7 +22,7 @@ pub fn encode_revision(revision: Revision) -> Vec<u8> {
     key
 }
 
-/// Decodes a revision and whether it is a tombstone.
+/// Decodes a revision, and returns it with a flag that indicates whether the entry is a tombstone.
 pub fn decode_revision(key: &[u8]) -> io::Result<(Revision, bool)> {
     let decode = || {
         let (main, rest) = key.split_first_chunk()?;
@@ -52,8 +52,8 @@ pub fn encode(revision: Revision, record: Record) -> (Vec<u8>, Vec<u8>) {
     (key, value.encode_to_vec())
 }
 
-/// Decodes a version. etcdutl marks a revision bump with an empty entry, for which no record is
-/// returned.
+/// Decodes a key version. No record is returned for an empty entry, which etcdutl writes to mark a
+/// revision bump.
 pub fn decode(key: &[u8], value: &[u8]) -> io::Result<(Revision, Option<Record>)> {
     let (revision, is_deletion) = decode_revision(key)?;
     if value.is_empty() {

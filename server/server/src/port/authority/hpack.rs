@@ -1,8 +1,8 @@
-//! Finds the authority in an HPACK header block (RFC 7541).
+//! Finds the `:authority` field in an HPACK header block (RFC 7541).
 //!
 //! Both sides keep a dynamic table of previously sent fields, which the client references by index.
-//! The server's table receives the overwritten value, so later references need no handling. If the
-//! entry is evicted, the client sends the value again.
+//! The server's table stores the overwritten value, so later references to the entry need no
+//! special handling. If the entry is evicted from the table, the client sends the value again.
 
 use std::borrow::Cow;
 
@@ -19,8 +19,8 @@ const NUMBER_BYTES_MAX: usize = 4;
 
 /// The length of the shortest Huffman code in bits.
 const CODE_BITS_MIN: usize = 5;
-/// The characters with Huffman codes of 5 bits, 6 bits and so on, in code order. Characters with
-/// longer codes do not occur in any client's authority.
+/// The characters whose Huffman codes are 5 bits long, 6 bits long and so on, in code order.
+/// Characters with longer codes are omitted, because no client uses them in an authority.
 const CHARACTERS: [&[u8]; 11] = [
     b"012aceiost",
     b" %-./3456789=A_bdfghlmnpru",
@@ -44,8 +44,9 @@ pub(super) fn overwrite_rejected_name(fields: &mut [u8]) {
         return;
     };
     let length = name.bytes.len();
-    // The client's table is sized by the decoded length. A longer value on our side would evict
-    // fields that the client still references.
+    // The client computes the size of its dynamic table from the decoded length. A longer
+    // replacement value would make the server's table evict fields that the client still
+    // references.
     if Authority::try_from(&*text).is_err() && length <= text.len() {
         let value = at + name.length_bytes;
         fields[at] &= !COMPRESSED;
@@ -114,8 +115,8 @@ fn take_text<'a>(fields: &mut &'a [u8]) -> Option<Text<'a>> {
 }
 
 /// Consumes an HPACK integer with a prefix of `bits` bits. If all prefix bits are set, continuation
-/// bytes add 7 bits each, least significant first. The high bit of each indicates that another byte
-/// follows.
+/// bytes follow and add 7 bits each, least significant first. The high bit of a continuation byte
+/// indicates that another byte follows.
 fn take_number(fields: &mut &[u8], bits: u32) -> Option<usize> {
     let mask = (1 << bits) - 1;
     let mut number = usize::from(fields.split_off_first()? & mask);
@@ -132,8 +133,8 @@ fn take_number(fields: &mut &[u8], bits: u32) -> Option<usize> {
     None
 }
 
-/// Decodes a string in the canonical Huffman code, where codes of the same length are consecutive
-/// and precede those of the next length. The padding in the last byte is an incomplete code and
+/// Decodes a Huffman-encoded string. The code is canonical: codes of the same length are
+/// consecutive and precede all longer codes. The padding in the last byte is an incomplete code and
 /// yields no character.
 fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::new();

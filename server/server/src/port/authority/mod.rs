@@ -2,9 +2,9 @@
 //!
 //! Some etcd clients send a whole endpoint as the authority: `http://127.0.0.1:2379` (etcdctl 3.4,
 //! in commands that query each endpoint) or `#initially=[127.0.0.1:2379]` (all clients of version
-//! 3.5.0). etcd accepts any value, but the HTTP/2 library rejects these. gRPC requests do not need
-//! the authority, so an invalid one is overwritten in place before the library sees it. All other
-//! bytes are unchanged, and none are added or removed.
+//! 3.5.0). etcd accepts any value, but the HTTP/2 library rejects such values. gRPC requests do not
+//! need the authority, so an invalid authority is overwritten in place before the library parses
+//! it. All other bytes, and the length of the stream, are unchanged.
 
 mod hpack;
 #[cfg(test)]
@@ -23,10 +23,10 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FRAME_HEADER_BYTES: usize = 9;
 /// The type of the frame that starts a request.
 const HEADERS: u8 = 1;
-/// The flags for padding and priority data, which would precede the header fields. The affected
-/// clients send neither.
+/// The flags that indicate padding or priority data before the header fields. Clients that send
+/// invalid authorities use neither flag.
 const PADDED_OR_PRIORITY: u8 = 0x08 | 0x20;
-/// The HTTP/2 library closes connections with larger frames.
+/// The maximum frame size. The HTTP/2 library closes a connection that sends a larger frame.
 const FRAME_BYTES_MAX: usize = 16_384;
 
 /// A read filter that overwrites invalid authorities on one connection.
@@ -51,8 +51,8 @@ impl AuthorityFilter {
         }
     }
 
-    /// Reads from `stream` like its own `poll_read`. A HEADERS frame is held back until it is
-    /// complete, as the HTTP/2 library cannot use a partial one anyway.
+    /// Reads from `stream` and filters the bytes. A HEADERS frame is buffered until it is complete,
+    /// which adds no delay because the HTTP/2 library cannot process a partial frame.
     pub(crate) fn poll_read(
         &mut self,
         mut stream: Pin<&mut impl AsyncRead>,
@@ -87,8 +87,9 @@ impl AuthorityFilter {
         Poll::Ready(Ok(()))
     }
 
-    /// Overwrites invalid authorities in `bytes` and returns the number of bytes processed. The
-    /// remainder is an incomplete frame, which must be passed again together with the rest of it.
+    /// Overwrites invalid authorities in `bytes` and returns the number of bytes processed. Any
+    /// remaining bytes are the start of an incomplete frame, and the caller must pass them again
+    /// when more data has arrived.
     fn overwrite(&mut self, bytes: &mut [u8]) -> usize {
         self.compare_preface(bytes);
         let mut at = 0;

@@ -27,9 +27,9 @@ const REJECTED: &[&[u8]] = &[
 ];
 /// Enough requests to overflow the dynamic table.
 const CALLS: usize = 300;
-/// The minimum amount of random input for that many requests.
+/// The minimum amount of random input needed to generate the requests of one connection.
 const DRAWN_BYTES: u32 = 16 << 10;
-/// The time budget for random connections, each of which takes about 20 ms.
+/// The time budget for testing random connections. Each connection takes about 20 ms.
 const BUDGET: Duration = Duration::from_secs(1);
 
 /// Returns the filtered form of `sent` when it arrives in chunks of `chunk_bytes` and is read

@@ -7,7 +7,8 @@ use crate::store::Rejection;
 
 /// The size of the gRPC message prefix: a compression flag and a length.
 pub(crate) const GRPC_HEADER_BYTES: usize = 5;
-/// The size allowance for JSON relative to protobuf. Base64 alone adds a third.
+/// How many times larger a JSON message may be than the protobuf size limit. Base64 encoding alone
+/// increases the size by a third.
 const TEXT_FACTOR: usize = 2;
 
 /// The framing of the messages in a body.

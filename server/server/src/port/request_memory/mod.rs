@@ -1,9 +1,10 @@
 //! Buffers incoming messages until their handlers consume them, with memory limits per connection
 //! and in total. Most buffered data belongs to incomplete messages.
 //!
-//! Request bytes are drained from the HTTP library as soon as they arrive and are passed on one
-//! message at a time, so that no data accumulates without being accounted for. The HTTP library
-//! would also disconnect a client whose small messages accumulate in its buffers.
+//! Request bytes are drained from the HTTP library as soon as they arrive and are passed to the
+//! handler one message at a time, so that all buffered data counts against the limits. Draining is
+//! also necessary because the HTTP library disconnects a client if many small messages accumulate
+//! in the library's buffers.
 
 mod framing;
 #[cfg(test)]
@@ -30,10 +31,11 @@ pub(crate) use framing::{Framing, GRPC_HEADER_BYTES, Json};
 use super::anonymous::AuthState;
 use crate::status::too_many_requests;
 
-/// The maximum number of bytes buffered per connection. A request that exceeds it is rejected.
+/// The maximum number of bytes buffered per connection. A request that would exceed this limit is
+/// rejected.
 const CONNECTION_BYTES_MAX: usize = 128 << 20;
-/// The maximum number of bytes buffered across all connections. Beyond it, the requests with the
-/// oldest buffered data are rejected.
+/// The maximum number of bytes buffered across all connections. When this limit is exceeded, the
+/// requests with the oldest buffered data are rejected.
 const ALL_BYTES_MAX: usize = 512 << 20;
 /// The maximum message size on an unauthenticated connection.
 const ANONYMOUS_MESSAGE_BYTES_MAX: usize = 16 << 10;
@@ -71,7 +73,7 @@ struct Call {
 #[derive(Default)]
 struct Buffer {
     bytes: BytesMut,
-    /// Accounts for `bytes` while the buffer is not empty.
+    /// The memory permit for `bytes`, held while the buffer is not empty.
     permit: Option<Permit>,
     /// The outcome of the body, once it has ended.
     end: Option<Result<(), Status>>,
@@ -99,8 +101,8 @@ impl RequestBudget {
         }
     }
 
-    /// Returns a body that yields one frame per message of `body`, and the future that feeds it.
-    /// The future must run concurrently with the handler.
+    /// Returns a new body that yields one frame per message of `body`, and a future that reads
+    /// `body` into the new body. The future must run concurrently with the handler.
     pub fn split(
         &self,
         body: Body,
@@ -127,14 +129,14 @@ impl RequestBudget {
                 () = call.ended.notified() => {}
             }
             // Drain the rest of the body. The HTTP library treats frames for a dropped body as
-            // errors and closes the connection after too many.
+            // errors, and closes the connection after too many such errors.
             while let Ok(Some(Ok(_))) = timeout(REST_TIMEOUT, body.next()).await {}
         };
         (Body::from_stream(messages), reader)
     }
 
-    /// Reads all available bytes without yielding, so as not to fall behind the connection on a
-    /// busy host.
+    /// Reads all available bytes without yielding, so that data does not accumulate in the HTTP
+    /// library's buffers when the host is busy.
     async fn read(
         &self,
         body: &mut Fuse<BodyDataStream>,
@@ -174,8 +176,8 @@ impl RequestBudget {
         Ok(waiting.len())
     }
 
-    /// Enforces the global limit. A well-behaved client completes its message long before it
-    /// becomes the oldest.
+    /// Enforces the global limit by rejecting the requests with the oldest buffered data. A
+    /// well-behaved client completes a message long before that message becomes the oldest.
     fn reject_oldest_calls(&self) {
         loop {
             let mut all = lock(&self.all);
@@ -213,8 +215,8 @@ struct Messages {
 }
 
 impl Messages {
-    /// Returns the next message as soon as it is complete. The last one may be truncated, which its
-    /// decoder reports.
+    /// Returns the next message as soon as it is complete. The last message of a body may be
+    /// truncated, in which case the decoder reports the error.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         consume_budget().await;
         loop {

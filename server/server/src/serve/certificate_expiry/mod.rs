@@ -1,7 +1,7 @@
 //! Certificate expiry monitoring: a metric for each certificate, and warnings ahead of expiry.
 //!
-//! Operators may replace the files while the server is running, so they are reread on every scrape,
-//! and once a minute for the warnings.
+//! Operators may replace the certificate files while the server is running, so the files are reread
+//! on every metrics scrape, and once a minute to check whether a warning is due.
 
 mod warnings;
 
@@ -24,7 +24,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Expiry {
     subject: String,
-    /// Distinguishes a renewed CA from the old one with the same subject.
+    /// The serial number, which distinguishes a renewed CA certificate from its predecessor with
+    /// the same subject.
     serial: String,
     at: OffsetDateTime,
 }

@@ -18,8 +18,8 @@ pub(super) struct Warnings {
 }
 
 impl Warnings {
-    /// Returns a warning if one is due. It names only the certificate that expires first, because a
-    /// file may contain hundreds of CAs.
+    /// Returns a warning if one is due. The warning names only the certificate that expires first,
+    /// because a file may contain hundreds of CA certificates.
     pub(super) fn due(
         &mut self,
         source: &CertificateSource,

@@ -1,5 +1,5 @@
-//! File corruption, both at rest and while the store is running. It must be either detected or
-//! harmless; corrupt data is never used.
+//! Tests of file corruption, both at rest and while the store is running. Corruption must be either
+//! detected or harmless, so that corrupt data is never used.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -94,7 +94,7 @@ enum Corruption {
 }
 
 impl Corruption {
-    /// Corrupts the file. Returns `false` if that left it unchanged.
+    /// Corrupts the file. Returns `false` if the file's contents did not change.
     fn strike(self, file: &File) -> bool {
         let mut bytes = file.bytes();
         match self {
@@ -110,7 +110,7 @@ impl Corruption {
         true
     }
 
-    /// Yields one corruption for every sector, and one for every `bits_apart` bits.
+    /// Yields one corruption for each sector, and one bit flip every `bits_apart` bits.
     fn all(file: &File, bits_apart: usize) -> impl Iterator<Item = Self> {
         let bytes = file.bytes().len();
         let bits = (0..bytes * 8).step_by(bits_apart).map(Self::Bit);
@@ -277,7 +277,8 @@ impl redb::Key for NewestFirst {
     }
 }
 
-/// redb gives a corrupt page a valid checksum when it rewrites it.
+/// When redb rewrites a corrupt page, the new page gets a valid checksum, so checksums alone cannot
+/// detect this corruption.
 #[test]
 fn misordered_records_are_detected_despite_valid_checksums() {
     let file = File::default();

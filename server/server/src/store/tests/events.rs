@@ -64,8 +64,9 @@ fn narrow_watch_matches_filtered_full_watch() {
     }
 }
 
-/// Regression test: a snapshot may replace the state between a flush's write and its checkpoint
-/// update. The stale checkpoint then hid the snapshot's latest events from all watches.
+/// Regression test: a snapshot may replace the state after a flush has written its records but
+/// before the flush updates the checkpoint. The stale checkpoint used to hide the snapshot's latest
+/// events from all watches.
 #[test]
 fn snapshot_installed_during_flush_loses_no_events() {
     let mut source = TestStore::in_memory();

@@ -7,7 +7,8 @@ use super::*;
 const KEYS: usize = 50;
 const VALUE_BYTES: usize = 100_000;
 
-/// The index holds everything except the value, for old versions too.
+/// The index holds every field except the value, even for old versions, so a keys-only range does
+/// not need to read the file.
 #[test]
 fn keys_only_range_reads_no_values() {
     let file = corruption::File::default();

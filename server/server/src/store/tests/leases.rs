@@ -74,8 +74,8 @@ fn lease_expires_without_keep_alive() {
     assert_eq!(reader.next_lease_end(), Some(28 * SECOND));
     assert!(reader.take_ended_leases(27 * SECOND, 9).is_empty());
 
-    // The lease cannot be renewed while its expiry is pending, and is due again if the proposal is
-    // rejected.
+    // The lease cannot be renewed while its expiry is pending, and becomes due again if the expiry
+    // proposal is rejected.
     for _ in 0..2 {
         let ended = reader.take_ended_leases(28 * SECOND, 9);
         assert_eq!(ended.iter().map(|lease| lease.id).collect::<Vec<_>>(), [7]);

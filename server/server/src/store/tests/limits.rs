@@ -1,5 +1,5 @@
-//! Command cost limits: what is charged, that all members charge the same, and that a rejected
-//! command has no effect.
+//! Tests of command cost limits. They check what is charged, that all members compute the same
+//! cost, and that a rejected command has no effect.
 
 use super::*;
 use crate::command::Limits;
@@ -122,7 +122,7 @@ fn all_members_agree_on_rejecting_a_command() {
             RANGE + 3,
             3 * READ,
         ),
-        // A second key is selected to detect that there are more.
+        // A second key is selected to detect that the range has more keys than the limit.
         (txn(vec![], vec![Get(first)]), RANGE + 3, READ + FOUND),
         (txn(vec![], vec![Get(newest)]), RANGE + 3, READ + 2 * FOUND),
         (txn(vec![by_value], vec![]), RANGE + 3, 3 * READ),
@@ -144,7 +144,8 @@ fn all_members_agree_on_rejecting_a_command() {
             1,
             READ,
         ),
-        // The deletion of these keys is compacted, so some members have removed them.
+        // The deletion of these keys has been compacted, so some members have already removed the
+        // keys.
         (txn(vec![], vec![Get(get("c", "d"))]), RANGE, 0),
         // This deletion isn't compacted.
         (txn(vec![], vec![Get(get("d", "e"))]), RANGE + 1, 0),
@@ -192,7 +193,8 @@ fn small_request_with_huge_response_is_rejected() {
     all_at_once.expect("a single full read should be within the limits");
 }
 
-/// Every member applies a command, but only one has the waiting client.
+/// Every member applies a command, but only the member that received the request has to build a
+/// response.
 #[test]
 fn values_are_read_only_for_the_waiting_client() {
     let file = corruption::File::default();
@@ -220,7 +222,8 @@ fn deletion_without_prev_kv_is_unlimited() {
     assert_eq!(Command::decode(deletion).unwrap().limits, None);
 }
 
-/// Replaying an old log must produce the same state as on the other members.
+/// A member that replays an old log must reach the same state as the members that applied the log
+/// without limits.
 #[test]
 fn command_from_old_log_has_no_limits() {
     let mut driven = TestStore::in_memory();

@@ -1,4 +1,5 @@
-//! Store tests: against a simple model, and across crashes, restores and compactions.
+//! Store tests, which compare the store with a simple model and cover crashes, restores and
+//! compactions.
 
 pub(crate) mod corruption;
 mod events;
@@ -385,7 +386,8 @@ fn p50_log_replay_restores_state_after_any_crash() {
     }
 }
 
-/// A caller waiting for the second compaction must not depend on another write arriving.
+/// A caller that waits for the second compaction to be cleaned up must not have to wait for another
+/// write to trigger the cleanup.
 #[test]
 fn compaction_during_cleanup_is_also_cleaned_up() {
     let mut driven = TestStore::in_memory();
@@ -660,7 +662,8 @@ fn txn_ranges_include_compares_and_nested_txns() {
     assert_eq!(ends, [&b""[..], &all().range_end]);
 }
 
-/// The blocking pool has only a few hundred threads, which reads need.
+/// Waiting must not occupy a blocking thread, because the pool has only a few hundred threads and
+/// reads need them.
 #[tokio::test]
 async fn waiting_for_compaction_uses_no_thread() {
     let folder = TempDir::new("compactions");

@@ -159,8 +159,8 @@ fn check(driven: &TestStore, model: &Model, random: &mut Random) {
     };
     assert_eq!(page.more, wanted < kvs.len());
     if sort_order == SortOrder::Descend as i32 {
-        // Ties may be ordered differently than in the model, so compare the keys as sets, and only
-        // if the limit excluded none.
+        // Ties may be ordered differently than in the model, so compare the keys as sets. The
+        // comparison is possible only if the limit excluded no keys.
         if !page.more {
             let by_key = |mut kvs: Vec<KeyValue>| {
                 kvs.sort_by_key(|kv| kv.key.clone());

@@ -127,7 +127,8 @@ fn digest_depends_on_auth_state() {
     }
 }
 
-/// A command may be proposed before a permission is revoked but enter the log after it.
+/// A command may be proposed before a permission is revoked but be appended to the log after the
+/// revocation.
 #[test]
 fn permissions_are_checked_at_apply_time() {
     let mut driven = managed(Store::in_memory().unwrap());
@@ -149,8 +150,8 @@ fn permissions_are_checked_at_apply_time() {
     assert_eq!(driven.reader().revision(), 2);
 }
 
-/// Writing with a lease requires permission on all of its keys. Checking them one by one would make
-/// each write block all others.
+/// Writing with a lease requires permission on all keys of that lease. Checking the keys one by one
+/// would be slow enough to block all other writes.
 #[test]
 fn write_to_a_lease_with_many_keys_is_fast() {
     const KEYS: u32 = 20_000;

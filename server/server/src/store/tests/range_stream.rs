@@ -1,4 +1,5 @@
-//! A chunked range must equal the whole range, regardless of concurrent writes.
+//! The chunks of a streamed range must add up to the result of a single range request, regardless
+//! of concurrent writes.
 
 use little_raft_api::etcdserverpb::RangeResponse;
 

@@ -8,7 +8,8 @@ fn raise(by: u64) -> Kind {
     Kind::RaiseRevision(RaiseRevision { by })
 }
 
-/// A token carries an auth revision and is valid only if the user's password has not changed since.
+/// A token carries an auth revision and is valid only if the user's password has not changed since
+/// that revision.
 #[test]
 fn bump_invalidates_tokens_issued_after_the_backup() {
     let mut driven = TestStore::in_memory();
@@ -50,7 +51,7 @@ fn p59_bump_keeps_keys_and_hides_old_revisions() {
     check(&driven);
     assert_ne!(driven.store.digest(), hash, "bump should change the digest");
 
-    // The same must hold for the file and for the snapshot that a new member receives.
+    // The same checks must pass after a flush, and for the snapshot that a new member receives.
     driven.store.flush().unwrap();
     check(&driven);
     let mut other = TestStore::in_memory();

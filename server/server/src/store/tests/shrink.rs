@@ -16,8 +16,8 @@ fn fill_and_delete(driven: &mut TestStore, count: usize) {
     for n in 0..count {
         driven.apply(put(&format!("large{n}"), &large)).unwrap();
     }
-    // The small values do not fit in the gaps between the large ones, so some are at the end of the
-    // file and redb cannot truncate it.
+    // The small values do not fit in the gaps between the large values, so some small values are
+    // stored at the end of the file, which prevents redb from truncating it.
     driven.store.flush().unwrap();
     for n in 0..SMALL {
         driven.apply(put(&format!("small{n}"), &small)).unwrap();
@@ -72,8 +72,8 @@ async fn defragmentation_does_not_block_views_or_writes() {
     assert_eq!(driven.reader().hash(), newest);
 }
 
-/// A request must wake the maintenance thread instead of waiting for its one-second poll. Only the
-/// fastest attempt counts, because the host may be busy.
+/// A defragmentation request must wake the maintenance thread instead of waiting for the thread's
+/// one-second poll. Only the fastest attempt is checked, because the host may be busy.
 #[tokio::test]
 async fn defragmentation_request_starts_immediately() {
     let folder = TempDir::new("shrink-soon");
@@ -102,7 +102,8 @@ fn nearly_empty_file_is_defragmented_automatically() {
     assert_eq!(count as usize, SMALL);
 }
 
-/// The copy contains stale records at that point, so it must start over.
+/// After a snapshot is installed, the partial copy contains stale records, so defragmentation must
+/// start over.
 #[test]
 fn snapshot_installed_during_copy_restarts_it() {
     let mut source = TestStore::in_memory();

@@ -1,4 +1,5 @@
-//! A client that attaches keys to leases, renews them for a while, and records when they expire.
+//! A client that attaches keys to leases, renews the leases for a while, and records when they
+//! expire.
 
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ pub async fn rent(mut failover_client: FailoverClient, number: usize) -> Vec<Lea
     let (end, mut all) = (failover_client.end(), Vec::new());
     let renting = async {
         for attempt in 0.. {
-            // Use a new key for each attempt, because a timed-out put could still attach the old
-            // key to another lease.
+            // Use a new key for each attempt, because a put that timed out may still take effect
+            // and attach its key to an earlier lease.
             let key = format!("lease/{number}/{attempt}");
             if let Some((id, lease)) = begin(&mut failover_client, key).await {
                 all.push(lease);

@@ -31,7 +31,7 @@ enum End {
     Unlock,
     /// Simulates a crash, so that the lock is released when the lease expires.
     Die,
-    /// Sleeps until another client may hold the lock, then writes again.
+    /// Sleeps long enough for another client to acquire the lock, and then tries to write again.
     Sleep,
 }
 

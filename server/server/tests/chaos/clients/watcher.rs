@@ -15,7 +15,7 @@ use super::failover::FailoverClient;
 use crate::rules::watches::Event;
 use crate::watches::{Watches, watch};
 
-/// The timeout after which a watcher leaves an unresponsive server.
+/// The time after which a watcher disconnects from an unresponsive server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of responses to read from one server.
 const ANSWERS_MAX: u64 = 2_000;
@@ -65,8 +65,8 @@ fn newest(received: &[Event]) -> i64 {
     received.last().map_or(0, |event| event.revision)
 }
 
-/// Resumes watching on `server` until it fails or has sent `answers` responses. The test never
-/// compacts, so a canceled watch is an error.
+/// Resumes the watch on `server` and reads from it until the server fails or has sent `answers`
+/// responses. A canceled watch is an error, because the test never compacts the key history.
 async fn listen(
     server: &Client,
     received: &mut Vec<Event>,

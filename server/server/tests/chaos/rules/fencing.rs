@@ -1,11 +1,13 @@
-//! Checks fencing: once a lock has a new holder, writes guarded by an earlier holder must fail.
+//! Checks fencing: once a lock has a new holder, writes that are conditional on an earlier holder's
+//! lock key must fail.
 
-/// Evidence that a client held the lock at a revision: it acquired the lock, or a write guarded by
-/// its lock key succeeded.
+/// Evidence that a client held the lock at a revision: either the client acquired the lock at that
+/// revision, or a write that was conditional on its lock key succeeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held {
     pub revision: i64,
-    /// The creation revision of the client's lock key. The lock is granted in this order.
+    /// The creation revision of the client's lock key. Clients acquire the lock in the order of
+    /// these revisions.
     pub guard: i64,
 }
 

@@ -1,4 +1,5 @@
-//! Checks that a key is deleted neither before its lease expires nor later than etcd allows.
+//! Checks that a leased key is not deleted before its lease expires, and that it is not deleted
+//! later than etcd's guarantees allow.
 //!
 //! A new leader resets every lease to its full TTL, and no lease expires while there is no leader.
 
@@ -6,8 +7,8 @@ use std::time::Duration;
 
 /// The time allowed for a leader to revoke an expired lease.
 const DELAY: Duration = Duration::from_secs(2);
-/// A new leader's clock may lag by the delay of a message, and runs 10% faster until it has caught
-/// up.
+/// A lease may expire early by its TTL divided by this value. A new leader's clock may lag by one
+/// message delay, and runs 10% faster until it has caught up.
 const FASTER: u32 = 10;
 /// The maximum gap between two responses that still counts as continuous availability.
 const STEADY: Duration = Duration::from_secs(1);
@@ -19,7 +20,8 @@ pub struct Lease {
     pub ttl: Duration,
     /// The request and response times of the last successful renewal.
     pub renewed: (Duration, Duration),
-    /// Whether a renewal got no response, in which case it may take effect at any time.
+    /// Whether a renewal request received no response. Such a renewal may still take effect at any
+    /// time.
     pub has_unknown_renewals: bool,
     /// The request time of the last read that found the key.
     pub there: Option<Duration>,
@@ -58,7 +60,7 @@ pub fn check(leases: &[Lease], beats: &[Beat]) -> Result<(), String> {
     })
 }
 
-/// Returns how long the last leader before `to` is known to have been active since `from`.
+/// Returns how long the most recent leader is known to have been active between `from` and `to`.
 fn led(beats: &[Beat], from: Duration, to: Duration) -> Duration {
     let mut led = Duration::ZERO;
     for pair in beats.windows(2) {

@@ -1,5 +1,5 @@
 //! Membership changes and leadership transfers. Each request is retried until it succeeds, because
-//! its server may be killed.
+//! the server that handles it may be killed.
 
 use std::time::{Duration, Instant};
 
@@ -55,7 +55,8 @@ impl TestCluster {
         })
     }
 
-    /// Starts a replica with an empty directory, and returns the change that adds it to `members`.
+    /// Starts a replica with an empty data directory, and returns the membership change that adds
+    /// the replica to the cluster formed by `members`.
     pub fn newcomer(&mut self, which: usize, members: &[usize]) -> Change {
         let wiped = self.replicas.prepare_join_after_add(which, members);
         wiped.expect("data directory should be cleared");
@@ -63,7 +64,8 @@ impl TestCluster {
         Change::Add(self.replicas.peer_address(which))
     }
 
-    /// Returns the change that removes a replica, and allows its process to exit.
+    /// Returns the membership change that removes a replica, and marks the replica's process as
+    /// expected to exit.
     pub async fn leaver(&mut self, which: usize) -> Change {
         let id = self.id(which).await;
         self.replicas.expect_removal(which);

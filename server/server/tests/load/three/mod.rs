@@ -14,7 +14,7 @@ use little_raft_cli::demo::writer::{Pace, SHORT_TIMEOUT, Writer};
 use tonic::transport::Channel;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The delay after each write in a lane, which leaves CPU time for the replicas.
+/// The delay between consecutive writes of one writer task, which leaves CPU time for the replicas.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Flags for clusters whose members are killed often: fast elections, and a short log so that some
 /// replicas catch up from a snapshot.
@@ -119,8 +119,8 @@ impl TestCluster {
             .await;
     }
 
-    /// Waits until the first three replicas agree on a leader, and returns it. It may be a replica
-    /// that joined later.
+    /// Waits until the first three replicas agree on a leader, and returns that leader. The leader
+    /// may be a replica that joined later.
     pub async fn all_follow(&mut self) -> usize {
         self.until("all replicas to agree on a leader", async |three| {
             let mut statuses = Vec::new();

@@ -59,8 +59,8 @@ impl Collector {
         self.0.lock().expect("lock should not be poisoned").clone()
     }
 
-    /// Waits for the request span in `trace` and returns it with its children, which end and
-    /// therefore arrive earlier.
+    /// Waits for the request span in `trace`, and returns that span with its child spans. The child
+    /// spans end first, so they have already arrived by then.
     pub async fn call(&self, trace: u128) -> (Span, Vec<Span>) {
         loop {
             let mut spans = self.spans();

@@ -22,7 +22,8 @@ const HURRIED: &str = "OTEL_BSP_SCHEDULE_DELAY=20";
 const PARENT: u64 = 7;
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Puts a key. `trace` is the trace ID and whether the client requests sampling.
+/// Puts a key. `trace` contains the trace ID and a flag that indicates whether the client requests
+/// sampling.
 async fn put(server: &Server, trace: Option<(u128, bool)>) -> Result<(), Status> {
     let mut request = Request::new(PutRequest {
         key: "key".into(),
@@ -84,8 +85,8 @@ fn names(spans: &[Span]) -> Vec<&str> {
     spans.iter().map(|span| &span.name[..]).collect()
 }
 
-/// Checks that the put in `trace` has the `expected` consecutive stages. Returns the stage that
-/// contains most of the pause, if any.
+/// Checks that the put in `trace` consists of the consecutive stages in `expected`. Returns the
+/// stage during which most of the pause occurred, if any.
 async fn slow_stage(collector: &Collector, trace: u128, expected: &[&str]) -> Option<String> {
     let (call, stages) = collector.call(trace).await;
     assert_eq!(call.name, "etcdserverpb.KV/Put");
@@ -100,8 +101,8 @@ async fn slow_stage(collector: &Collector, trace: u128, expected: &[&str]) -> Op
     (time(&longest) > PAUSE / 2).then_some(longest.name)
 }
 
-/// A busy disk can make another stage longer than the pause, so retry until the pause shows or the
-/// test times out.
+/// On a busy disk, another stage can take longer than the injected pause, so the test retries until
+/// the trace shows the pause or the test times out.
 #[test]
 fn trace_of_slow_put_shows_the_slow_stage() {
     block_on(async {

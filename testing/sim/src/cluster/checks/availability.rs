@@ -6,9 +6,10 @@ use super::quorum::has_quorum;
 use super::{Checks, ReplicaModel};
 
 impl Checks {
-    /// Returns whether the healthy replicas must be able to commit. They have to form a majority of
-    /// every membership that may be in effect, and include an eligible leader that has all
-    /// committed entries or can get the missing ones from a witness.
+    /// Returns whether the healthy replicas are sufficient to commit entries. They must form a
+    /// majority of every membership that may be in effect. They must also include an eligible
+    /// leader that either has all committed entries or can fetch the missing entries from a
+    /// witness.
     pub(in crate::cluster) fn are_enough(&self, is_well: impl Fn(u64) -> bool) -> bool {
         let is_well = |id: ReplicaId| is_well(id.0) && self.replicas.contains_key(&id);
         let mut memberships = self.memberships().into_iter();
@@ -27,7 +28,8 @@ impl Checks {
         })
     }
 
-    /// Returns the memberships that may be in effect: the committed one, and newer ones in any log.
+    /// Returns the memberships that may be in effect, which are the committed membership and any
+    /// newer membership in a replica's log.
     pub(in crate::cluster) fn memberships(&self) -> Vec<Membership> {
         let committed = self.changes.newest();
         let logs = self.replicas.values().flat_map(|replica| {
@@ -41,7 +43,7 @@ impl Checks {
 }
 
 impl ReplicaModel {
-    /// Returns whether this witness can send `other` all its missing entries up to `last`.
+    /// Returns whether this witness has all the entries up to `last` that `other` is missing.
     fn supplies(&self, other: &Self, last: Position) -> bool {
         let begins = self.durable.look().base.position;
         self.is_witness && self.durable.look().holds(last) && other.durable.look().holds(begins)

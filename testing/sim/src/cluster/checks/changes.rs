@@ -1,6 +1,6 @@
 //! Checks membership changes. A membership takes effect as soon as it is appended. Only one change
-//! is in progress at a time, and a leader makes none until it has committed an entry in its own
-//! term. A log that follows a snapshot starts with the membership at the snapshot's index.
+//! is in progress at a time, and a leader makes no change until it has committed an entry in its
+//! own term. A log that follows a snapshot starts with the membership at the snapshot's index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -62,7 +62,7 @@ impl Changes {
         newest.expect("at least one replica should have started").1
     }
 
-    /// Checks a step. `log` includes the step's write.
+    /// Checks one step of a replica. `log` is the replica's log after that step's write.
     pub(super) fn stepped(
         &mut self,
         step: &Step<'_>,
@@ -139,7 +139,7 @@ fn check_directories(
     };
     let mut renewed = before.members.iter().filter(has_another);
     let voter = renewed.find(|member| is_voter(before, member.id) || is_voter(now, member.id));
-    // A replica may append several memberships before the first is known to be committed.
+    // A replica may append several memberships before the first of them is known to be committed.
     let is_next = now.version == before.version + 1;
     ensure(
         voter.is_none() || !is_next,

@@ -29,7 +29,8 @@ impl Committed {
         })
     }
 
-    /// Returns whether this position is committed. The position before the first entry always is.
+    /// Returns whether this position is committed. The position before the first entry always
+    /// counts as committed.
     pub(super) fn has(&self, position: Position) -> bool {
         let at = position.index.checked_sub(1);
         let known = at.map(|at| self.entries.get(at as usize));
@@ -66,7 +67,8 @@ impl Committed {
         Ok(())
     }
 
-    /// Returns the positions that this replica is the first to commit.
+    /// Returns the positions of the entries that this replica has committed before any other
+    /// replica.
     pub(super) fn advanced(
         &mut self,
         step: &Step<'_>,

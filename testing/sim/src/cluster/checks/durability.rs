@@ -1,5 +1,5 @@
-//! Checks that committed entries survive a power failure of all replicas, and that no replica can
-//! be elected without them.
+//! Checks that committed entries survive a power failure of all replicas, and that a replica that
+//! lacks a committed entry cannot be elected.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,15 @@ use crate::report::{Violation, ensure};
 
 type Replicas = BTreeMap<ReplicaId, ReplicaModel>;
 
-/// Checks all disks when an entry is first committed. `members` lists the memberships that may have
-/// committed it.
+/// Checks all disks when an entry is first committed. `members` lists the memberships under which
+/// the entry may have been committed.
 pub(super) fn check(
     replicas: &Replicas,
     members: &[Membership],
     committed: Position,
 ) -> Result<(), Violation> {
-    // A lost disk counts as having the entry, because no algorithm can prevent such a loss.
+    // A replica whose disk was lost counts as having the entry, because no algorithm can prevent
+    // such a loss.
     let holds = |replica: &ReplicaModel| replica.is_lost || replica.durable.look().holds(committed);
     let holds = |id| replicas.get(&id).is_none_or(holds);
     let is_held = members
@@ -41,8 +42,8 @@ fn is_electable(replicas: &Replicas, id: ReplicaId) -> bool {
     let log = replicas[&id].durable.look();
     let (members, last) = (log.membership().clone(), log.last());
     drop(log);
-    // A member refers to the data directory it is bound to or, if it is unbound, to the first one
-    // with that ID.
+    // Several data directories may have used the same replica ID. A member refers to the directory
+    // that it is bound to or, if it is unbound, to the first directory that used the ID.
     let is_meant = |id| {
         let known: Option<&ReplicaModel> = replicas.get(&id);
         match members.member(id).and_then(|member| member.directory_id) {

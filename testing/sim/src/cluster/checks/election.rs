@@ -1,5 +1,5 @@
-//! Checks election safety: each term has at most one leader, which a majority voted for (Raft
-//! §5.2), and replicas follow only that leader.
+//! Checks election safety: each term has at most one leader, that leader was elected by a majority
+//! (Raft §5.2), and replicas follow only that leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 

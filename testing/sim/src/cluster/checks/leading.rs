@@ -43,13 +43,14 @@ pub(super) struct Leading {
 }
 
 impl Leading {
-    /// Records a restart, after which the replica has seen no incarnation numbers.
+    /// Records a restart, which clears the incarnation numbers that the replica has seen from its
+    /// peers.
     pub(super) fn started(&mut self, id: ReplicaId) {
         self.starts.retain(|(by, _), _| *by != id);
     }
 
-    /// Records that a replica has a new data directory, whose incarnation numbers are unrelated to
-    /// the old ones.
+    /// Records that a replica has a new data directory. Incarnation numbers from the new directory
+    /// are unrelated to those from the old directory.
     pub(super) fn renewed(&mut self, id: ReplicaId) {
         self.starts.retain(|(_, of), _| *of != id);
         let peers = self
@@ -65,8 +66,8 @@ impl Leading {
     pub(super) fn heard(&mut self, now: u64, message: &Message, is_known: bool) {
         let pair = (message.to, message.from);
         let latest = self.starts.get(&pair);
-        // Incarnation numbers use wrapping comparison, because a forged one may have caused a
-        // wraparound.
+        // Incarnation numbers are compared with wrapping arithmetic, because a forged message may
+        // have caused them to wrap around.
         if latest.is_some_and(|latest| message.incarnation.wrapping_sub(*latest) >= 1 << 63) {
             return;
         }
@@ -163,8 +164,8 @@ impl Leadership {
         })
     }
 
-    /// Checks that a quorum has replied recently. The leader measures from the time it sent the
-    /// request, which is earlier than the reply.
+    /// Checks that a quorum has replied recently. The leader itself measures contact from the time
+    /// at which it sent each request, which is earlier than the arrival of the reply.
     fn has_contact(&self, step: &Step<'_>, known: &ReplicaModel) -> Result<(), Violation> {
         let now = step.now;
         let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI;

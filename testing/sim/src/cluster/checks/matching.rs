@@ -16,8 +16,8 @@ use crate::report::{Violation, ensure};
 
 #[derive(Debug, Default)]
 pub(super) struct Matching {
-    /// For each position that was ever written, a hash of the entry, and the term of the entry
-    /// before it.
+    /// For each position that was ever written, a hash of the entry and the term of the preceding
+    /// entry.
     entries: BTreeMap<Position, (u64, u64)>,
     /// The timestamp of each entry.
     times: BTreeMap<Position, u64>,
@@ -42,7 +42,7 @@ impl Matching {
             .filter(|base| base.index == before)
             .map(|base| base.term);
         let before = base.or(log.term_at(before));
-        let gap = || format!("{} writes entries after a gap in its log", step.id);
+        let gap = || format!("{} wrote entries after a gap in its log", step.id);
         ensure(before.is_some(), "log matching", gap)?;
         let mut before = before.unwrap_or_default();
         let at = Position::new(first.position.index - 1, before);
@@ -103,7 +103,9 @@ pub(super) fn check_whole(step: &Step<'_>, log: &LogImage) -> Result<(), Violati
         "log matches disk",
         || {
             let id = step.id;
-            format!("{id}: the term at {differs:?} differs from the one written")
+            format!(
+                "{id}: the in-memory term at {differs:?} differs from the term that was written"
+            )
         },
     )
 }

@@ -36,8 +36,8 @@ use crate::report::Violation;
 struct ReplicaModel {
     /// The incarnation number.
     incarnation: u64,
-    /// The ID of the data directory that the cluster expects. A replica with a different one has
-    /// lost its data.
+    /// The ID of the data directory that the cluster expects. A replica that starts with a
+    /// different directory ID has lost its data.
     directory_id: u64,
     is_witness: bool,
     durable: Durable,
@@ -116,8 +116,8 @@ impl Checks {
         }
     }
 
-    /// Records that a clone of a replica has started. Leaders receive messages from both, and reset
-    /// the replica's progress whenever the sender changes.
+    /// Records that a clone of a replica has started. Leaders then receive messages from both the
+    /// original and the clone, and reset the replica's progress whenever the sender changes.
     pub(super) fn begin_twin(&mut self) {
         self.has_twin = true;
     }
@@ -153,8 +153,8 @@ impl Checks {
         }
     }
 
-    /// Records that all other replicas are lost. If they return, they are not part of this
-    /// replica's cluster.
+    /// Records that all replicas except this one are lost. If they restart later, they are not part
+    /// of this replica's cluster.
     pub(super) fn recovered(&mut self, id: u64) {
         self.replicas.retain(|other, _| other.0 == id);
         self.changes.recovered();
@@ -189,8 +189,8 @@ impl Checks {
             .get_mut(&step.id)
             .expect("replica should be known");
         step.raft.check_invariants();
-        // A single step can commit entries and then change the membership, so a commit may be based
-        // on either the previous membership or a new one.
+        // A single step can commit entries and then change the membership, so an entry may have
+        // been committed under either the previous membership or a new membership.
         let mut members = Vec::new();
         if step.raft.committed() > self.committed.last() {
             members.push(known.logical.membership().clone());

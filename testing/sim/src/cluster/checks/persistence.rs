@@ -1,4 +1,4 @@
-//! Checks that replicas persist before replying: everything that a message claims must already be
+//! Checks that replicas persist before replying: any state that a message reports must already be
 //! on the sender's disk.
 
 use little_raft::cluster::Message;

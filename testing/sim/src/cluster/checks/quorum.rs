@@ -3,7 +3,7 @@
 use little_raft_core::{Member, Membership, ReplicaId, Role};
 
 /// Returns whether `holds` is true for a majority of the voters. A joint membership requires a
-/// majority of both halves.
+/// majority of both the old and the new configuration.
 pub(in crate::cluster) fn has_quorum(
     membership: &Membership,
     holds: impl Fn(ReplicaId) -> bool,
@@ -21,7 +21,8 @@ pub(in crate::cluster) fn has_quorum(
     has_majority(|member| member.role) && has_majority(|member| member.next_role)
 }
 
-/// Returns whether this replica is a voter in either half.
+/// Returns whether this replica is a voter. In a joint membership, being a voter in either the old
+/// or the new configuration is sufficient.
 pub(super) fn is_voter(membership: &Membership, id: ReplicaId) -> bool {
     let mut members = membership.members.iter();
     let voter = Some(Role::Voter);

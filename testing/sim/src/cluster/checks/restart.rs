@@ -12,7 +12,8 @@ use super::image::LogImage;
 /// The content that a disk must return at the next startup.
 #[derive(Debug, Default)]
 pub(super) struct ExpectedContent {
-    /// Whether the directory has been opened before. A new one is empty.
+    /// Whether the directory has been opened before. A directory that has never been opened is
+    /// empty.
     pub(super) is_known: bool,
     /// The writes of the append in progress.
     unfinished: Vec<Write>,
@@ -62,7 +63,7 @@ impl ExpectedContent {
         self.difference.take().or(dropped)
     }
 
-    /// Returns whether a crash can leave `found` on a disk that held `log`.
+    /// Returns whether `found` is a possible result of a crash on a disk that held `log`.
     fn may_leave(&self, log: &LogImage, found: &LogImage) -> bool {
         let mut log = log.clone();
         let mut unfinished = self.unfinished.iter();

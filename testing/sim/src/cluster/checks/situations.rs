@@ -1,5 +1,5 @@
 //! Coverage points for the algorithm's edge cases. They show that the injected faults actually
-//! trigger the cases they target.
+//! trigger the intended cases.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ pub(super) struct Seen {
     term: u64,
     state: Option<State>,
     is_joint: bool,
-    /// The highest incarnation number that has sent a message.
+    /// The highest incarnation number in any message from this replica.
     incarnation: u64,
 }
 

@@ -1,5 +1,5 @@
-//! Checks that a witness drops an entry only when it is durable on a full replica in every
-//! majority, or on all full replicas.
+//! Checks that a witness drops an entry only if every majority includes a full replica that has
+//! durably stored the entry, or if all full replicas have stored it.
 
 use little_raft_core::{Member, Membership, Role};
 
@@ -12,8 +12,8 @@ impl Checks {
     pub(super) fn check_dropped(&self, step: &Step<'_>) -> Result<(), Violation> {
         let witness = &self.replicas[&step.id];
         let base = step.write.and_then(|write| write.base.as_ref());
-        // A witness that lacks the entry is not dropping anything. Its log is being reset because
-        // it was lagging.
+        // If the witness does not have the snapshot's last entry, the write is not a compaction.
+        // The witness was lagging, and its log is being reset.
         let base = base.filter(|base| witness.logical.holds(base.position));
         let Some(base) = base.filter(|_| witness.is_witness) else {
             return Ok(());
@@ -36,8 +36,8 @@ impl Checks {
     }
 }
 
-/// Returns the number of full replicas that must have an entry. For a joint membership, this is the
-/// smaller number of the two halves.
+/// Returns the number of full replicas that must have an entry before a witness may drop it. For a
+/// joint membership, this is the smaller of the numbers for the old and the new configuration.
 fn enough(membership: &Membership) -> usize {
     let count = |role: fn(&Member) -> Option<Role>| {
         let members = membership.members.iter();
