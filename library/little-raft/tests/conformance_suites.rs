@@ -122,7 +122,11 @@ fn faulty_storage_is_detected() {
             "increases durably",
             "was 1 and is now",
         ),
-        (Mistake::AppendsBackwards, "applied in order", "from 1 to 5"),
+        (
+            Mistake::AppendsBackwards,
+            "applied in order",
+            "entries 1 to 5",
+        ),
     ] {
         let disk = MemoryStorage::new();
         let checked = testing::storage(|| Wrong(disk.clone(), mistake));
@@ -222,5 +226,9 @@ fn faulty_state_machine_is_detected() {
         "responses differ at command 0: 1 and 2",
     );
     let checked = testing::state_machine(Forgetful::default, commands);
-    assert_detected(checked, "a snapshot restores", "Forgets(1) and Forgets(0)");
+    assert_detected(
+        checked,
+        "a snapshot restores",
+        "Forgetful(1) and Forgetful(0)",
+    );
 }

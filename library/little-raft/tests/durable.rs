@@ -271,7 +271,7 @@ fn invalid_settings_are_rejected_before_creating_directory() {
             of(&[two[0], two[0]]),
             "member id 1 is zero or appears twice",
         ),
-        (of(&[two[0], (0, "127.0.0.1:7002")]), "member 0"),
+        (of(&[two[0], (0, "127.0.0.1:7002")]), "member id 0"),
         (
             of(&[two[0], (2, "http://two")]),
             "member 2 has an invalid address \"http://two\"",

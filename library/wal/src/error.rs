@@ -45,7 +45,7 @@ pub enum OpenError {
         dir: PathBuf,
     },
     /// The current user has no write permission.
-    #[error("{} is not writable by this user ({source}); correct its owner or permissions", path.display())]
+    #[error("{} is not writable by this user ({source}); check its owner and permissions", path.display())]
     Unwritable {
         /// The file or directory.
         path: PathBuf,

@@ -269,7 +269,7 @@ fn snapshot_from_another_directory_is_rejected_and_kept() {
             .map(drop)
             .expect_err("foreign snapshot should be rejected");
         let message = message.to_string();
-        for part in [foreign.to_str().expect("ASCII"), "000b,", "000a,"] {
+        for part in [foreign.to_str().expect("ASCII"), "000b,", "000a;"] {
             assert!(message.contains(part), "{part}: {message}");
         }
         assert_eq!(disk.paths().len(), 2, "no snapshot should be deleted");

@@ -2,4 +2,4 @@
 //! Generated from `proto/command.proto` by `tests/program/generated.rs`.
 #![allow(missing_docs, clippy::all, rust_2018_idioms)] // generated; documented in the .proto file
 
-include!("../command/little_raft_command.rs");
+include!("generated/little_raft_command.rs");

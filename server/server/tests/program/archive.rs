@@ -332,7 +332,7 @@ fn member_without_archive_key_warns_before_becoming_leader() {
     );
     three[2].drop_flag("--archive-key-file");
     three[2].restart();
-    let warning = "if it led: the archive is encrypted";
+    let warning = "as leader: the archive is encrypted";
     until(warning, || three[2].logged().contains(warning));
 }
 

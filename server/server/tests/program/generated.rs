@@ -26,7 +26,7 @@ const API_PROTOS: [&str; 5] = [
 fn committed_code_matches_proto_files() {
     for (committed, generate) in [
         ("../api/src/generated", generate_api as fn(&Path)),
-        ("src/command", generate_commands),
+        ("src/command/generated", generate_commands),
     ] {
         let committed = Path::new(committed);
         if env::var_os("UPDATE_PROTO").is_some() {

@@ -176,8 +176,8 @@ fn own_environment_variables_override_etcd_variables() {
         let output = output(&mut command);
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    assert!(bad(None, "etcds").contains("\"etcds\" is not a URL"));
-    assert!(bad(Some("ours"), "etcds").contains("\"ours\" is not a URL"));
+    assert!(bad(None, "etcds").contains("\"etcds\" is not a valid URL"));
+    assert!(bad(Some("ours"), "etcds").contains("\"ours\" is not a valid URL"));
 }
 
 #[test]
