@@ -45,8 +45,9 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// Starts the cluster. Relays are used only if the fault requires them, because a relay keeps
-    /// accepting connections after its member has been killed.
+    /// Starts the cluster. Relays are used only if the fault requires them, because a relay would
+    /// keep accepting connections after its member has been killed, which would distort the
+    /// results.
     pub async fn start(product: &Product, fault: Fault, parent: &Path) -> Self {
         let has_relays = fault == Fault::CutOff;
         let group = [(); 3].map(|()| {

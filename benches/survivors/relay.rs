@@ -23,7 +23,8 @@ pub struct Relays {
 }
 
 impl Relays {
-    /// Adds a relay in front of the process `acceptor`, for connections from the processes `group`.
+    /// Adds a relay in front of the process `acceptor`. The relay forwards connections from the
+    /// processes in `group`.
     pub async fn add(&mut self, addresses: Addresses, acceptor: u32, group: [u32; 3]) {
         let listener = TcpListener::bind(addresses.advertised).await;
         let listener = listener.expect("port should be free");

@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 
 use crate::cluster::{TIMEOUT, TestCluster};
 
-/// The time for which the clients write before the fault, so that their requests are no longer in
-/// lockstep.
+/// How long the clients write before the fault is injected. The warm-up ensures that their requests
+/// are no longer synchronized with each other.
 const WARM_UP: Duration = Duration::from_millis(200);
 
 /// The clients of a round.
@@ -90,8 +90,8 @@ pub async fn run(three: &mut TestCluster, load: Load, prefix: &str) -> Round {
     round
 }
 
-/// Writes one key repeatedly until a put that started after the election is acknowledged. Failed
-/// puts are not retried.
+/// Writes to one key repeatedly, and stops once the cluster acknowledges a put that was sent after
+/// the election. Failed puts are not retried.
 async fn write(client: Client, key: String, pause: Duration, progress: Arc<Progress>) -> Calls {
     let mut calls = Calls {
         key,

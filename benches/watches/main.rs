@@ -126,7 +126,8 @@ async fn delay(side: &Side, watchers: usize, writes: usize) -> Delays {
     }
 }
 
-/// Returns the latency of each event. An event's value is the time at which its write was sent.
+/// Returns the latency of each watch event. The latency is computed from the event's value, which
+/// holds the time at which the write was sent.
 async fn listen(
     mut answers: Streaming<WatchResponse>,
     count: usize,

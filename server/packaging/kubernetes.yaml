@@ -51,8 +51,8 @@ spec:
       labels: {app: little-raft}
     spec:
       automountServiceAccountToken: false
-      # The server would mistake the environment variables that Kubernetes injects for services for
-      # misspelled settings.
+      # Kubernetes injects environment variables for each service. Disable them, because the server
+      # would treat them as misspelled settings.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true

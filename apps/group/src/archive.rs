@@ -13,8 +13,8 @@ use tracing_subscriber::prelude::*;
 
 use crate::metrics::Metric;
 
-/// The amount of log retained for a durable state machine, so that the archive can catch up after
-/// an election or an outage of the object store.
+/// The number of Raft log bytes retained for a durable state machine, so that the archiver can
+/// catch up after an election or an outage of the object store.
 const LOG_BYTES: u64 = 128 << 20;
 /// The maximum time that a reader of the archive waits for the latest writes to be archived.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);

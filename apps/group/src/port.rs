@@ -80,8 +80,9 @@ impl Port {
     }
 }
 
-/// Returns an error if only the reserved file descriptors are left. The OS assigns the lowest free
-/// descriptor, so a descriptor number near the limit means that nearly all descriptors are in use.
+/// Returns an error if only the reserved file descriptors are left. The OS always assigns the
+/// lowest free descriptor number, so if a new descriptor has a number near the limit, nearly all
+/// descriptors are in use.
 fn check_fd_limit(listener: &TcpListener) -> io::Result<()> {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let reserve = RESERVE.min(files / 2);
@@ -100,7 +101,7 @@ fn keep_alive(stream: &TcpStream) {
     let (time, interval, count) = KEEPALIVE;
     let keepalive = TcpKeepalive::new().with_time(time);
     let keepalive = keepalive.with_interval(interval).with_retries(count);
-    // This fails only if the client has already disconnected, in which case the next read fails
-    // too.
+    // Enabling keepalive fails only if the client has already disconnected, in which case the next
+    // read fails too.
     let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
 }

@@ -1,4 +1,5 @@
-//! Readiness probes. A replica is ready if it can serve a read now; having a leader is not enough.
+//! Readiness probes. A replica is ready only if it can currently serve a read, which requires more
+//! than having a leader.
 
 use std::fmt::Display;
 use std::time::Duration;

@@ -14,8 +14,8 @@ use thiserror::Error;
 
 /// The name prefix of the temporary directories.
 pub const REPLAY: &str = "replay-";
-/// The maximum number of snapshots to try for one point in time. Each older snapshot requires
-/// replaying more entries.
+/// The maximum number of snapshots from which a replay is attempted for one point in time. The
+/// older the snapshot, the more entries must be replayed.
 const SNAPSHOTS_MAX: usize = 3;
 
 /// A state machine that can be restored from an archive.
@@ -129,7 +129,8 @@ impl<M: Restorable> ReplayedState<M> {
 }
 
 impl ReplayError {
-    /// Returns whether the archive is readable, but the point in time is missing or ambiguous.
+    /// Returns whether this error means that the archive is readable, but the requested point in
+    /// time is missing or ambiguous.
     pub fn is_target_unavailable(&self) -> bool {
         use ArchiveError::{Ambiguous, AmbiguousTime, Empty, Gap, TargetNotFound};
         matches!(

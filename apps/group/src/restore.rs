@@ -29,7 +29,8 @@ pub struct RestoreOptions {
     /// Whether to write to the data directory and the archive
     #[command(flatten, next_help_heading = "Restore mode")]
     pub access: AccessArgs,
-    /// Continue if part of the archived state is corrupt. That part remains corrupt
+    /// Continue even if part of the archived state is corrupt. That part remains corrupt in the
+    /// restored replica
     #[arg(long, help_heading = "Restore mode")]
     pub allow_corruption: bool,
     /// ID of this replica in the new cluster

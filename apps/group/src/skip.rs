@@ -12,12 +12,13 @@ pub struct SkipOptions {
     /// Data directory of a replica that stopped at the entry
     #[arg(long)]
     pub data_dir: PathBuf,
-    /// Entry to skip, as INDEX@TERM:CHECKSUM. The replica logs it when it stops
+    /// Entry to skip, as INDEX@TERM:CHECKSUM. The replica logs this value when it stops at the
+    /// entry
     pub entry: EntryId,
 }
 
 impl SkipOptions {
-    /// Records this replica's consent to skip the entry.
+    /// Marks the entry to be skipped on this replica.
     ///
     /// # Errors
     /// If the replica did not stop at this entry, or its data directory cannot be written.

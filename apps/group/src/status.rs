@@ -4,7 +4,8 @@ use little_raft::Replica;
 use little_raft::raw::RawStateMachine;
 use little_raft::status::Status;
 
-/// The status changes of a replica. A slow consumer skips to the latest status.
+/// A stream of a replica's status changes. A slow consumer misses intermediate changes and receives
+/// the latest status.
 pub struct StatusChanges<M: RawStateMachine> {
     replica: Replica<M>,
     seen: u64,

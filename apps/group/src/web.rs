@@ -3,7 +3,8 @@
 //!
 //! Browsers identify the website in the `Origin` header, including for WebSockets. A website can
 //! make the browser omit that header from read requests by resolving its own domain name to the
-//! app's address (DNS rebinding), but the domain name then appears in the `Host` header.
+//! app's address (DNS rebinding). In that case, the website's domain name appears in the `Host`
+//! header, so both headers are checked.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

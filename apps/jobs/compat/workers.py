@@ -16,8 +16,8 @@ from three import Three
 
 WORKERS = 10_000
 PRODUCERS = 100
-# The file descriptor limit of replica 3. Its log and peer connections use less than a tenth of this
-# limit.
+# The file descriptor limit of replica 3. The replica's log files and peer connections use less than
+# a tenth of this limit.
 FILES = 1_000
 WARNING = "delaying new connections"
 

@@ -24,8 +24,8 @@ pub struct Tubes {
 /// The registry of this replica's connections.
 #[derive(Debug)]
 pub struct Clients {
-    /// The ID of the first client since startup. Clients that connected before the last restart
-    /// have lower connection numbers.
+    /// The ID of the first client since startup. Clients of earlier runs of this replica have lower
+    /// connection numbers.
     pub first: Client,
     total_connections: AtomicU64,
     connected: Mutex<BTreeMap<Client, Tubes>>,

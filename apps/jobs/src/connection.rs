@@ -95,7 +95,8 @@ impl Connection {
                 output.flush().await?;
             }
         }
-        // Responses are still buffered if the input ended with a truncated request.
+        // If the input ended with a truncated request, the responses to earlier requests are still
+        // in the buffer.
         output.flush().await
     }
 

@@ -1,8 +1,8 @@
 //! Reclaims disk space after a backlog has drained.
 //!
 //! The library keeps two snapshots, and takes a new snapshot only after the log has grown by a
-//! certain amount. If the queue is idle, snapshots that contain the backlog would therefore stay on
-//! disk for days.
+//! certain amount. If the queue becomes idle, snapshots that still contain the drained backlog
+//! would stay on disk for days, so this module replaces them.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -100,8 +100,9 @@ impl Job {
     }
 }
 
-/// Used to omit fields that have their default value. This makes snapshots much smaller, because
-/// they contain the name of every serialized field.
+/// Returns whether a field has its default value, in which case it is not serialized. Omitting such
+/// fields makes snapshots much smaller, because a snapshot contains the name of every serialized
+/// field.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::job::{Client, Job, JobCounters, JobState, SECOND, Schedule, Time};
 use crate::tube::Tube;
 
-/// The number of added jobs after which idle tubes and their statistics are dropped.
+/// Idle tubes and their statistics are dropped each time this number of jobs has been added.
 const FORGET_EVERY: u64 = 10_000;
 
 /// The size of a job in a snapshot, excluding its tube name and body.
@@ -263,7 +263,8 @@ impl Jobs {
         self.jobs.get(&id).map(Box::as_ref)
     }
 
-    /// Returns a tube, unless it has never had a job or was dropped while idle.
+    /// Returns the tube with this name, or `None` if the tube has never had a job or was dropped
+    /// while idle.
     pub fn tube(&self, name: &str) -> Option<&Tube> {
         self.tubes.get(name)
     }

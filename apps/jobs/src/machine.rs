@@ -55,8 +55,8 @@ pub enum Command {
     Pause { tube: String, seconds: u32 },
     /// Releases the jobs of a client that has disconnected.
     Leave { client: Client },
-    /// Releases the jobs of all clients that were connected to the replica of `first` before that
-    /// replica restarted.
+    /// Releases the jobs of all clients that were connected to a replica before it restarted.
+    /// `first` is the ID of that replica's first client after the restart.
     Start { first: Client },
     /// A no-op, which allows another snapshot to be taken.
     Nothing,
@@ -87,7 +87,8 @@ pub struct LocalState {
     pub disk: DiskSpace,
     /// Wakes the clients that are waiting for a job.
     pub news: watch::Sender<Availability>,
-    /// The maximum of [`Jobs::bytes`] since the last reset, which bounds the size of the snapshots.
+    /// The highest value of [`Jobs::bytes`] since the last reset. This value is an upper bound on
+    /// the size of the snapshots.
     pub peak_bytes: Arc<AtomicUsize>,
 }
 
@@ -117,8 +118,8 @@ impl StateMachine for Machine {
     /// A job ID or a count, or `None` if the job is not available to the client.
     type Response = Option<u64>;
 
-    /// Verifying a snapshot would hold two more copies of the backlog in memory, so a unit test
-    /// checks that snapshots round-trip instead.
+    /// Snapshot verification is disabled because it would hold two more copies of the backlog in
+    /// memory. Instead, a unit test checks that snapshots round-trip.
     const VERIFY_SNAPSHOTS: bool = false;
 
     fn apply(&mut self, command: Command, context: &Context) -> Option<u64> {

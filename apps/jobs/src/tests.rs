@@ -134,7 +134,7 @@ fn snapshot_size_estimate_is_close() {
     assert_eq!(machine.jobs.bytes(), 0);
 }
 
-/// The library does not verify the snapshots of this state machine.
+/// This test is needed because snapshot verification is disabled for this state machine.
 #[test]
 fn snapshot_round_trips_jobs_in_every_state() {
     let mut machine = Machine::default();

@@ -74,7 +74,7 @@ fn restore_recovers_a_deleted_job_on_three_replicas() {
 
 #[test]
 fn sigterm_archives_the_last_writes() {
-    // Retry, because a slow disk may exceed the archiver's two-second shutdown timeout.
+    // Retry, because on a slow disk the archiver may exceed its two-second shutdown timeout.
     eventually(|| {
         let mut cluster = Archived::new(JOBS, 1);
         cluster.max_lag = "1h";

@@ -91,7 +91,7 @@ impl ChunkFile {
         &self.checksums
     }
 
-    /// Marks the file for removal once it has no more readers.
+    /// Marks the file to be removed when it has no more readers.
     pub fn remove(&self) {
         self.is_removed.store(true, Ordering::Release);
     }

@@ -33,7 +33,7 @@ pub struct Chunk {
 /// The location of a chunk's lines.
 #[derive(Clone, Debug)]
 pub enum ChunkLocation {
-    /// In memory, sorted by stream and then by time, until the next commit.
+    /// In memory until the next commit. The lines are sorted by stream and then by time.
     Memory(Arc<[Row]>),
     /// In a Parquet file.
     File(Arc<ChunkFile>),

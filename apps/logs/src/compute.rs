@@ -91,7 +91,7 @@ impl EvalTimes {
     }
 }
 
-/// The points of a series. Times whose window contains no lines are omitted.
+/// The points of a series. An evaluation time is omitted if its window contains no lines.
 pub type Series = Vec<(Time, f64)>;
 
 /// An optional value for each evaluation time.
@@ -116,8 +116,8 @@ impl<'a> Accumulator<'a> {
     /// Creates an empty accumulator.
     pub fn new(metric: &'a Metric, eval_times: EvalTimes) -> Self {
         let (mut aggregations, mut grouping) = (&metric.aggregations[..], Grouping::by_all());
-        // If the innermost aggregation is a sum, compute it while reading the lines, because its
-        // input could otherwise have one series per line.
+        // If the innermost aggregation is a sum, compute the sum while reading the lines.
+        // Otherwise, the intermediate result could contain one series per line.
         if let [outer @ .., last] = aggregations
             && last.operator == Operator::Sum
         {
@@ -134,8 +134,9 @@ impl<'a> Accumulator<'a> {
         }
     }
 
-    /// Returns whether the grouping depends on this metadata name. If it does, lines with that name
-    /// must be read in full. Otherwise, their streams and timestamps are sufficient.
+    /// Returns whether the grouping depends on this metadata name. If it does, lines that have this
+    /// metadata must be read in full. Otherwise, only the stream and timestamp of each line are
+    /// needed.
     pub fn needs(&self, metadata: &str) -> bool {
         self.grouping.has(metadata)
     }

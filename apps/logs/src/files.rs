@@ -34,8 +34,8 @@ pub struct ChunkStore {
     /// The number of chunks written since the last save.
     unsaved: usize,
     is_closed: IsClosed,
-    /// The directory lock. Without it, another process could open the directory and remove unsaved
-    /// chunk files.
+    /// The directory lock. Without this lock, another process could open the directory and remove
+    /// the chunk files that the state file does not list yet.
     _lock: Box<dyn DiskLock>,
 }
 
@@ -184,7 +184,7 @@ impl ChunkStore {
         std::mem::take(&mut self.chunks).into_values().collect()
     }
 
-    /// Atomically replaces the state file. All chunks must have been written.
+    /// Atomically replaces the state file. All chunks must be written to files before this call.
     ///
     /// # Errors
     /// If a file operation fails.
@@ -204,8 +204,8 @@ impl ChunkStore {
         let checksum = crc32c::crc32c(&state).to_le_bytes();
         let new = self.dir.join(NEW_STATE);
         self.create(&new, &[&checksum[..], &state].concat())?;
-        // The directory entries of new chunks must be durable before the state file that refers to
-        // them.
+        // Make the directory entries of new chunks durable before replacing the state file, because
+        // the new state file refers to those chunks.
         self.disk.sync_dir(&self.dir)?;
         self.disk.rename(&new, &self.dir.join(STATE))?;
         self.disk.sync_dir(&self.dir)?;

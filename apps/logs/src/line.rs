@@ -9,13 +9,15 @@ use serde::{Deserialize, Serialize, Serializer};
 /// Nanoseconds since the Unix epoch.
 pub type Time = u64;
 
-/// The latest time that can be queried, in the year 2262. The sum of two such times does not
-/// overflow.
+/// The latest time that can be queried, which is in the year 2262. Adding two times up to this
+/// limit does not overflow.
 pub const TIME_MAX: Time = i64::MAX as Time;
 
-/// The memory limit for the labels of one stream. Chunk files store the labels with each line.
+/// The memory limit for the labels of one stream. The size is limited because chunk files store the
+/// labels with each line.
 pub const LABELS_BYTES_MAX: usize = 16 << 10;
-/// The reserved label that holds a stream's tenant. Streams of the default tenant do not have it.
+/// The reserved label that holds a stream's tenant. Streams of the default tenant do not have this
+/// label.
 pub const TENANT_LABEL: &str = "__tenant_id__";
 /// The memory overhead of a label, in addition to its name and value.
 const LABEL_BYTES: usize = 80;
@@ -120,8 +122,8 @@ pub struct Record {
     pub time: Time,
     /// The text.
     pub text: String,
-    /// Loki's *structured metadata*, such as a request ID. It does not create a stream, and its
-    /// names are distinct from the stream's labels.
+    /// Loki's *structured metadata*, such as a request ID. Unlike labels, metadata does not create
+    /// a new stream. Metadata names never collide with the names of the stream's labels.
     pub metadata: Labels,
 }
 
@@ -159,7 +161,8 @@ pub struct Line {
 }
 
 impl Line {
-    /// Returns the line's size in a response, which may repeat the labels for each line.
+    /// Returns the line's size in a response. The size includes the labels, because a response may
+    /// repeat them for each line.
     pub fn bytes(&self) -> usize {
         self.labels.bytes() + self.record.bytes()
     }

@@ -18,7 +18,7 @@ use crate::files::{ChunkStore, State};
 use crate::line::{Batch, Line};
 use crate::logs::{Logs, Retention};
 
-/// The number of commands by which a tail client may lag.
+/// The maximum number of commands by which a tail client may lag behind the state machine.
 const TAIL_CAPACITY: usize = 1024;
 /// The number of entries between saves. After a crash, unsaved entries are replayed from the log.
 pub const SAVE_EVERY: u64 = 50_000;
@@ -53,8 +53,8 @@ pub struct PushResult {
     pub rejected_batch: Option<usize>,
 }
 
-/// The state machine. New lines are held in memory, and the Raft log keeps them durable until they
-/// are saved.
+/// The state machine. New lines are held in memory until they are saved to files. In the meantime,
+/// they are durable because they are in the Raft log.
 pub struct Machine {
     /// The stored lines.
     pub logs: Logs,
@@ -64,12 +64,13 @@ pub struct Machine {
     /// freed only when the state is saved.
     has_shrunk: bool,
     saved: (Position, LibraryState),
-    /// The files of the previous state, while a restored snapshot has not been saved yet.
+    /// The files of the previous state. They are kept after a snapshot is restored, until the
+    /// restored state has been saved.
     replaced: Option<Vec<Arc<ChunkFile>>>,
 }
 
-/// The unreplicated state that a state machine shares with its service. It outlives the state
-/// machine, which is reopened after a repair.
+/// The unreplicated state that a state machine shares with its service. This state is kept when the
+/// state machine is reopened after a repair.
 #[derive(Clone)]
 pub struct LocalState {
     /// Answers the other replicas' queries about disk space.
@@ -123,8 +124,8 @@ impl RawStateMachine for Machine {
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<PushResult> {
         let now = unix_nanos(context.time);
-        // A newer version may be able to decode this command, so skipping the command would make
-        // the replicas diverge.
+        // Fail instead of skipping a command that cannot be decoded. A replica with a newer version
+        // may be able to apply the command, so skipping it would make the replicas diverge.
         let push: Push = postcard::from_bytes(&command).map_err(|error| {
             let text = format!("cannot decode the command, so an upgrade is needed: {error}");
             io::Error::new(io::ErrorKind::Unsupported, text)

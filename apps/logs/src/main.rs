@@ -64,7 +64,7 @@ use crate::service::Service;
 use crate::users::Users;
 
 /// mimalloc returns the memory of a large request to the OS, whereas the system allocator retains
-/// that memory in each thread.
+/// that memory in per-thread pools.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

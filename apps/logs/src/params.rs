@@ -41,7 +41,8 @@ impl FromRequest<Arc<Service>> for Params {
         let (mut head, body) = request.into_parts();
         let body = body::read(&mut head.headers, body, FORM_BYTES_MAX, &mut permit).await?;
         if !is_form && !body.is_empty() {
-            // Ignoring the body would drop the parameters, and the request would select all lines.
+            // Reject a body that is not a form. If it were ignored, its parameters would be lost,
+            // and the request would select all lines.
             return Err(HttpError::bad(format!("the body must be a form ({FORM})")));
         }
         let mut params = Self::parse(&body);

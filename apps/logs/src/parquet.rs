@@ -62,7 +62,8 @@ pub fn write(rows: &[Row]) -> Result<Vec<u8>> {
     // Without a dictionary, each row would repeat the labels, which can be a hundred times larger
     // than the line.
     properties = properties.set_column_dictionary_page_size_limit("labels".into(), usize::MAX);
-    // Metric queries read all timestamps, and compression barely reduces the size of that column.
+    // Leave the time column uncompressed, because metric queries read all timestamps and
+    // compression barely reduces the column's size.
     let time = ColumnPath::from("time");
     properties = properties
         .set_column_data_page_row_count_limit(time.clone(), rows.len().max(1))

@@ -1,5 +1,6 @@
 //! Serves RELP and HTTP on one port. The first byte selects the protocol: RELP starts with a digit
-//! and HTTP with a letter, so a website cannot reach RELP through a browser.
+//! and HTTP with a letter. A website therefore cannot make a browser send data that is handled as
+//! RELP.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,11 +19,12 @@ use tokio::time::timeout;
 use crate::relp;
 use crate::service::Service;
 
-/// The timeout for receiving a message, and for idle HTTP connections. Go clients close idle
-/// connections after 90 seconds, so they never send a request on a connection that the server is
-/// about to close.
+/// The timeout for receiving a message, and for idle HTTP connections. It is longer than the
+/// 90-second idle timeout of Go clients, so that these clients never send a request on a connection
+/// that the server is about to close.
 pub const IO_TIMEOUT: Duration = Duration::from_secs(120);
-/// The maximum size of the request headers in bytes. It also applies to unauthenticated clients.
+/// The maximum size of the request headers in bytes. This limit also applies to unauthenticated
+/// clients.
 const HEAD_BYTES_MAX: usize = 128 << 10;
 
 /// Throttles the logging of RELP connection errors, because any client can cause them at will.

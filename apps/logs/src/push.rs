@@ -32,7 +32,8 @@ pub async fn push(
     }
     let parse = if is_json { from_json } else { from_protobuf };
     match store(&service, tenant, body, permit, parse).await? {
-        // The valid lines are stored, and a 400 response keeps the client from retrying.
+        // Respond with 400 so that the client does not retry, because the valid lines have already
+        // been stored.
         Some(rejection) => Err(HttpError::bad(rejection)),
         None => Ok(StatusCode::NO_CONTENT),
     }

@@ -14,10 +14,11 @@ use crate::port::IO_TIMEOUT;
 use crate::service::Service;
 use crate::syslog;
 
-/// The size of the read buffer per connection. The buffer holds a full rsyslog send window, unless
-/// the messages are long.
+/// The size of the read buffer per connection. The buffer is large enough for a full rsyslog send
+/// window, unless the messages are long.
 const BUFFER_BYTES: usize = 128 << 10;
-/// The maximum frame size in bytes. The stored text is truncated to a lower limit.
+/// The maximum frame size in bytes. The text of a message has a lower limit, and is truncated to
+/// that limit when it is stored.
 const FRAME_BYTES_MAX: usize = 16 << 20;
 /// The maximum number of messages per command.
 const BATCH_MAX: usize = 1_000;

@@ -84,7 +84,8 @@ impl Service {
             let local = local.clone();
             let factory = move |dir: &Path| Ok(open(dir)?.with_local(local.clone()));
             match options.start_durable(Machine::CLUSTER_NAME, OLD_FILES, factory) {
-                // A snapshot that was received before the restart must be restored first.
+                // Startup needs disk space to restore a snapshot that was received before the
+                // restart.
                 Err(error) if error.downcast_ref().is_some_and(is_disk_full) => {
                     apps_group::log!("startup is waiting for disk space: {error}");
                     thread::sleep(FULL_DISK_INTERVAL);
@@ -193,8 +194,8 @@ impl Service {
         self.replica.read(|machine| machine.logs.clone()).await
     }
 
-    /// Runs `inspect` on the lines of `tenants`. It runs on a blocking thread, because it may read
-    /// millions of lines from files, and should return early if the client disconnects.
+    /// Runs `inspect` on the lines of `tenants`. The closure runs on a blocking thread, because it
+    /// may read millions of lines from files. It should return early if the client disconnects.
     ///
     /// # Errors
     /// If the cluster is unavailable, or `inspect` fails.

@@ -25,7 +25,8 @@ fn open(disk: &SimDisk) -> Machine {
     Machine::new(files.expect("files should be intact"))
 }
 
-/// Adds four lines in two streams. A small `bytes` limit turns them into a chunk.
+/// Adds four lines in two streams. If the retention limit `bytes` is small, the lines are turned
+/// into a chunk.
 fn push(machine: &mut Machine, index: u64, bytes: u64) {
     assert_eq!(added(machine, index, bytes), 4);
 }

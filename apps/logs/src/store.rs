@@ -67,8 +67,8 @@ fn prepare(
     Ok((Some(service.command(vec![batch])), rejection))
 }
 
-/// Derives an idempotency key from the lines. It ignores the order of streams, which may change
-/// when a collector retries.
+/// Derives an idempotency key from the lines. The key does not depend on the order of the streams,
+/// because a collector may reorder them when it retries.
 fn name_of(streams: &Streams) -> Result<[u8; 16], HttpError> {
     let mut streams: Vec<_> = streams.iter().collect();
     streams.sort_by_key(|(labels, _)| labels);

@@ -14,9 +14,10 @@ const APART: &str = "categorize-labels";
 /// Where a response puts the metadata of lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// In the stream labels, so that lines with different metadata form different streams.
+    /// The metadata is merged into the stream labels, so that lines with different metadata form
+    /// different streams.
     Together,
-    /// With each line.
+    /// The metadata is returned with each line, separately from the stream labels.
     Apart,
 }
 

@@ -54,7 +54,8 @@ pub async fn tail(
             let added: Arc<[Line]> = tokio::select! {
                 added = new_lines.recv() => match added {
                     Ok(added) => added,
-                    // The client is lagging. It can reconnect and resume from its last line.
+                    // Close the connection, because the client has fallen too far behind. The
+                    // client can reconnect and resume from the last line that it received.
                     Err(_) => return,
                 },
                 message = socket.recv() => match message {
@@ -62,8 +63,9 @@ pub async fn tail(
                     _ => return,
                 },
             };
-            // Lines that arrive in a snapshot, for example after a repair, are not published. Close
-            // the connection, so that the client receives those lines when it reconnects.
+            // Lines that this replica receives in a snapshot, for example after a repair, are not
+            // published to tail clients. If there is such a gap, close the connection, so that the
+            // client receives the missing lines when it reconnects.
             if added.first().is_some_and(|line| line.number > seen + 1) {
                 return;
             }

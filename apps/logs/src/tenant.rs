@@ -91,7 +91,8 @@ impl Tenant {
             for record in records {
                 rename_reserved(&mut record.metadata);
             }
-            // A stream without labels stays empty, so that validation rejects it.
+            // Do not add the tenant label to a stream without labels, so that validation still
+            // rejects that stream.
             if self.0 != DEFAULT && !labels.is_empty() {
                 *labels = std::mem::take(labels).with(label(&self.0));
             }

@@ -46,7 +46,7 @@ fn retried_batch_is_stored_once() {
     assert_eq!(logs.push(0, first.clone(), KEEP).len(), 2);
     assert_eq!(logs.push(HOUR - 1, first.clone(), KEEP).len(), 0);
     assert_eq!(texts(&logs), ["a", "b"]);
-    // After an hour, the same key counts as a new batch.
+    // After an hour, a batch with the same idempotency key is no longer treated as a duplicate.
     assert_eq!(logs.push(HOUR, first, KEEP).len(), 2);
     let without_name = batch(None, "mail", &[(7, "c")]);
     logs.push(HOUR, without_name.clone(), KEEP);

@@ -14,7 +14,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
-/// The configured users. Lookups compare hashes, so their timing reveals nothing about passwords.
+/// The configured users. Lookups compare hashes, so the duration of a lookup reveals nothing about
+/// the passwords.
 #[derive(Clone, Debug, Default)]
 pub struct Users {
     /// The hashes of all valid `Authorization` header values.

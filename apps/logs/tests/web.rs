@@ -1,5 +1,5 @@
 //! Tests the client port: websites cannot use a browser to send or read lines, and unauthenticated
-//! clients cannot flood the log.
+//! clients cannot flood the server's own log.
 
 #[path = "../../group/tests/common/program.rs"]
 mod program;

@@ -63,8 +63,8 @@ def heals_beside_writers(group, damage, pattern):
     leader = group.leader()
     replica = leader % 3 + 1
     writers = start_load(PORT + leader, "INSERT INTO events VALUES (?)", ["ada", "bob"], clients=4, seconds=3)
-    # Deleting a database forces a sync. Otherwise, replaying the replica's own log would repair the
-    # files.
+    # Create and delete a database to force a sync. Without the sync, the replica would repair the
+    # files by replaying its own log.
     Connection(PORT + replica).manage("gone/create")
     Connection(PORT + replica).send("DELETE", "/v1/namespaces/gone")
     Connection(PORT + replica).send("GET", "/file")

@@ -103,7 +103,8 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     };
     let listener = options.replica.bind().await?;
     let address = listener.local_addr()?;
-    // This raises the open file limit, which determines how many databases stay open.
+    // Creating the port raises the open file limit. This must happen before the service starts,
+    // because the limit determines how many databases stay open.
     let port = Port::new(listener)?;
     let service = Service::start(&options.replica)?;
     apps_group::exit_with_replica(&service.replica, &service.archiving, &options.replica)?;

@@ -26,8 +26,8 @@ fn main() -> ExitCode {
     );
     let time = Duration::from_secs_f64(options.or("--seconds", 0.2));
     let mut paces = CLIENTS.map(|_| [Vec::new(), Vec::new()]);
-    // Restart the clusters several times, because some random effects, such as file placement, last
-    // for a cluster's lifetime.
+    // Restart the clusters several times to average out random effects, such as file placement,
+    // that stay constant for the lifetime of a cluster.
     for _ in 0..options.or("--starts", 4) {
         let start = |program: &PathBuf| {
             Group::start_of(program.clone(), options.find("--dir"), RECORD_BYTES, false)

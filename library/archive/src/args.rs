@@ -43,8 +43,8 @@ pub struct RecoveryTargetArgs {
     /// The encryption key.
     #[command(flatten)]
     pub key: KeyArgs,
-    /// Point in time, such as '2026-12-20 03:12:07' or '10m ago' [default: the newest]. It is in
-    /// UTC unless it ends with an offset such as +02:00.
+    /// Point in time, such as '2026-12-20 03:12:07' or '10m ago' [default: the newest]. The time is
+    /// in UTC unless it ends with an offset such as +02:00.
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     pub at: Option<SystemTime>,
     /// Like --at, but in cluster time. Use it if --at is ambiguous because a clock jumped.

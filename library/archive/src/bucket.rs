@@ -117,7 +117,8 @@ impl Bucket {
         })
     }
 
-    /// Creates the archive directory if the store is local, accessible only to its owner.
+    /// If the store is a local directory, creates that directory so that only its owner can access
+    /// it.
     fn make_directory(&self) -> Result<()> {
         let mut builder = DirBuilder::new();
         #[cfg(unix)]

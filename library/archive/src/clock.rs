@@ -91,7 +91,8 @@ impl SampleFilter {
     }
 
     /// Processes a new clock reading, and returns the samples to archive, if any. The result
-    /// includes the previous reading, so that readers can determine precisely when a jump occurred.
+    /// includes the previous reading, so that a reader of the archive can determine precisely when
+    /// a clock jump occurred.
     pub fn observe(&mut self, mut now: ClockSample) -> Option<[ClockSample; 2]> {
         // After a restart, cluster time can be earlier than the end of the archive.
         now.cluster = now.cluster.max(self.latest.cluster.saturating_add(1));
@@ -121,7 +122,8 @@ pub(crate) enum Translation {
     /// The time is before or after the range that was searched.
     Outside,
     Unique(u64),
-    /// The wall clock skipped or repeated the time. These are the candidate cluster times.
+    /// The wall clock skipped or repeated the requested time. Contains the cluster times that may
+    /// correspond to it.
     Ambiguous(Vec<u64>),
 }
 

@@ -111,8 +111,8 @@ pub enum ArchiveError {
         /// The first restorable time after the gap, if any.
         until: Option<SystemTime>,
     },
-    /// Entries are missing before the next revision, so the final state of this revision is
-    /// unknown.
+    /// The final state of this revision is unknown, because the archive is missing entries between
+    /// this revision and the next.
     #[error(
         "the archive may lack the last changes of revision {revision}, for example to permissions; \
          for its last archived state, use --from-timeline {timeline} --at-cluster-time {} ({cause})",

@@ -84,7 +84,7 @@ impl HttpService for Client {
 }
 
 fn upload(body: HttpRequestBody) -> reqwest::Body {
-    // Only object uploads have a large body, and only they have a `Content-Length` header.
+    // Only object uploads have a large body, and no other request has a `Content-Length` header.
     if let Some(bytes) = body.as_bytes() {
         return bytes.clone().into();
     }
@@ -122,7 +122,8 @@ fn is_transient(status: StatusCode) -> bool {
 }
 
 fn convert(error: reqwest::Error) -> HttpError {
-    // `object_store` retries `Request` errors immediately, which handles a stale pooled connection.
+    // Use the `Request` error kind, which `object_store` retries immediately, so that a stale
+    // pooled connection does not fail the request.
     let kind = if error.is_request() {
         HttpErrorKind::Request
     } else {

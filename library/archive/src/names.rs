@@ -14,13 +14,13 @@ use crate::time::calendar;
 pub(crate) const TIMELINES_DIR: &str = "histories";
 const TIME: &str = "%FT%H%M%S%.9fZ";
 
-/// The id of a timeline, which contains everything that one cluster has archived. It is random, and
-/// is displayed as 16 hexadecimal digits.
+/// The id of a timeline. A timeline contains everything that one cluster has archived. The id is
+/// random, and is displayed as 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TimelineId(pub u64);
 
-/// The name of a segment, which is derived from the previous segment. Two competing writers
-/// therefore choose the same name, and only one of them can create the segment.
+/// The name of a segment. Each name is derived from the previous segment, so two competing writers
+/// choose the same name, and only one of them can create the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SegmentName {
     pub number: u64,

@@ -37,7 +37,8 @@ pub(crate) struct Timeouts {
 
 /// The state of a running attempt, which the HTTP client updates.
 pub(crate) struct Attempt {
-    /// The time of the last progress, and the bytes that may have been in socket buffers then.
+    /// The time at which the attempt last made progress, and the number of bytes that may have been
+    /// in socket buffers at that time.
     progress: Mutex<(Instant, usize)>,
     is_transient: AtomicBool,
 }
@@ -92,9 +93,9 @@ impl Attempt {
         ATTEMPT.try_with(Arc::clone).unwrap_or_else(|_| Self::new())
     }
 
-    /// Restarts the idle timeout, and extends it in proportion to the bytes that were sent without
-    /// a response. Those bytes may still be in socket buffers, where their progress cannot be
-    /// observed.
+    /// Restarts the idle timeout, and extends it in proportion to the number of bytes that were
+    /// sent without a response. The extension is needed because those bytes may still be in socket
+    /// buffers, where their progress cannot be observed.
     pub fn progress(&self, sent: usize) {
         let progress = self.progress.lock();
         *progress.unwrap_or_else(PoisonError::into_inner) =
@@ -116,9 +117,9 @@ impl Attempt {
         request: impl Future<Output = object_store::Result<T>>,
         idle: Duration,
     ) -> Result<T, String> {
-        // Suppress logging and catch panics, because `object_store` logs each of its own retries,
-        // and panics on credentials that are not valid in an HTTP header. Credentials from files
-        // and metadata services cannot be checked in advance.
+        // Suppress logging, because `object_store` logs each of its own retries. Also catch panics,
+        // because `object_store` panics if credentials are not valid in an HTTP header, and
+        // credentials from files and metadata services cannot be checked in advance.
         let request = AssertUnwindSafe(request.with_subscriber(NoSubscriber::default()));
         let mut request = pin!(ATTEMPT.scope(self.clone(), request.catch_unwind()));
         while Instant::now() < self.deadline(idle) {

@@ -20,13 +20,14 @@ pub(crate) struct Segment {
 pub(crate) struct ChainEnd {
     /// The name of this segment.
     pub name: SegmentName,
-    /// The number of the first segment since the last gap. If it is higher than this segment's
-    /// number, this segment is only a marker for a gap.
+    /// The number of the first segment since the last gap. If `run` is higher than this segment's
+    /// own number, this segment only marks a gap.
     pub run: u64,
-    /// The time up to which the segments since the last gap contain every acknowledged command.
+    /// Every command that was acknowledged between the last gap and this time is contained in the
+    /// segments.
     pub until: u64,
-    /// The position and time of the last entry. A writer compares them with its log to identify its
-    /// cluster's timeline.
+    /// The position and time of the last entry. A writer compares these values with its own log to
+    /// determine whether this timeline belongs to its cluster.
     pub last: (Position, u64),
     /// The ids of the members' data directories, which distinguish clusters that were started with
     /// the same settings.

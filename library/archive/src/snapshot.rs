@@ -20,7 +20,8 @@ pub(crate) struct Manifest {
     pub position: Position,
     /// The first segment to replay.
     pub first: SegmentName,
-    /// The time at which the upload started, which names the directory of the parts.
+    /// The time at which the upload started. The directory that contains the parts is named after
+    /// this time.
     pub begun: u64,
     /// The number of parts.
     pub parts: u64,

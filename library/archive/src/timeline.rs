@@ -59,8 +59,8 @@ pub struct Branch {
 }
 
 impl Timeline {
-    /// Returns the record of the timeline that follows `timelines`. Its random id is also its
-    /// cluster id.
+    /// Returns the record of a new timeline that follows `timelines`. The new timeline has a random
+    /// id, which is also used as its cluster id.
     pub fn after(timelines: &[Self]) -> Result<Self> {
         let id = u64::from_le_bytes(random()?);
         Ok(Self {
@@ -88,8 +88,9 @@ fn path(number: u64) -> String {
 }
 
 impl Bucket {
-    /// Returns all timelines, oldest first. If a timeline's record is lost, for example to a bucket
-    /// lifecycle rule, the copy in its last segment is used.
+    /// Returns all timelines, oldest first. If a timeline's record is missing, for example because
+    /// a bucket lifecycle rule deleted it, the copy of the record in the timeline's last segment is
+    /// used.
     pub fn timelines(&self) -> Result<Vec<Timeline>> {
         let numbers = self.names(TIMELINES_DIR, |name| name.parse().ok())?;
         let read = |number| match self.read(&path(number)) {
@@ -160,7 +161,8 @@ impl Bucket {
     }
 
     /// Fails if another member has already created a timeline for the same cluster, and that
-    /// cluster has not run yet. Two timelines would result in two clusters that reject each other.
+    /// cluster has not run yet. With two timelines, the members would form two separate clusters
+    /// that reject each other's connections.
     fn check_first(&self, origin: &Origin, timelines: &[Timeline]) -> Result<()> {
         let mut restored = timelines
             .iter()

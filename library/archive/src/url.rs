@@ -58,8 +58,8 @@ fn find(text: &str) -> Result<Found, Box<dyn Error>> {
         return directory(Path::new(text));
     }
     let url = Url::parse(text)?;
-    // Azure URLs have the form `container@account`, so a user name is allowed there. A password
-    // that contains a slash is parsed as a port.
+    // Azure URLs have the form `container@account`, so a user name is allowed in those URLs. Also
+    // check the port, because a password that contains a slash is parsed as a port.
     let has_user = !url.username().is_empty() && url.scheme() != "az";
     let has_password = url.password().is_some() || (url.port().is_some() && text.contains('@'));
     if has_user || has_password || url.query().is_some() {
@@ -83,7 +83,8 @@ fn directory(path: &Path) -> Result<Found, Box<dyn Error>> {
 }
 
 fn cloud(url: &Url) -> Result<Box<dyn ObjectStore>, Box<dyn Error>> {
-    // The default retries would hide a failing store for three minutes.
+    // Use fewer retries than the default, which would delay the report of a failing store by three
+    // minutes.
     let retry = RetryConfig {
         max_retries: 3,
         retry_timeout: Duration::from_secs(10),

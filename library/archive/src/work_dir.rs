@@ -1,5 +1,5 @@
-//! Temporary directories for decrypted data, which a command must not leave behind when it is
-//! interrupted.
+//! Temporary directories for decrypted data. They are removed even if a command is interrupted, so
+//! that no decrypted data is left behind.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -24,8 +24,8 @@ struct Registry {
 /// A directory that is removed when this value is dropped, and on SIGINT or SIGTERM. On Linux, it
 /// is also removed on SIGHUP, unless the process ignores that signal.
 ///
-/// The first `WorkDir` installs a handler that exits the process on these signals, so use it only
-/// in short-lived commands.
+/// Creating the first `WorkDir` installs a handler that exits the process on these signals, so use
+/// this type only in short-lived commands.
 #[derive(Debug)]
 pub struct WorkDir(PathBuf);
 
@@ -43,7 +43,7 @@ impl WorkDir {
     }
 
     /// Creates a [temporary](Self::temporary) directory on the file system that contains or will
-    /// contain `path`, so that its permissions and free space can be checked.
+    /// contain `path`, so that the permissions and free space of that file system can be checked.
     ///
     /// # Errors
     /// Returns the same errors as [`temporary`](Self::temporary).

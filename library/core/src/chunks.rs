@@ -121,8 +121,8 @@ impl Chunks {
         self.from(first).take_while(fits).cloned().collect()
     }
 
-    /// Returns the same entries as [`get`](Self::get), in one or more slices. Complete chunks are
-    /// shared, and only the remainder is copied.
+    /// Returns the same entries as [`get`](Self::get), in one or more slices. Chunks that are
+    /// returned in full are shared, and only the remaining entries are copied.
     pub fn share(&mut self, first: u64, last: u64, bytes_max: usize) -> Vec<Arc<[Entry]>> {
         self.close();
         let (mut next, mut bytes_left) = (first, bytes_max);

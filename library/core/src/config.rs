@@ -21,8 +21,9 @@ pub struct Config {
     pub has_joined: bool,
     /// The heartbeat interval and the election timeout.
     pub timing: Timing,
-    /// Whether this replica is a witness. A witness has no state machine, serves no reads, and
-    /// leads only until it can transfer leadership. This setting must match the membership.
+    /// Whether this replica is a witness. A witness has no state machine and serves no reads. If it
+    /// is elected, it transfers leadership as soon as it can. This setting must match the replica's
+    /// entry in the membership.
     pub witness: bool,
     /// Enables lease reads, which need no heartbeat round. All replicas must use the same setting.
     /// Lease reads are safe only if clock drift stays within the configured limit.
@@ -30,8 +31,8 @@ pub struct Config {
     /// How long an initial member without data waits for the other initial members to report
     /// whether the cluster already exists. Zero disables this check.
     pub bootstrap_wait: Duration,
-    /// Whether an empty replica requests re-admission if the cluster has bound its id to an earlier
-    /// data directory.
+    /// Whether a replica that starts without data requests re-admission when the cluster still
+    /// associates the replica's id with its previous data directory.
     pub asks_for_renewal: bool,
     /// The seed for randomized election timeouts. The replica id and incarnation number are mixed
     /// in, so all replicas can use the same seed.
@@ -85,8 +86,8 @@ impl Config {
 pub struct Timing {
     /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// The minimum election timeout. Each timeout is chosen at random between this value and twice
-    /// this value, and grows after terms without a leader.
+    /// The minimum election timeout. Each actual timeout is chosen at random between this value and
+    /// twice this value. The timeout grows if several terms pass without a leader.
     pub election: Duration,
 }
 
@@ -142,8 +143,8 @@ impl Timing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Leases {
     /// The maximum duration of a follower's promise not to vote, regardless of the election
-    /// timeout. A replica does not vote for this long after startup, because it may have made a
-    /// promise before it restarted.
+    /// timeout. After startup, a replica waits this long before it votes, because it may have made
+    /// such a promise before it restarted.
     pub longest: Duration,
     /// The maximum drift between the clocks of two replicas over the duration `longest`. The leader
     /// subtracts the drift from the duration of each lease promise.

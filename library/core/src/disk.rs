@@ -76,7 +76,8 @@ impl Common {
         self.send_waiting(write);
     }
 
-    /// Moves the start of the log past the snapshot `base`. The next write persists the change.
+    /// Moves the start of the log to the entry after the snapshot `base`. The next write persists
+    /// the change.
     pub(crate) fn begin_log_after(&mut self, base: SnapshotMeta) {
         self.log.begin_after(&base);
         self.disk.base = Some(Box::new(base));

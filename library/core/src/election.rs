@@ -105,8 +105,8 @@ impl Raft {
     /// Enters the candidate state and returns the request to send to the other voters.
     fn start_campaign(&mut self, term: u64, kind: VoteKind) -> RequestVote {
         self.common.forget_newer_bindings();
-        // Clear the leader, or this replica would keep rejecting other candidates after the leader
-        // has failed.
+        // Clear the current leader. Otherwise, this replica would keep rejecting vote requests from
+        // other candidates after that leader has failed.
         self.become_follower(term, None);
         let request = RequestVote {
             kind,
@@ -123,9 +123,9 @@ impl Raft {
             return self.handle_pre_vote(from, term, request);
         }
         // Leader stickiness: while the leader is alive, reject the request without adopting the
-        // candidate's term. A lease promise applies in every term, including the current one.
-        // Requests from the target of a leadership transfer are exempt, because the leader has
-        // given up its lease (see `Leader::has_lease`).
+        // candidate's term. While this replica is bound by a lease promise, it also rejects
+        // requests for the current term. Requests from the target of a leadership transfer are
+        // exempt, because the leader has given up its lease (see `Leader::has_lease`).
         let is_transfer = request.kind == VoteKind::Transfer;
         if term >= self.common.term && self.common.supports_leader() && !is_transfer {
             let rejection = VoteRejection::HasLeader(self.common.leader);
@@ -188,17 +188,18 @@ impl Raft {
     }
     // ANCHOR_END: handle_pre_vote
 
-    /// Starts an election immediately if this replica has just rejected a candidate with a stale
-    /// log and is not itself eligible to lead. Ineligible replicas normally wait longer, but in
-    /// this case they may be the only replicas that have the latest entries.
+    /// Starts an election immediately if this replica is not eligible to lead but has just rejected
+    /// a vote request because the candidate's log is stale. Ineligible replicas normally wait
+    /// longer than other replicas before they start an election, but in this case they may be the
+    /// only replicas that have the latest entries.
     fn campaign_for_log(&mut self, rejection: Option<VoteRejection>) {
         let Some(VoteRejection::StaleLog(last)) = rejection else {
             return;
         };
         let common = &self.common;
         // A witness cannot bring the candidate up to date if it has already discarded entries that
-        // the candidate lacks. In that case, it waits so that another replica starts an election
-        // first.
+        // the candidate lacks. In that case, the witness waits so that another replica starts an
+        // election first.
         let can_help = !common.config.witness || common.log.base().index <= last.index;
         // Check that there is no live leader, because the request may be a delayed one that the
         // current leader sent as a candidate during an earlier leadership transfer.
@@ -208,8 +209,9 @@ impl Raft {
         }
     }
 
-    /// Handles a vote reply from the current term. Replies from older terms have been dropped, and
-    /// a newer term ends the election.
+    /// Handles a vote reply from the current term. Replies from other terms do not reach this
+    /// method: a reply from an older term is dropped, and a reply from a newer term ends the
+    /// election.
     pub(crate) fn handle_request_vote_reply(&mut self, from: ReplicaId, reply: RequestVoteReply) {
         self.common.initial_member_answered(from);
         let ServerState::Candidate(candidate) = &self.state else {
@@ -239,8 +241,9 @@ impl Raft {
             return;
         }
         if candidate.request.kind == VoteKind::PreVote {
-            // Do not start the election if this replica has lost entries that it acknowledged,
-            // because its log is then too stale to receive its own vote.
+            // Do not start the election if this replica has lost entries that it acknowledged. Its
+            // log then fails the up-to-date check that it applies to every candidate, so it cannot
+            // vote for itself.
             let common = &self.common;
             if common.may_campaign() && common.is_up_to_date(common.log.last()) {
                 self.become_candidate(VoteKind::Vote);
@@ -292,8 +295,8 @@ impl Common {
 
     // ANCHOR: is_up_to_date
     /// Returns whether a log that ends at `last` is at least as up-to-date as this replica's log
-    /// (Raft §5.4.1). The comparison includes entries that this replica acknowledged and later
-    /// lost.
+    /// (Raft §5.4.1). If this replica acknowledged entries and later lost them, the comparison
+    /// treats those entries as still being in its log.
     fn is_up_to_date(&self, last: Position) -> bool {
         last >= self.log.last() && Some(last) >= self.lost_up_to
     }
@@ -314,8 +317,8 @@ impl Common {
         self.disk.save_hard_state();
     }
 
-    /// Returns whether this replica must reject candidates, because the leader is alive or may rely
-    /// on a lease promise.
+    /// Returns whether this replica must reject vote requests, either because the leader is alive
+    /// or because the leader may still rely on this replica's lease promise.
     fn supports_leader(&self) -> bool {
         self.has_live_leader() || self.now.monotonic < self.promised_until
     }

@@ -74,8 +74,8 @@ impl Common {
         let is_empty = append.entries.is_empty();
         let matched = self.merge_entries(prev, append.entries).max(self.committed);
         let follower = &mut self.follower;
-        // Reply immediately if there is nothing to sync or if reads are waiting. Otherwise, reply
-        // after the sync.
+        // Reply immediately if there is nothing to sync, or if the leader needs the reply to
+        // confirm pending reads. Otherwise, reply after the sync.
         let is_durable = is_empty || matched <= self.log.durable();
         let has_new_round = append.stamp.round > follower.last_request.round;
         follower.is_reply_due |= is_durable || has_new_round;
@@ -182,9 +182,9 @@ impl Common {
     /// after the sync.
     ///
     /// The acknowledgment remains valid even if this replica enters a later term before the sync
-    /// completes. It is then equivalent to a reply that the network delayed, because the entries
-    /// were already in the log when the replica voted in the later term. Therefore, if the
-    /// acknowledgment causes the entries to be committed, every later leader has them.
+    /// completes. The entries were already in the log when the replica voted in the later term, so
+    /// the acknowledgment is equivalent to an earlier reply that the network delayed. Therefore, if
+    /// the acknowledgment causes the entries to be committed, every later leader has them.
     pub(crate) fn prepare_acknowledgement(&mut self) {
         let Some(leader) = self.leader else { return };
         let written = self.log.last().index.min(self.follower.verified);
@@ -200,7 +200,8 @@ impl Common {
         self.reply(self.follower.last_request, promise, outcome)
     }
 
-    /// Extends the lease promise not to vote for another candidate, and returns its duration.
+    /// Extends this replica's lease promise (its promise not to vote for another candidate), and
+    /// returns the duration of the promise.
     fn extend_promise(&mut self) -> u64 {
         let longest = self.config.leases.map_or(0, |leases| nanos(leases.longest));
         let promise = longest.min(self.config.timing.election_nanos());

@@ -40,8 +40,9 @@ pub enum Input {
         /// The proposal.
         proposal: Proposal,
     },
-    /// Requests a read index, which the state machine must apply before it serves a linearizable
-    /// read. The result appears in [`Outputs::reads`](crate::Outputs::reads) with this ticket.
+    /// Requests a read index. The state machine must apply all entries up to that index before it
+    /// serves a linearizable read. The result appears in [`Outputs::reads`](crate::Outputs::reads)
+    /// with this ticket.
     Read(u64),
     /// Sends a query to the leader's state machine, if a leader is known. The first field is the
     /// query number, which must be unique across restarts of this replica. The response appears in
@@ -57,13 +58,14 @@ pub enum Input {
     /// The result of a [`Fetch`](crate::Fetch) for the given replica: consecutive entries starting
     /// at the first requested index, or none if the read failed.
     Fetched(ReplicaId, Vec<Entry>),
-    /// Changes only this replica's timeouts, unless [`Timing::check`] rejects them. Tests use it to
-    /// run replicas with different timeouts; a cluster is reconfigured with [`Change::SetTiming`].
+    /// Changes the timeouts of this replica only. The input is ignored if [`Timing::check`] rejects
+    /// the new timeouts. Tests use this input to run replicas with different timeouts. To change
+    /// the timeouts of a whole cluster, use [`Change::SetTiming`].
     SetTiming(Timing),
     /// A snapshot covers all entries up to this index, so the log can be compacted.
     Compact(u64),
-    /// This snapshot has been received completely and is durable. It is installed if it is still
-    /// ahead of the commit index.
+    /// This snapshot has been received completely and is durable. The replica installs the snapshot
+    /// if the snapshot index is still higher than the commit index.
     SnapshotStored(SnapshotMeta),
     /// Whether the disk has space for new entries. A leader with a full disk rejects proposals and
     /// transfers leadership.
@@ -85,10 +87,10 @@ pub struct Proposal {
     pub checksum: u32,
     /// The command, or the encoded changes.
     pub payload: Bytes,
-    /// The number of the preceding proposal, or zero for no ordering constraint. The leader appends
-    /// this proposal only if it has already appended a proposal with that number, or with a higher
-    /// number that has the same prefix. Set this field whenever the preceding proposal is still
-    /// pending.
+    /// The number of the preceding proposal, or zero if there is no ordering constraint. The leader
+    /// appends this proposal only after it has appended the preceding proposal, or a proposal with
+    /// the same prefix and a higher number than the preceding one. Set this field whenever the
+    /// preceding proposal is still pending.
     pub after: u64,
     /// If set, the leader appends the proposal only if the membership has this version.
     pub members_version: Option<u64>,

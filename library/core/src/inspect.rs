@@ -66,9 +66,9 @@ impl Raft {
     /// Returns the time of the last contact with the cluster, on the monotonic clock.
     ///
     /// On a follower, this is the arrival time of the last message from the leader. On the leader,
-    /// it is the send time of the latest requests that a quorum has acknowledged, and it is updated
-    /// at each heartbeat. If there has been no contact yet, it is the time at which the replica
-    /// started or was elected.
+    /// it is the send time of the latest requests that a quorum has acknowledged; the leader
+    /// updates the value at each heartbeat. If there has been no contact yet, the result is the
+    /// time at which the replica started or was elected.
     pub fn last_contact(&self) -> u64 {
         self.common.last_contact
     }

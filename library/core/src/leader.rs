@@ -72,8 +72,8 @@ impl Leader {
             ..Self::default()
         };
         leader.append(common, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
-        // Once this entry is committed, a follower can conclude that any proposal that it sent to
-        // an earlier leader and that is not in the log has been lost.
+        // Once this entry is committed, a follower can determine the outcome of the proposals that
+        // it sent to earlier leaders: any such proposal that is not in the log has been lost.
         for progress in leader.progress.values_mut() {
             progress.awaited_commit = leader.term_start;
         }
@@ -137,7 +137,7 @@ impl Leader {
     }
 
     /// Returns the reason why the leader must step down, if any. A leader that cannot make progress
-    /// would otherwise prevent the election of one that can.
+    /// must step down because it would otherwise prevent the election of a working leader.
     pub(crate) fn reason_to_step_down(&mut self, common: &mut Common) -> Option<StepDown> {
         let now = common.now.monotonic;
         let election = common.config.timing.election_nanos();
@@ -185,9 +185,9 @@ impl Leader {
         let now = common.now.monotonic;
         // An entry from an earlier term cannot be committed on its own.
         let next = self.term_start.max(common.committed + 1);
-        // Count the leader toward the quorum, unless its disk lacks the next entry and the
-        // followers form a quorum on their own. In that case, a different leader would be able to
-        // commit.
+        // Count the leader toward the quorum, except when its disk lacks the next entry and the
+        // followers form a quorum on their own. The exception exists because a different leader
+        // would then be able to commit.
         let others = self.reached_by_quorum(common, 0, |peer| peer.last_contact);
         let others_suffice = now < others + common.config.timing.election_nanos();
         let counts = common.log.durable() >= next || !others_suffice;
@@ -214,8 +214,8 @@ impl Leader {
         since.unwrap_or(common.now.monotonic)
     }
 
-    /// Returns whether the leader has attempted a leadership transfer and the change that removes
-    /// it from the voters is committed.
+    /// Returns whether both of these conditions hold: the leader has attempted a leadership
+    /// transfer, and the change that removes the leader from the voters is committed.
     fn has_left(&self, common: &Common) -> bool {
         let is_committed = common.log.membership_index() <= common.committed;
         let has_tried_transfer = self.last_transferee.is_some();

@@ -114,8 +114,8 @@ impl Log {
         term.map_or(self.base(), |term| Position::new(index, term))
     }
 
-    /// Returns whether the log still contains all of `entries`, which may have been overwritten
-    /// while they were read from storage.
+    /// Returns whether the log still contains all of `entries`. The check is needed because the
+    /// entries may have been overwritten in the log while they were being read from storage.
     pub(crate) fn has_all(&self, entries: &[Entry]) -> bool {
         let mut positions = entries.iter().map(|entry| entry.position);
         positions.all(|at| at.index > self.base().index && self.contains(at))
@@ -166,9 +166,9 @@ impl Log {
             .map(|(_, membership)| membership)
     }
 
-    /// Returns the first index at which the membership is known. On a replica that joined after
-    /// bootstrap, this is the index of the first membership entry in the log, because such a
-    /// replica does not have the initial membership.
+    /// Returns the first index at which the membership is known. A replica that joined after
+    /// bootstrap does not have the initial membership, so on such a replica the result is the index
+    /// of the first membership entry in the log.
     pub(crate) fn members_known_from(&self) -> u64 {
         let mut memberships = self.memberships.iter();
         let first = memberships.find(|(_, membership)| !membership.members.is_empty());
@@ -248,9 +248,9 @@ impl Log {
     }
 
     // ANCHOR: begin_after
-    /// Moves the start of the log past the snapshot `base`. If the log contains the snapshot's last
-    /// entry, the entries after it are retained. Otherwise, the entire log is discarded (Raft
-    /// Figure 13, steps 6 and 7).
+    /// Moves the start of the log to the entry after the snapshot `base`. If the log contains the
+    /// snapshot's last entry, the entries after that entry are retained. Otherwise, the entire log
+    /// is discarded (Raft Figure 13, steps 6 and 7).
     pub(crate) fn begin_after(&mut self, base: &SnapshotMeta) {
         let index = base.position.index;
         assert!(

@@ -207,8 +207,8 @@ impl Membership {
 impl Leader {
     // ANCHOR: may_change_membership
     /// Returns whether the previous membership change and at least one entry from the leader's own
-    /// term are committed. For the second condition, see Ongaro, "bug in single-server membership
-    /// changes", raft-dev, 2015.
+    /// term are committed. The reason for the second condition is explained in Ongaro, "bug in
+    /// single-server membership changes", raft-dev, 2015.
     fn may_change_membership(&self, common: &Common) -> bool {
         common.committed >= self.term_start.max(common.log.membership_index())
     }
@@ -322,7 +322,8 @@ impl Leader {
     // ANCHOR_END: continue_change
 
     /// Binds each member to its data directory once the directory id is known, and promotes a
-    /// learner that has caught up. Runs at every heartbeat, so rejected changes are retried.
+    /// learner that has caught up. This method runs at every heartbeat, so a rejected change is
+    /// retried at the next heartbeat.
     pub(crate) fn bind_and_promote_members(&mut self, common: &mut Common) {
         let bindings = self.bindings(common);
         // A rejected promotion must not block other promotions or the bindings.

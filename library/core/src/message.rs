@@ -24,9 +24,9 @@ pub struct Message {
     pub to: ReplicaId,
     /// The id of the sender's data directory.
     pub from_directory_id: u64,
-    /// The version of the sender's latest membership, if that membership binds the sender to its
-    /// current data directory and the sender either joined a running cluster or was re-admitted.
-    /// Zero in all other cases.
+    /// The version of the sender's latest membership, or zero. The version is set only if that
+    /// membership binds the sender to its current data directory, and if the sender either joined a
+    /// running cluster or was re-admitted.
     pub bound_in: u64,
     /// The id of the recipient's data directory, if the sender knows it.
     pub to_directory_id: Option<u64>,
@@ -57,8 +57,8 @@ pub enum Body {
     RequestVote(RequestVote),
     /// The reply to [`RequestVote`].
     RequestVoteReply(RequestVoteReply),
-    /// Entries from the leader. An empty request checks whether the previously sent entries have
-    /// arrived.
+    /// Entries from the leader. The leader sends a request without entries to check whether the
+    /// previously sent entries have arrived.
     AppendEntries(AppendEntries),
     /// A heartbeat from the leader.
     Heartbeat(Heartbeat),
@@ -172,11 +172,11 @@ pub struct AppendEntries {
     pub compact_to: u64,
     /// Consecutive entries. If empty, `prev` is the last entry sent so far.
     pub entries: Arc<[Entry]>,
-    /// The timestamp that the leader would assign to a new entry when it sent this request. The
-    /// next leader's entry timestamps continue from this value.
+    /// The timestamp that the leader would have assigned to a new entry at the time it sent this
+    /// request. The next leader's entry timestamps continue from this value.
     pub time: u64,
-    /// The highest index of an entry from this term that the follower has acknowledged, even if the
-    /// follower has restarted since.
+    /// The highest index that the follower has acknowledged among the entries of this term. The
+    /// leader retains this value when the follower restarts.
     pub acknowledged: Option<u64>,
 }
 
@@ -230,8 +230,8 @@ pub enum AppendOutcome {
 /// Every chunk repeats the snapshot's metadata, so chunks are self-contained.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct InstallSnapshot {
-    /// Identifies the request. The number is unique per sender, except that a probe reuses the
-    /// number of the chunk whose delivery it checks.
+    /// Identifies the request. The number is unique per sender, with one exception: a probe that
+    /// checks whether a chunk was delivered reuses that chunk's number.
     pub number: u64,
     /// The snapshot's metadata.
     pub base: SnapshotMeta,

@@ -15,7 +15,7 @@ pub(crate) struct Outbox {
     waiting: Vec<(u64, Box<Message>)>,
     /// The most recent request number. The counter starts at the incarnation number, which is
     /// normally the startup time in nanoseconds. Numbers are therefore never reused after a
-    /// restart, unless the replica sent more than a billion requests per second.
+    /// restart, unless the replica sent more than a billion requests per second before the restart.
     pub(crate) last_number: u64,
 }
 

@@ -17,8 +17,9 @@ use crate::{Entry, HardState, LeaderQuery, Message, Position, ReplicaId, Snapsho
 /// otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Outputs {
-    /// Messages to send now. They do not have to wait for `write`, because the replica holds back
-    /// any message that depends on a write until [`Input::Flushed`](crate::Input::Flushed).
+    /// Messages to send now. The caller does not have to wait for `write`, because the replica
+    /// holds back any message that depends on a write until it receives
+    /// [`Input::Flushed`](crate::Input::Flushed) for that write.
     pub messages: Vec<Box<Message>>,
     /// Data to persist, in the order of the write numbers. Report completion with
     /// [`Input::Flushed`](crate::Input::Flushed).
@@ -35,7 +36,8 @@ pub struct Outputs {
     pub apply: Apply,
     /// Rejected proposals, by number. They will never be appended.
     pub rejected: Vec<(u64, Rejection)>,
-    /// Read indexes, by ticket. A read can be served once the state machine has applied its index.
+    /// Read indexes, by ticket. A read can be served once the state machine has applied all entries
+    /// up to the read index.
     pub reads: Vec<(u64, Result<u64, Rejection>)>,
     /// Queries for the leader's state machine, ordered by the index that must be applied before
     /// each query is answered. Respond to each query with [`Input::Answer`](crate::Input::Answer).
@@ -128,8 +130,8 @@ pub enum Rejection {
     /// The membership change was rejected.
     Change(ChangeError),
     /// The proposal's predecessor is not in the log. The value is the number of the last appended
-    /// proposal with the same prefix, or zero if there is none. Proposals numbered between that
-    /// value and the rejected proposal will never be appended either.
+    /// proposal with the same prefix, or zero if there is none. Proposals whose numbers lie between
+    /// that value and the number of the rejected proposal will never be appended either.
     Gap(u64),
     /// Another process has already used the same proposal number prefix in this term. The leader
     /// has not appended, and will not append, any proposal with that prefix from this process.
@@ -143,8 +145,8 @@ pub enum Rejection {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// The previous change or the first entry of the leader's term is not committed yet. Retry
-    /// later.
+    /// Either the previous membership change or the first entry of the leader's term is not
+    /// committed yet. Retry later.
     InProgress,
     /// No member has this id.
     Unknown(ReplicaId),
@@ -165,8 +167,9 @@ pub enum ChangeError {
     Timing(Timing),
     /// The member is a witness, which cannot have a leadership priority.
     Witness(ReplicaId),
-    /// The member cannot be re-admitted, because it has responded within the last ten election
-    /// timeouts, or the leader was elected too recently to rule that out.
+    /// The member cannot be re-admitted because it may still be running. Either it has responded
+    /// within the last ten election timeouts, or the leader was elected too recently to rule out
+    /// such a response.
     StillActive(ReplicaId),
     /// The member cannot be re-admitted, because its log is more up-to-date than the leader's.
     NewerLog(ReplicaId),
@@ -213,19 +216,19 @@ pub enum RaftEvent {
     /// vote or start elections until it is re-admitted or added again.
     Replaced(u64),
     /// The leader's entry at this position conflicts with a locally committed entry. The replica
-    /// must stop, because it may hold the last copy of committed entries. The divergence has
-    /// already been persisted.
+    /// must stop, because it may hold the last copy of committed entries. By the time this event is
+    /// emitted, the replica has recorded the divergence on disk.
     Diverged(Position),
     /// A peer reported a higher incarnation number for this replica, so the replica has increased
     /// its incarnation number. Either the system clock went backward, or a second process is
     /// running on a copy of the data directory.
     StaleStart,
-    /// The leader has found the point up to which this follower's log matches its own. Emitted once
-    /// after the follower starts or the leader is elected.
+    /// The leader has found the index up to which this follower's log matches the leader's log. The
+    /// event is emitted once each time the follower starts or a leader is elected.
     Matches(ReplicaId),
-    /// The given member, which may be this replica, has lost entries that it had acknowledged, up
-    /// to this position. The leader resends the entries. Until they are restored, the member does
-    /// not vote for candidates that lack them.
+    /// The given member, which may be this replica, has lost entries that it had acknowledged. The
+    /// position is that of the last lost entry. The leader resends the entries. Until the member
+    /// has received them again, it does not vote for candidates that lack them.
     LostEntries(ReplicaId, Position),
     /// The membership and [`Config::witness`](crate::Config::witness) disagree on whether this
     /// replica is a witness. The replica must stop.
@@ -249,7 +252,8 @@ pub enum Campaign {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum VoteRejection {
-    /// The leader is alive (leader stickiness) or may rely on a lease promise.
+    /// Either the leader is alive (leader stickiness), or it may still rely on this replica's lease
+    /// promise.
     HasLeader(Option<ReplicaId>),
     /// The candidate's log, which ends at this position, is less up-to-date than this replica's.
     StaleLog(Position),
@@ -274,8 +278,9 @@ pub enum StepDown {
     NoContact,
     /// The leader's disk lagged behind a quorum of followers for an election timeout.
     SlowDisk,
-    /// For five election timeouts, either nothing was committed and no quorum accepted new entries,
-    /// or an ineligible leader could not read the entries that its successor needs.
+    /// One of two conditions lasted for five election timeouts. Either nothing was committed and no
+    /// quorum accepted new entries, or the leader was not eligible to lead but could not read the
+    /// entries that its successor needs.
     NoProgress,
     /// The leader is no longer a voter and has attempted a leadership transfer.
     NotAVoter,

@@ -20,8 +20,8 @@ pub(crate) struct Progress {
     /// The highest index known to be replicated and durable on the follower. It decreases only if
     /// the follower restarts.
     pub(crate) match_index: u64,
-    /// The highest index of an entry from this term that the follower has acknowledged. The value
-    /// is retained when the follower restarts.
+    /// The highest index that the follower has acknowledged among the entries of this term. The
+    /// value is retained when the follower restarts.
     pub(crate) acknowledged: Option<u64>,
     /// The index of the next entry to send. Invariant: `match_index < next_index`.
     pub(crate) next_index: u64,
@@ -42,8 +42,8 @@ pub(crate) struct Progress {
     pub(crate) read_round: u64,
     /// The time at which the follower's lease promise expires, on the leader's clock.
     pub(crate) lease_until: u64,
-    /// The leader notifies the follower as soon as this index is committed. It is the index of the
-    /// follower's latest forwarded proposal, or of the first entry of this term.
+    /// The index of the follower's latest forwarded proposal, or of the first entry of this term.
+    /// As soon as this index is committed, the leader sends the new commit index to the follower.
     pub(crate) awaited_commit: u64,
     /// The last commit index sent to the follower.
     pub(crate) sent_committed: u64,
@@ -150,8 +150,8 @@ impl Progress {
     /// Returns whether a rejection carries new information.
     ///
     /// When messages are reordered, the follower rejects several of them. Only the first rejection
-    /// starts a probe. If every rejection did, the leader would resend the same entries repeatedly,
-    /// and the resent messages could be rejected as well.
+    /// starts a probe. If every rejection started a probe, the leader would resend the same entries
+    /// repeatedly, and the resent messages could be rejected as well.
     pub(crate) fn is_new_rejection(&self, request: u64, prev: u64) -> bool {
         let needs_snapshot = matches!(self.state, ProgressState::Snapshot(_));
         request > self.last_request_at_change && prev > self.match_index && !needs_snapshot

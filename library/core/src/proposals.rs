@@ -130,8 +130,8 @@ impl Leader {
         if !common.has_disk_space && !self.has_eligible_voter(common) {
             return Err(Rejection::DiskFull);
         }
-        // A witness, a learner or a replica with a full disk leads only until it can transfer
-        // leadership.
+        // If a witness, a learner or a replica with a full disk is elected, it transfers leadership
+        // as soon as it can, so it does not accept proposals.
         if self.transfer.is_some() || !common.is_eligible_to_lead() {
             return Err(Rejection::Transferring);
         }

@@ -12,8 +12,8 @@ use crate::message::Body;
 use crate::raft::{Common, Raft, ServerState};
 use crate::reads::Reader;
 
-/// A query for the leader's state machine. After the query arrived, a quorum confirmed that this
-/// replica is still the leader.
+/// A query for the leader's state machine. The replica emits it only after a quorum has confirmed
+/// the replica's leadership in a heartbeat round that started after the query arrived.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaderQuery {
     /// The replica that sent the query.
@@ -57,8 +57,9 @@ impl Common {
         }
     }
 
-    /// Queues a query on the leader for the next heartbeat round. A witness drops the query because
-    /// it has no state machine, and the sender retries with the next leader.
+    /// Queues a query on the leader for the next heartbeat round. If the leader is a witness, it
+    /// drops the query because it has no state machine. The sender then retries with the next
+    /// leader.
     pub(crate) fn queue_query(&mut self, from: ReplicaId, number: u64, query: Bytes) {
         if !self.config.witness {
             self.reads.add(Reader::LeaderQuery {

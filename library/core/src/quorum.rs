@@ -16,9 +16,9 @@ impl Membership {
     }
 
     /// Returns the highest value reached by a set of full replicas that is large enough to overlap
-    /// every majority. If there are too few full replicas for that, returns the highest value that
-    /// all of them have reached. In a joint configuration, the condition must hold for both the old
-    /// and the new voters.
+    /// every majority. If the cluster has too few full replicas to form such a set, returns the
+    /// highest value that all full replicas have reached. In a joint configuration, the condition
+    /// must hold for both the old and the new voters.
     pub(crate) fn reached_by_enough_full_replicas(&self, value: impl Fn(ReplicaId) -> u64) -> u64 {
         let enough = |full: usize, voters: usize| voters.div_ceil(2).min(full).max(1);
         self.reached_by(enough, |member| !member.witness, value)

@@ -112,8 +112,8 @@ pub(crate) struct Common {
     /// The locally configured timeouts, and the cluster-wide timeouts from the membership.
     pub(crate) own_timing: Timing,
     pub(crate) cluster_timing: Option<Timing>,
-    /// The end of the grace period after a timeout change, during which the leader does not step
-    /// down.
+    /// The end of the grace period that follows a change of the timeouts. The leader does not step
+    /// down during this period.
     pub(crate) no_step_down_before: Option<u64>,
     pub(crate) disk: Disk,
     pub(crate) has_disk_space: bool,
@@ -315,8 +315,9 @@ impl Raft {
             Ok(false) => {}
         }
         match message.body {
-            // These messages are handled regardless of their term. Because of leader stickiness, a
-            // candidate's higher term is not always adopted.
+            // These messages are handled regardless of their term. The term of a vote request is
+            // not adopted here, because leader stickiness may require this replica to ignore a
+            // candidate's higher term.
             Body::RequestVote(request) => {
                 self.common.tell_if_removed(from, message.from_directory_id);
                 self.handle_request_vote(from, term, request);
@@ -360,9 +361,9 @@ impl Raft {
     /// message should be processed.
     ///
     /// One message raises the term by at most [`TERM_STEP_MAX`], because a single forged message
-    /// could otherwise exhaust all terms and prevent any further election. A replica whose term is
-    /// further behind catches up over several heartbeats. A new replica adopts the term of its
-    /// first leader directly.
+    /// could otherwise exhaust all terms and prevent any further election. A replica whose term
+    /// lags by more than this limit catches up over several heartbeats. The limit does not apply
+    /// when a new replica adopts the term of its first leader.
     pub(crate) fn adopt_term(&mut self, from: ReplicaId, term: u64, is_from_leader: bool) -> bool {
         if term > self.common.term {
             self.if_leader(|leader, common| {
@@ -421,8 +422,8 @@ impl Raft {
     /// Follows `leader` and resets the election timer.
     fn follow_leader(&mut self, leader: ReplicaId) {
         self.become_follower(self.common.term, Some(leader));
-        // The leader's message was accepted, so the leader has either bound this replica's id to
-        // this data directory or has not bound the id yet.
+        // The leader's message passed the identity checks. This means that the leader has either
+        // bound this replica's id to this data directory or not bound the id yet.
         self.common.end_bootstrap();
         self.common.last_contact = self.common.now.monotonic;
         self.common.leaderless_terms = 0;

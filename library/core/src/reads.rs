@@ -95,8 +95,8 @@ impl Leader {
     }
 
     // ANCHOR: begin_read_round
-    /// Starts the next round once the previous one is confirmed. With a valid lease, reads need no
-    /// round.
+    /// Starts the next round of read confirmation once the previous round is complete. While the
+    /// leader holds a valid lease, it confirms reads without a round.
     pub(crate) fn begin_read_round(&mut self, common: &mut Common) {
         // A new leader's commit index may be stale until it has committed an entry from its own
         // term.

@@ -17,8 +17,9 @@ impl Leader {
     pub(crate) fn replicate(&mut self, common: &mut Common) {
         for (&peer, progress) in &mut self.progress {
             progress.replicate(common, peer);
-            // The commit index is normally sent with the next entries. Send it immediately if the
-            // follower's own proposal or the first entry of this term has been committed.
+            // The commit index is normally sent with the next entries. Send it immediately if a
+            // proposal forwarded by this follower, or the first entry of this term, has been
+            // committed.
             if progress.sent_committed < progress.awaited_commit.min(common.committed) {
                 progress.send_append_entries(common, peer, Arc::default());
             }
@@ -27,9 +28,9 @@ impl Leader {
 
     /// Sends each follower a heartbeat, which is an empty AppendEntries (Raft §5.2).
     ///
-    /// Followers that have just received entries and have the current commit index are skipped. The
-    /// next heartbeat is then scheduled earlier, so that no follower goes longer than one heartbeat
-    /// interval without a message.
+    /// Followers that have just received entries and have the current commit index are skipped. If
+    /// a follower is skipped, the next heartbeat is scheduled earlier, so that no follower goes
+    /// longer than one heartbeat interval without a message.
     pub(crate) fn send_heartbeats(&mut self, common: &mut Common) {
         let (now, interval) = (common.now.monotonic, common.config.timing.heartbeat_nanos());
         for (&peer, progress) in &mut self.progress {
@@ -59,7 +60,8 @@ impl Leader {
         let Some(progress) = self.progress.get_mut(&to) else {
             return;
         };
-        // The follower may have received the entries by other means in the meantime.
+        // The follower may have received the entries by other means while they were being read from
+        // storage.
         let is_next = |first: &Entry| first.position.index == progress.next_index;
         if progress.fetching != progress.next_index || !entries.first().is_none_or(is_next) {
             return;

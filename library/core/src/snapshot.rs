@@ -36,8 +36,8 @@ impl Raft {
             return;
         }
         if self.common.log.contains(base.position) {
-            // A delayed message has delivered the entries in the meantime. Keep them, because this
-            // replica may be part of the majority that committed them.
+            // A delayed message has already delivered the entries that the snapshot covers. Keep
+            // these entries, because this replica may be part of the majority that committed them.
             self.common.verify(base.position.index);
         } else {
             self.common.install_snapshot(base);
@@ -83,8 +83,8 @@ impl Common {
         // The leader has all committed entries, so the logs match up to the snapshot index.
         // `acknowledge` sends the reply once the snapshot metadata is synced.
         self.follower.verified = self.follower.verified.max(index);
-        // A member may have been removed and added again with another data directory in the
-        // meantime.
+        // The entries that the snapshot covers may have removed a member and added it again with
+        // another data directory.
         let is_bound = |id: &ReplicaId| {
             let member = base.membership.member(*id);
             member.is_some_and(|member| member.directory_id.is_some())

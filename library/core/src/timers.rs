@@ -58,8 +58,9 @@ impl Common {
 
     /// Changes the timeouts and restarts the timers.
     ///
-    /// Shortening the election timeout does not make the leader step down immediately, because the
-    /// followers were still replying at the old heartbeat interval.
+    /// If the election timeout is shortened, the leader gets a grace period before it may step
+    /// down. The grace period is needed because, until this change, the followers replied only at
+    /// the old heartbeat interval.
     fn set_timing(&mut self, timing: Timing) {
         let by_old_timing = self.last_contact + self.config.timing.election_nanos();
         let by_new_timing = self.now.monotonic + timing.election_nanos();

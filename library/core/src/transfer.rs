@@ -27,8 +27,9 @@ codec_struct! {
 }
 
 impl Leader {
-    /// Starts a transfer to `to`, or to the most up-to-date voter that is eligible and in contact.
-    /// Ties are broken round-robin, because a transfer may fail.
+    /// Starts a transfer to `to` or, if `to` is `None`, to the most up-to-date voter that is
+    /// eligible and in contact. Equally suitable voters are chosen in turn, so that a failed
+    /// transfer is retried with a different voter.
     pub(crate) fn transfer_leadership(&mut self, common: &mut Common, to: Option<ReplicaId>) {
         let members = common.log.membership();
         let is_possible = |id: ReplicaId| members.may_lead(id) && to.is_none_or(|to| to == id);
@@ -49,8 +50,8 @@ impl Leader {
     }
 
     /// Transfers leadership if this replica is not eligible to lead and an eligible voter has the
-    /// entire log. The log does not have to be fully committed, because the voters needed to commit
-    /// it may be down.
+    /// entire log. The leader does not wait for the entire log to be committed, because the voters
+    /// needed to commit it may be down.
     pub(crate) fn transfer_if_ineligible(&mut self, common: &mut Common) {
         if self.transfer.is_some() || common.is_eligible_to_lead() {
             return;
@@ -122,9 +123,9 @@ impl Leader {
 }
 
 impl Common {
-    /// Returns how long a leader waits, after its election or a previous attempt, before it
-    /// transfers leadership to a voter with a higher priority. The delay is needed because that
-    /// voter may be the previous leader, which has just failed.
+    /// Returns how long a leader waits before it transfers leadership to a voter with a higher
+    /// priority. The wait starts at the leader's election or at its previous transfer attempt. The
+    /// delay is needed because that voter may be the previous leader, which has just failed.
     pub(crate) fn priority_transfer_interval(&self) -> u64 {
         10 * self.config.timing.election_nanos()
     }

@@ -143,14 +143,15 @@ pub struct HardState {
     /// restarts.
     pub committed: u64,
     /// The lowest membership version that binds this replica's id to another data directory. If
-    /// set, the replica does not vote or start elections until a later membership binds its id to
-    /// the current data directory. The value is not cleared when that happens.
+    /// this field is set, the replica does not vote or start elections until a later membership
+    /// binds its id to the current data directory. The field remains set even after that later
+    /// binding.
     pub replaced_in: Option<u64>,
     /// A position at which a leader's entry conflicted with a locally committed entry. If set, the
     /// replica must not run, because it may hold the last copy of committed entries.
     pub diverged_at: Option<Position>,
     /// The last entry that this replica acknowledged and then lost. The replica votes as if its log
-    /// still ended there.
+    /// still ended at that entry.
     pub lost_up_to: Option<Position>,
 }
 
@@ -180,14 +181,14 @@ pub struct Member {
     pub next_role: Option<Role>,
     /// Whether the leader promotes this learner to a voter as soon as it has caught up.
     pub promote_when_caught_up: bool,
-    /// The member that this learner replaces. It is removed when the learner is promoted.
+    /// The member that this learner replaces. That member is removed when the learner is promoted.
     pub replaces: Option<ReplicaId>,
     /// The leadership priority. The leader transfers leadership to a caught-up voter with a higher
     /// priority.
     pub priority: u32,
     /// Whether the member is a witness: a replica without a state machine that keeps entries only
-    /// until full replicas have them. A witness counts toward majorities like any other voter, but
-    /// leads only until it can transfer leadership. This field never changes.
+    /// until full replicas have them. A witness counts toward majorities like any other voter. If
+    /// it is elected, it transfers leadership as soon as it can. This field never changes.
     pub witness: bool,
 }
 

@@ -4,8 +4,9 @@
 //! majority includes at least one of those replicas. The witness then discards the entries without
 //! taking a snapshot, so it stores little more than its vote and the most recent entries.
 //!
-//! A witness is elected only if no other replica has an equally up-to-date log. It then brings the
-//! other replicas up to date and transfers leadership to a full replica (see `transfer.rs`).
+//! A witness is elected only if no other replica has an equally up-to-date log. Once elected, the
+//! witness brings the other replicas up to date and transfers leadership to a full replica (see
+//! `transfer.rs`).
 
 use alloc::vec::Vec;
 
@@ -27,13 +28,13 @@ impl Membership {
 }
 
 impl Leader {
-    /// Returns whether enough full replicas would have all entries after a membership change. This
-    /// matters only if there are voting witnesses, which may have discarded entries that other
-    /// replicas lack.
+    /// Returns whether enough full replicas would have all entries after a membership change. The
+    /// check matters only if there are voting witnesses, because a witness may have discarded
+    /// entries that other replicas lack.
     ///
-    /// Normally, two full voters must have all entries. A single full voter is sufficient if the
-    /// new membership has only one, or if fewer than two had all entries before the change. The
-    /// second exception allows a failed replica to be removed.
+    /// Normally, two full replicas must have all entries. One is sufficient if the new membership
+    /// has only one full replica, or if fewer than two full replicas had all entries before the
+    /// change. The second exception allows a failed replica to be removed.
     pub(crate) fn has_possible_successor(&self, common: &Common, next: &Membership) -> bool {
         let dropped = self.progress.values().map(|peer| peer.compact_to).max();
         let wanted = self.last_at_heartbeat.max(dropped.unwrap_or(0));
@@ -84,12 +85,12 @@ impl Common {
         }
     }
 
-    /// Emits an event if the membership and the configuration disagree on whether this replica is a
-    /// witness, because the cluster would then rely on entries or state that the replica does not
-    /// keep.
+    /// Emits an event if the membership and the local configuration disagree on whether this
+    /// replica is a witness. With such a mismatch, the cluster would rely on entries or state that
+    /// the replica does not keep.
     ///
-    /// The check applies only if the member is bound to this data directory. Otherwise, the
-    /// membership may describe an earlier replica with the same id.
+    /// The check applies only if the member is bound to this data directory, because the membership
+    /// may otherwise describe an earlier replica with the same id.
     pub(crate) fn check_witness(&mut self, membership: &Membership) {
         let own = membership.member(self.config.id);
         if own.is_some_and(|member| {
@@ -100,10 +101,10 @@ impl Common {
         }
     }
 
-    /// Checks the witness setting of a member that is not bound to a data directory yet. The check
-    /// runs once the log has reached the leader's commit index, because any earlier replica with
-    /// this id has been removed by then. A misconfigured new replica therefore stops before it is
-    /// promoted.
+    /// Checks the witness setting of a member that is not bound to a data directory yet, so that a
+    /// misconfigured new replica stops before it is promoted. The check runs only once the log has
+    /// reached the leader's commit index, because the log then includes the removal of any earlier
+    /// replica with this id.
     pub(crate) fn check_unbound_witness(&mut self, leader_committed: u64) {
         let own = self.log.membership().member(self.config.id);
         let differs = own.is_some_and(|member| {

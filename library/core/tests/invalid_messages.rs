@@ -483,7 +483,8 @@ fn no_message_causes_a_panic() {
                 _ => {
                     let heard = replica.sent.pop();
                     let body = any.body(&replica.raft, heard.as_ref());
-                    // Raise the term slowly, or the first message would make all later ones stale.
+                    // Raise the term slowly. Otherwise, the first message would raise it so far
+                    // that all later messages would be stale.
                     let term = (replica.raft.term() + 1).saturating_sub(any.below(5) / 2);
                     replica.receive(2 + any.below(2), term, body);
                 }

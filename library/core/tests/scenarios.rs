@@ -5,8 +5,8 @@
 //! properties that are checked throughout. A `pNN_` prefix refers to a row of
 //! `testing/pitfalls.md`.
 //!
-//! `UPDATE_SCENARIOS=1 cargo test -p littleraft-core --test
-//! scenarios` rewrites the expected transcripts. `SCENARIO=text` runs only the scenarios whose name contains `text`.
+//! `UPDATE_SCENARIOS=1 cargo test -p littleraft-core --test scenarios` rewrites the expected
+//! transcripts. `SCENARIO=text` runs only the scenarios whose name contains `text`.
 //!
 //! The scenarios in `recordings/` produce the dashboard's recordings (see `harness/recording.rs`).
 

@@ -172,8 +172,9 @@ mod tests {
         assert_eq!(proposed(&found, 9), []);
     }
 
-    /// A process started from a copy of a member's data directory runs at another address while the
-    /// member restarts. The first contact with that process must not count toward the delay.
+    /// While a member restarts, a process that was started from a copy of its data directory runs
+    /// at another address. The first contact with that process must not count toward the delay
+    /// before a new address is recorded.
     #[test]
     fn original_that_returns_in_time_keeps_its_address() {
         let back = [(0, 2, "copy:1"), (9, 2, "")];

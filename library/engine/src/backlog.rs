@@ -15,8 +15,8 @@ const WINDOW: u64 = 75_000_000;
 /// The estimate is the median of this many samples, so that one slow command or a pause of the
 /// process does not affect it.
 const SAMPLES: usize = 7;
-/// The age, in nanoseconds, at which a received entry is attributed to catch-up instead of the
-/// current load.
+/// The age, in nanoseconds, from which a received entry is considered part of a catch-up rather
+/// than part of the current load.
 const CATCH_UP_AGE: u64 = 1_000_000_000;
 
 /// The apply rate and the progress of the local state machine. All times are in nanoseconds.
@@ -28,7 +28,8 @@ pub(crate) struct Backlog {
     time_per_entry: u64,
     window_start: u64,
     window_entries: u64,
-    /// The last index that was in the log at startup, or that arrived during a catch-up.
+    /// The index of the last entry that either was in the log at startup or arrived during a
+    /// catch-up.
     catch_up_end: u64,
 }
 
@@ -41,7 +42,7 @@ impl Backlog {
         }
     }
 
-    /// Records the last entry of a write to the local log.
+    /// Records that a batch of entries ending with `entry` was written to the local log.
     pub(crate) fn appended(&mut self, now: Now, entry: &Entry) {
         if now.wall.saturating_sub(entry.time) >= CATCH_UP_AGE {
             self.catch_up_end = entry.position.index;

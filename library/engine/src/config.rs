@@ -22,8 +22,9 @@ pub struct EngineConfig {
     /// Whether entries are also retained for lagging followers when an in-memory state machine
     /// takes a snapshot.
     pub keeps_tail_before_snapshots: bool,
-    /// The maximum size of the entries retained for a follower that is catching up, in bytes. The
-    /// size of the follower's snapshot is added to this limit.
+    /// The maximum size of the entries retained for a follower that is catching up, in bytes. If
+    /// the follower is receiving a snapshot, the limit increases by the size of the snapshot data
+    /// that it has received.
     pub held_bytes_max: u64,
     /// The rate limit for sending snapshots, in bytes per second across all followers, or `None`
     /// for no limit.

@@ -11,8 +11,8 @@ use little_raft_core::{Codec, Input, Now, Outputs, Raft};
 /// The minimum size of a recording file. Each file starts with a copy of the core's state, so that
 /// older files can be deleted.
 const CHUNK_BYTES: usize = 8 << 20;
-/// How long recording pauses after a chunk was lost, in nanoseconds. The pause limits how often the
-/// core's state is copied to start a new recording.
+/// How long recording pauses after a chunk was lost, in nanoseconds. Each new recording starts with
+/// a copy of the core's state, so the pause limits how often that state is copied.
 const GAP: u64 = 1_000_000_000;
 /// The approximate interval at which chunks are emitted, in nanoseconds. If the process is killed,
 /// the current chunk is lost.
@@ -114,7 +114,8 @@ struct Recorder {
     last: Now,
     due_at: u64,
     begins_chunk: bool,
-    /// The size of the current file. `state_bytes` is the size of the state at its start.
+    /// The size of the current recording file. `state_bytes` is the size of the copy of the core's
+    /// state at the start of that file.
     chunk_bytes: usize,
     state_bytes: usize,
 }

@@ -11,8 +11,8 @@ pub fn cluster_id(token: &str, initial_members: &[Member]) -> u64 {
     hash(token, &normalized(initial_members))
 }
 
-/// Returns whether `recorded` was bootstrapped with this token and these members, however their
-/// addresses are spelled.
+/// Returns whether the cluster identified by `recorded` was bootstrapped with this token and these
+/// members. Different spellings of the same address are treated as equal.
 pub fn is_bootstrapped_by(recorded: &Identity, token: &str, initial_members: &[Member]) -> bool {
     let known = &recorded.initial_members;
     let is_of_token = cluster_id(token, known) == recorded.cluster;

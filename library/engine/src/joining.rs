@@ -7,8 +7,8 @@ use little_raft_core::{ChangeError, Member};
 use crate::error::MembersError;
 use crate::identity::canonical_address;
 
-/// The timeout for adding a joining replica. The replica itself waits slightly longer for the
-/// response.
+/// How long the cluster may take to add a joining replica. The joining replica waits slightly
+/// longer than this for the response.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns whether a join request was rejected only because the id is already in the membership. An
@@ -20,10 +20,10 @@ pub fn may_be_expected(rejected: &MembersError) -> bool {
 /// Checks whether a joining replica may take the place of the member with the same id. Returns
 /// `None` if `members` is out of date and has no such member.
 ///
-/// The joining replica has an empty data directory, which gives it a new identity, so the member
-/// must not be bound to a directory yet. The exception is a replica that joins from the member's
-/// own address. Such a replica has lost its data directory, and counts toward a quorum only after
-/// the leader has re-admitted it.
+/// A joining replica has an empty data directory and therefore a new identity, so it may normally
+/// only take the place of a member that is not bound to a directory yet. The exception is a replica
+/// that joins from the member's own address. Such a replica is treated as the same member after the
+/// loss of its data directory, and counts toward a quorum only after the leader has re-admitted it.
 pub fn check_expected(members: &[Member], newcomer: &Member) -> Option<Result<(), String>> {
     let id = newcomer.id;
     let member = members.iter().find(|member| member.id == id)?;

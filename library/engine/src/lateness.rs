@@ -8,9 +8,9 @@ use crate::engine::Engine;
 use crate::inputs::EngineInput;
 use crate::raw::RawStateMachine;
 
-/// Passes all inputs to the engine, and then fires the due timers. The order matters: after a
-/// pause, the leader's heartbeats are among the inputs and must be processed before the election
-/// timer.
+/// Passes all inputs to the engine, and then fires the due timers. The order matters because, after
+/// the process was paused, the inputs include heartbeats from the leader, which must be processed
+/// before the election timer fires.
 pub fn step_all<M: RawStateMachine>(
     engine: &mut Engine<M>,
     lateness: &mut Lateness,
@@ -28,9 +28,9 @@ pub fn step_all<M: RawStateMachine>(
 /// Detects that the Raft thread was delayed, for example because the process was paused or the host
 /// was overloaded.
 ///
-/// After such a delay, the leader's heartbeats may still be in a socket buffer. If a follower's
-/// timer fires more than a heartbeat interval late, the follower therefore postpones its election
-/// once, by one heartbeat interval.
+/// After such a delay, the leader's heartbeats may still be in a socket buffer. To allow time to
+/// read them, a follower whose timer fires more than a heartbeat interval late postpones its
+/// election once, by one heartbeat interval.
 #[derive(Default)]
 pub struct Lateness {
     /// The monotonic time until which timers are postponed.

@@ -42,8 +42,8 @@ pub struct LogOutcome {
 impl LogOutcome {
     /// Passes the outcome to the Raft core as inputs.
     pub fn for_each_input(&self, mut step: impl FnMut(Input)) {
-        // Report disk space first. If this write filled the disk, a proposal made after the write
-        // has been answered is then rejected.
+        // Report the disk space before the completed write. If this write filled the disk, that
+        // order ensures that a proposal submitted after the write has completed is rejected.
         if let Some(has_disk_space) = self.has_disk_space {
             step(Input::HasDiskSpace(has_disk_space));
         }

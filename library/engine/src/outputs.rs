@@ -14,11 +14,13 @@ use crate::snapshots::files::FileWork;
 /// The work that results from the engine's inputs.
 ///
 /// The fields can be processed in any order, as long as the items within each field keep their
-/// order. Process [`ended`](Self::ended) last, so that the woken callers see the latest status.
+/// order. The exception is [`ended`](Self::ended): process it last, so that the callers that it
+/// wakes see the latest status.
 pub struct EngineOutputs<M: RawStateMachine> {
     /// Messages to send.
     pub messages: Vec<Box<Message>>,
-    /// A write for the log writer. The driver must report back to the engine once it is synced.
+    /// A write for the log writer. Once the write has been synced, the driver must report that to
+    /// the engine.
     pub write: Option<LogWork>,
     /// Work for the applier.
     pub apply: Vec<ApplyWork<M>>,

@@ -311,8 +311,8 @@ impl Wakeup {
     pub(crate) fn wake(self) {
         match self {
             Self::Nobody => {}
-            // Waking may panic if the executor has shut down, which must not affect the replica or
-            // other callers.
+            // Catch panics, because waking a task may panic if its executor has shut down. Such a
+            // panic must not affect the replica or other callers.
             Self::Task(waker) => drop(catch_unwind(AssertUnwindSafe(|| waker.wake()))),
             Self::Thread(thread) => thread.unpark(),
         }

@@ -40,11 +40,11 @@ impl ProposeOptions {
         Self::default()
     }
 
-    /// Sets the timeout, instead of `Options::timeout`.
+    /// Sets the timeout of this proposal, overriding `Options::timeout`.
     ///
-    /// After the timeout, the error is [`NoLeader`](crate::error::ProposeError::NoLeader) if no
-    /// leader can have received the command, and [`Unknown`](crate::error::ProposeError::Unknown)
-    /// otherwise.
+    /// If the proposal times out before it could have reached any leader, the error is
+    /// [`NoLeader`](crate::error::ProposeError::NoLeader). Otherwise, the error is
+    /// [`Unknown`](crate::error::ProposeError::Unknown).
     pub fn within(mut self, time: Duration) -> Self {
         self.within = Some(time);
         self

@@ -72,25 +72,31 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// Applies a committed command. It must be deterministic, and must not panic.
     ///
     /// # Errors
-    /// Return an error only for a local I/O failure, and report an invalid command in the response.
-    /// An error pauses applying on this replica, and the command is retried with backoff, so a
-    /// failed attempt must be safe to repeat. [`io::ErrorKind::InvalidData`] means that the local
-    /// state is corrupt, and starts a repair instead.
+    /// Return an error only for a local I/O failure. Report an invalid command in the response
+    /// instead.
+    ///
+    /// After an error, this replica stops applying later commands and retries the failed command
+    /// with backoff, so a failed attempt must be safe to repeat. The exception is
+    /// [`io::ErrorKind::InvalidData`], which means that the local state is corrupt and starts a
+    /// repair.
     fn apply(&mut self, command: Self::Command, context: &Context) -> io::Result<Self::Response>;
 
-    /// Returns a consistent view of the current state, which is written out in the background.
+    /// Returns a consistent view of the current state. The library writes the view out in the
+    /// background.
     ///
-    /// It blocks `apply`, so it should be cheap, like cloning an `Arc` or opening a transaction.
+    /// No commands are applied while this method runs, so it should be cheap, like cloning an `Arc`
+    /// or opening a transaction.
     ///
     /// # Errors
-    /// The replica reports the error, keeps its log and continues.
+    /// If this method fails, the replica reports the error, keeps its log and continues to run.
     fn snapshot(&self) -> io::Result<Self::Snapshot>;
 
     /// Replaces the state with the output of [`Snapshot::write_to`], possibly from another replica.
     ///
     /// # Errors
-    /// If the disk is full, the call is retried. Any other error stops the replica, and a durable
-    /// state machine must then either keep its old state or fail to open at the next startup.
+    /// If the disk is full, the call is retried. Any other error stops the replica. After such an
+    /// error, a durable state machine must either keep its old state or fail to open at the next
+    /// startup.
     fn restore(&mut self, snapshot: &mut dyn io::Read) -> io::Result<()>;
 
     /// Returns the lowest [version](Self::VERSION) that can apply `command`.
@@ -104,7 +110,7 @@ pub trait RawStateMachine: Sized + Send + 'static {
         None
     }
 
-    /// Handles the timer. It cannot report an I/O error, so leave any writes to
+    /// Handles the timer. This method cannot return an I/O error, so defer any writes to
     /// [`commit`](DurableStateMachine::commit).
     fn wake(&mut self, context: &Context) {
         let _ = context;
@@ -129,22 +135,24 @@ pub trait RawStateMachine: Sized + Send + 'static {
 /// `library/examples/durable.rs` is a complete example.
 pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// Atomically stores everything that was applied or restored, together with `position` and
-    /// `library`. This method is called after each batch, before the responses are released.
+    /// `library`. This method is called after each batch, before the responses are returned to the
+    /// callers.
     ///
     /// The data does not have to be synced. A crash may lose the most recent commits, but must
     /// never leave a partial commit.
     ///
     /// # Errors
-    /// [`io::ErrorKind::StorageFull`] and [`io::ErrorKind::QuotaExceeded`] pause applying, so the
-    /// call must be safe to repeat after these errors. [`io::ErrorKind::InvalidData`] starts a
-    /// repair. Any other error stops the replica, because a failed fsync must not be retried.
+    /// After [`io::ErrorKind::StorageFull`] or [`io::ErrorKind::QuotaExceeded`], the replica pauses
+    /// and retries the call, so the call must be safe to repeat. [`io::ErrorKind::InvalidData`]
+    /// starts a repair. Any other error stops the replica, because a failed fsync must not be
+    /// retried.
     fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()>;
 
     /// Returns the arguments of the last [`commit`](Self::commit) that would survive a power
     /// failure, or default values if there is no such commit.
     ///
-    /// After a process is killed, its writes may exist only in the page cache, so sync the files
-    /// and their directory when you open them.
+    /// If the previous process was killed, its writes may exist only in the page cache. The state
+    /// machine should therefore sync its files and their directory when it opens them.
     fn durable(&self) -> (Position, LibraryState);
 
     /// Returns a [`Stager`], which lets a large snapshot be written to disk only once. Without a
@@ -159,7 +167,7 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// snapshot.
     ///
     /// # Errors
-    /// The replica reports the error and continues.
+    /// If this method fails, the replica reports the error and continues to run.
     fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Self::Snapshot> {
         let _ = recipient;
         self.snapshot()
@@ -239,7 +247,8 @@ impl<M: DurableStateMachine> Kind<M> for Durable {
     }
 }
 
-/// An owned, consistent view of a state machine, which is written out while commands are applied.
+/// An owned, consistent view of a state machine. The view is written out while the state machine
+/// continues to apply commands.
 pub trait Snapshot: Send + 'static {
     /// Writes the whole state in the format that [`RawStateMachine::restore`] reads.
     ///
@@ -275,7 +284,8 @@ pub trait Stager: Send + Sync + 'static {
     /// at `position` or later.
     ///
     /// # Errors
-    /// Delete any partial data. The replica continues, and the snapshot is sent again.
+    /// Delete any partial data before returning an error. The replica continues to run, and the
+    /// snapshot is sent again.
     fn stage(&self, position: Position, snapshot: &mut dyn io::Read) -> io::Result<Vec<u8>>;
 }
 

@@ -54,15 +54,15 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     ///
     /// Increase it with every change that an older binary would handle differently: a new command
     /// variant or field, or new behavior. Until the cluster has reached the new version, the new
-    /// binary must behave like the old one, so assign new commands a
-    /// [`min_version`](Self::min_version) and make new behavior depend on [`Context::version`].
-    /// `testing::upgrade` checks this.
+    /// binary must behave like the old one. To achieve that, assign new commands a
+    /// [`min_version`](Self::min_version) and make new behavior depend on [`Context::version`]. Use
+    /// `testing::upgrade` to check that the binaries are compatible.
     ///
     /// A new cluster starts at the version of its first leader. The cluster version never
     /// decreases, and increases once all members except witnesses are running a binary that
-    /// supports a higher version. Until then, replicas can be rolled back to the older binary.
-    /// Afterwards, an older binary refuses to start, or stops as soon as it reaches the version
-    /// change.
+    /// supports a higher version. Until the version increases, replicas can be rolled back to the
+    /// older binary. After it has increased, an older binary refuses to start, or stops as soon as
+    /// it reaches the log entry that changes the version.
     const VERSION: u32 = 0;
 
     /// Whether to verify that each snapshot can be decoded before the log is compacted.
@@ -125,16 +125,17 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
 
     /// Handles the timer, once [`Context::time`] has reached [`wake_at`](Self::wake_at).
     ///
-    /// It runs at the same log index on every replica, under the rules of [`apply`](Self::apply).
+    /// This method runs at the same log index on every replica, and must follow the same rules as
+    /// [`apply`](Self::apply).
     fn wake(&mut self, context: &Context) {
         let _ = context;
     }
 
     /// Returns a hash of the state, which enables the detection of diverged replicas.
     ///
-    /// Replicas periodically compare their digests at the same index, and a replica that differs
-    /// from the majority is repaired. This call blocks `apply`, so maintain the hash incrementally
-    /// if the state is large.
+    /// Replicas periodically compare their digests at the same index, and a replica whose digest
+    /// differs from that of the majority is repaired. No commands are applied while this method
+    /// runs, so maintain the hash incrementally if the state is large.
     fn digest(&self) -> Option<u64> {
         None
     }

@@ -20,9 +20,9 @@ impl Stopwatch {
         Self { start, stages }
     }
 
-    /// Returns the stages that the latest attempt has entered so far, each with its start time
-    /// relative to the proposal. The stage `None` represents the round trip to the leader, which
-    /// ends when the entry is in the local log.
+    /// Returns the stages that the latest attempt has entered so far. Each stage is paired with its
+    /// start time, measured from when the command was proposed. The stage `None` represents the
+    /// round trip to the leader, and ends when the entry is in the local log.
     pub fn stages(&self) -> Vec<(Option<Stage>, Duration)> {
         self.lock().clone()
     }

@@ -37,8 +37,8 @@ pub trait Storage: Send + 'static {
     /// Returns the stored identity, or `None` if the storage has never been opened. This method may
     /// be called before [`open`](Self::open).
     ///
-    /// It is only needed for a replica that joins an existing cluster. If there is no stored
-    /// identity, that replica obtains its identity from the cluster's members.
+    /// The method is only needed for a replica that joins an existing cluster. If there is no
+    /// stored identity, that replica obtains its identity from the cluster's members.
     ///
     /// # Errors
     ///
@@ -87,8 +87,8 @@ pub struct Opened {
 /// The state of the disk space after an append.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Space {
-    /// Whether space is running low, so that new proposals should be rejected. The appended writes
-    /// are still durable.
+    /// Whether space is running low, in which case new proposals should be rejected. The writes
+    /// that were just appended are durable regardless.
     pub low: bool,
 }
 
@@ -187,7 +187,7 @@ impl<S: Read + Seek + Send> SnapshotStream for S {}
 /// A snapshot being written. Dropping an unfinished sink deletes its data, unless the sink was
 /// created by [`receive`](SnapshotFiles::receive).
 pub trait SnapshotSink: io::Write + Send {
-    /// Atomically makes the snapshot durable and visible. Only the newest of the earlier snapshots
+    /// Atomically makes the snapshot durable and visible. Of the earlier snapshots, only the newest
     /// is kept.
     ///
     /// # Errors

@@ -8,8 +8,9 @@ use little_raft_engine::raw::RawStateMachine;
 
 /// A command as encoded by the binary that created it.
 ///
-/// The bytes reach the log unchanged. If another binary encoded the command again, it might drop
-/// unknown fields or change the checksum by which a session recognizes a retry.
+/// The bytes are appended to the log unchanged. If a different binary decoded and re-encoded the
+/// command, it might drop unknown fields, or change the checksum that a session uses to recognize a
+/// retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct EncodedCommand {
     pub(crate) bytes: Bytes,

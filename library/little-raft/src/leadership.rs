@@ -79,8 +79,8 @@ impl<M: RawStateMachine> Leadership<M> {
         })
     }
 
-    /// Proposes a command that can only be appended in this term, and is therefore never applied
-    /// after a command of a later leader.
+    /// Proposes a command that can only be appended in this term. The command is therefore never
+    /// applied after a command that a later leader has appended.
     ///
     /// # Errors
     /// Returns [`ProposeError::OtherTerm`] if another leader has been elected. Otherwise, the

@@ -33,8 +33,8 @@ impl<M: RawStateMachine> Lifecycle<M> {
         }
     }
 
-    /// Returns the current runtime. During a repair, this is the old runtime, which has already
-    /// stopped.
+    /// Returns the current runtime. During a repair, this method returns the old runtime, which has
+    /// already stopped.
     pub(crate) fn runtime(&self) -> Cow<'_, Arc<Runtime<M>>> {
         match self.latest.get() {
             None => Cow::Borrowed(&self.first),
@@ -48,8 +48,9 @@ impl<M: RawStateMachine> Lifecycle<M> {
         next.status.continue_revisions(&previous.status);
         *lock(self.latest.get_or_init(|| Mutex::new(next.clone()))) = next.clone();
         previous.status.forward_to(&next.status);
-        // Forward the first status directly to the newest one. Otherwise, the chain of successors
-        // would keep the status of every intermediate runtime alive.
+        // Forward the status of the first runtime directly to the status of the newest runtime.
+        // Otherwise, the chain of successors would keep the status of every intermediate runtime
+        // alive.
         self.first.status.forward_to(&next.status);
         // A concurrent call to `stop` may have stopped only the previous runtime.
         if self.interrupt.is_set() {

@@ -49,9 +49,11 @@ impl MemberChange {
 
     /// Adds a voter. The member starts as a learner, and is promoted once it has caught up.
     ///
-    /// If the change times out first, the member remains a learner and is still promoted later,
-    /// unless it is removed. The new member needs an unused id and an empty data directory. A
-    /// replica that starts with [`Builder::join`](crate::Builder::join) adds itself.
+    /// If the change times out before the member has caught up, the member remains a learner for
+    /// the time being. It is still promoted when it catches up, unless it has been removed.
+    ///
+    /// The new member needs an unused id and an empty data directory. A replica that starts with
+    /// [`Builder::join`](crate::Builder::join) adds itself.
     pub fn add(self, id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
         self.join(id, address, Role::Voter, false)
     }
@@ -182,8 +184,8 @@ impl MemberChange {
             .once_committed()
     }
 
-    /// Checks for errors that can be detected locally. If `are_hosts` is set, addresses must have
-    /// the form `host:port`.
+    /// Checks the change for errors that can be detected without contacting the leader. If
+    /// `are_hosts` is `true`, addresses must have the form `host:port`.
     pub(crate) fn check(&self, are_hosts: bool) -> Result<(), MembersError> {
         if self.changes.is_empty() {
             return Err(MembersError::Empty);

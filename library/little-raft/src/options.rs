@@ -128,8 +128,8 @@ pub struct BootstrapOptions {
     pub witnesses: Vec<ReplicaId>,
     /// Whether a new cluster waits for all initial members, instead of starting with a majority
     /// after ten seconds. Enable this if a host can lose both its data directory and the member
-    /// file next to that directory. Otherwise, two hosts that have lost both could bootstrap a
-    /// second cluster.
+    /// file next to that directory. Without this option, two hosts that have lost all of this data
+    /// could bootstrap a second cluster.
     pub wait_for_all: bool,
     /// The id of the cluster to join, from [`Status::cluster_id`](crate::status::Status). If it is
     /// set, the replica does not join any other cluster.
@@ -166,8 +166,9 @@ pub struct HealingOptions {
     /// Whether the replica repairs itself. Defaults to `true`. If disabled, corruption stops the
     /// replica, and an operator must replace it.
     pub enabled: bool,
-    /// The maximum number of repairs within 24 hours, after which the replica stops instead.
-    /// Defaults to 3. Repeated repairs are delayed by up to a minute.
+    /// The maximum number of repairs within 24 hours. Once the limit is reached, the replica stops
+    /// instead of repairing itself again. Defaults to 3. Repeated repairs are delayed by up to a
+    /// minute.
     pub repairs_per_day: u32,
     /// The interval between background scans of the log and the snapshots. A scan reads at 10 MB/s,
     /// and detects corruption before the data is needed. Defaults to a week, and `Duration::MAX`

@@ -25,7 +25,8 @@ const PACKED: &str = concat!(
     env!("CARGO_PKG_VERSION"),
     "\n"
 );
-/// The temporary file that replaces the original once compression is complete.
+/// The name of the temporary file that receives the compressed data. It replaces the uncompressed
+/// file once compression is complete.
 const PACKING: &str = "packing";
 /// The compression level. Higher levels are slower and gain little.
 const LEVEL: u8 = 1;

@@ -534,14 +534,14 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// Returns the stop reason if the replica has failed. If a repair is in progress, it is
-    /// interrupted and its cause is returned.
+    /// Returns the stop reason if the replica has failed. If a repair is in progress, this method
+    /// interrupts the repair and returns the error that triggered it.
     pub fn stop(&self) -> Pending<(), StopReason> {
         self.handle.lifecycle.stop()
     }
 
-    /// Starts a repair of the state, or stops the replica, if `find` returns a description of
-    /// corruption.
+    /// Calls `find` to check the state machine for corruption. If `find` returns a description of
+    /// corruption, the replica starts a repair of the state, or stops if it cannot be repaired.
     ///
     /// `find` runs on the apply thread and inspects the current state machine, so a late report
     /// about a previous state machine has no effect.

@@ -19,7 +19,7 @@ pub enum SkipNote {
     /// The last attempt to apply the entry failed. The replica removes this note before it retries
     /// the entry.
     Failed,
-    /// An operator has agreed to skip the entry. This replica never applies it.
+    /// An operator has agreed to skip the entry. This replica never applies the entry.
     Agreed,
     /// The cluster has decided to skip the entry.
     Skipped,

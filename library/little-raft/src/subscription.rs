@@ -169,7 +169,7 @@ impl<M: RawStateMachine> Subscription<M> {
                     Step::Idle
                 }
                 // Wait until the repair has finished. The replica has no leader during a repair,
-                // and its applied index may be lower afterward than it was before.
+                // and the repair may lower its applied index.
                 Err(ReadError::Repairing) => {
                     let status = &self.replica.runtime().status;
                     Step::Waiting(status.when(move |status| {

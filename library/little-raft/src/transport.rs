@@ -74,7 +74,8 @@ impl fmt::Debug for dyn Cluster {
     }
 }
 
-/// Starts a transport that may previously have been shared for requests.
+/// Starts a transport. Any other references to the transport, such as those used to send requests
+/// before startup, must already have been dropped.
 ///
 /// # Panics
 /// Panics if the transport is still shared.
@@ -159,7 +160,8 @@ pub(crate) trait Deliver: Send + Sync {
     fn found(&self, id: ReplicaId, address: &str) {
         let _ = (id, address);
     }
-    /// Executes a request. `None` means that the replica is not running and has not executed it.
+    /// Executes a request. Returns `None` if the replica is not running, in which case the request
+    /// has not been executed.
     fn call(&self, request: Bytes) -> Option<Bytes> {
         let _ = request;
         None

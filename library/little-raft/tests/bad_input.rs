@@ -217,7 +217,7 @@ fn with_other_members() -> String {
     started.expect_err("the attempt should fail").to_string()
 }
 
-/// Sends a request without TLS to a replica that requires it.
+/// Sends a request without TLS to a replica that requires TLS.
 fn without_certificate() -> String {
     let (dir, members) = (Dir::new("no-certificate"), members(1));
     let key = KeyPair::generate().expect("key generation should succeed");

@@ -107,8 +107,8 @@ fn client_commands_apply_once_across_failovers() {
     assert_eq!(commands.len(), 401, "a command was applied twice");
 }
 
-/// The first replica cannot report the outcome because its state machine hangs, but the other
-/// replicas have applied the command.
+/// The replica that first receives the command cannot report the outcome, because its state machine
+/// hangs. The other replicas do apply the command, so the client's retry must not apply it again.
 #[test]
 fn command_with_lost_outcome_is_not_applied_again() {
     let mut cluster = TestCluster::new("outside-lost", 3);
@@ -260,8 +260,8 @@ fn witness_redirects_clients() {
     assert_eq!(counted, 1);
 }
 
-/// The replica closes the client's idle connection when it stops. If the client reused that
-/// connection, the request would have an unknown outcome.
+/// When the replica stops, it closes the client's idle connection. The client must not reuse that
+/// connection, because a request sent on it would have an unknown outcome.
 #[test]
 fn request_to_a_stopped_replica_is_definitely_not_executed() {
     let mut cluster = TestCluster::new("stopped-replica", 1);

@@ -1,5 +1,5 @@
-//! The public conformance checks. The built-in implementations pass them, and each violation is
-//! detected.
+//! Tests for the public conformance checks. The built-in implementations must pass the checks, and
+//! faulty implementations must fail them.
 #![allow(missing_docs)]
 
 mod common;

@@ -104,8 +104,8 @@ fn p69_running_copy_does_not_displace_original() {
     let address = &three.members[3].1;
     let start = || three.copy().listen(address).start(Journal::default);
     for _ in 0..4 {
-        // Each start increases the copy's incarnation number, until it exceeds that of the original
-        // replica.
+        // Each restart increases the copy's incarnation number, so the number eventually exceeds
+        // the incarnation number of the original replica.
         let copy = start().expect("replica should start");
         until("the copy starts campaigning", || {
             (copy.status().state != State::Follower).then_some(())

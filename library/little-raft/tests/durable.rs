@@ -169,8 +169,9 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
     assert!(text.contains(newest.to_str().expect("ASCII")), "{text}");
 }
 
-/// A snapshot from another cluster must be rejected. A replica discards a log that conflicts with
-/// its snapshot, so accepting the snapshot would replace all of the replica's data.
+/// A snapshot from another cluster must be rejected. A replica discards its log if the log
+/// conflicts with its snapshot, so accepting the foreign snapshot would replace all of the
+/// replica's data.
 #[test]
 fn foreign_snapshot_is_rejected_without_data_loss() {
     let _watchdog = Watchdog::new();
@@ -219,8 +220,8 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let dir = Dir::new("panic");
     let members = members(1);
     let replica = start(1, &members, &dir.0);
-    // Wait for the entry that binds the data directory, which could otherwise be appended between
-    // the test's commands.
+    // Wait for the entry that records the replica's data directory in the membership. Otherwise,
+    // that entry could be appended between the test's commands.
     until("the data directory is bound", || {
         replica.status().members[0].directory_id.map(drop)
     });

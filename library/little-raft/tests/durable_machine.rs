@@ -148,8 +148,8 @@ fn durable_state_machine_restarts_after_compaction() {
     assert!(log.snapshots.is_empty());
 }
 
-/// The size limit matters because the 10,000 entries that the log retains by default may take more
-/// space than everything else on the disk.
+/// The log of a durable state machine retains 10,000 entries by default. These entries may take
+/// more space than everything else on the disk, so the size limit must also be enforced.
 #[test]
 fn durable_state_machine_respects_retained_bytes() {
     let _watchdog = Watchdog::new();

@@ -101,8 +101,8 @@ fn election_events_report_their_causes() {
         (by != next && leader.0 == next) && *time >= timing().election
     });
 
-    // The old leader can now send messages but not receive them, so it requests votes from replicas
-    // that already have a leader.
+    // After this change, the old leader can send messages but cannot receive any. It therefore
+    // keeps requesting votes from replicas that already have a leader.
     cluster.hub.heal();
     for other in (1..=3).filter(|id| *id != next) {
         cluster.hub.cut(other, next);

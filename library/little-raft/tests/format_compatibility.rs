@@ -1,5 +1,5 @@
-//! Format compatibility. This version must read a data directory and every kind of message from
-//! earlier versions.
+//! Tests for format compatibility. The current version must be able to read the data directories
+//! and every kind of message that earlier versions wrote.
 //!
 //! After the first release, the files in `kept` must never be regenerated. A change that fails
 //! these tests would lose the data of existing clusters, or prevent replicas of different versions
@@ -159,7 +159,8 @@ fn values_of(message: &Message) -> String {
 }
 
 /// Writes the files that `text` describes. Each description starts with a line that contains the
-/// file name, followed by the contents as hex digits, with runs of zeros given by their length.
+/// file name. The following lines contain the file's contents as hex digits, except that a run of
+/// zeros is represented by its length.
 fn write_files(text: &str, dir: &Path) {
     for file in text.split("file ").skip(1) {
         let (name, lines) = file

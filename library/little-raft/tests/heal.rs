@@ -321,8 +321,8 @@ fn diverged_state_is_discarded_only_for_same_version() {
     );
 }
 
-/// The wiped member must rejoin the existing cluster, although its settings alone would make it
-/// bootstrap a new cluster immediately.
+/// The only initial member must rejoin the existing cluster after its data is wiped, even though a
+/// new replica with the same settings would immediately bootstrap a new cluster.
 #[test]
 fn wiped_sole_initial_member_does_not_bootstrap_again() {
     let mut cluster = TestCluster::new("heal-founder");
@@ -380,8 +380,9 @@ fn removed_member_deletes_its_member_file() {
     });
 }
 
-/// The other members have lost their disks and member files, and have bootstrapped a second cluster
-/// at the same addresses.
+/// A member must not discard the last copy of a cluster's data. In this test, the other members
+/// have lost their disks and member files, and have bootstrapped a second cluster at the same
+/// addresses.
 #[test]
 fn last_copy_is_not_discarded_for_second_cluster() {
     let mut cluster = TestCluster::new("heal-second");
@@ -408,8 +409,9 @@ fn last_copy_is_not_discarded_for_second_cluster() {
     assert!(cluster.data(3).join("manifest").exists());
 }
 
-/// The other members' logs still start at index 1, so the repaired member receives no snapshot that
-/// would overwrite any leftover state.
+/// A repair must remove all of the old state. In this test, the other members' logs still start at
+/// index 1, so the repaired member does not receive a snapshot, which would hide leftover state by
+/// overwriting it.
 #[test]
 fn repair_leaves_no_state_from_older_snapshot() {
     let mut cluster = TestCluster::new("heal-snapshot");
@@ -507,7 +509,9 @@ fn scrub_detects_corrupt_snapshot() {
     assert_eq!(cluster.at(3).status().members_version, members);
 }
 
-/// The other members were restored from old copies, and have since committed different entries.
+/// A member must keep its log if the log has entries that the rest of the cluster has lost. In this
+/// test, the other members were restored from old copies, and have since committed different
+/// entries.
 #[test]
 fn log_with_entries_lost_by_cluster_is_kept_without_state() {
     let mut cluster = TestCluster::new("heal-other-history");
@@ -519,8 +523,8 @@ fn log_with_entries_lost_by_cluster_is_kept_without_state() {
     for id in [1, 2] {
         copy(cluster.data(id), cluster.data(id).with_extension("copy"));
     }
-    // Entries with the same index and term cannot be told apart between the two histories, so give
-    // the lost history a much higher term.
+    // Give the lost history a much higher term. If the two histories had entries with the same
+    // index and term, the replicas could not detect that the histories differ.
     for _ in 0..5 {
         (1..=3).for_each(|id| cluster.start(id));
         cluster.propose(3, "of the lost history");
@@ -566,7 +570,8 @@ fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
         let copy = Dir::new("heal-zeroed-copy");
         fs::create_dir(&copy.0).expect("creates");
         let copy_file = |name: &str| fs::copy(cluster.data(1).join(name), copy.0.join(name));
-        // The manifest is copied first, so that the segments are at least as new.
+        // Copy the manifest first, so that the copied segments are at least as recent as the copied
+        // manifest.
         for name in ["manifest", "identity", FIRST_SEGMENT] {
             copy_file(name).expect("copies");
         }

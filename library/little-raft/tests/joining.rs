@@ -103,12 +103,13 @@ fn previously_added_member_can_join() {
     let added = MemberChange::new().add_learner(2, &second).once_committed();
     outcome(first.change_members(added)).expect("replica should be added");
     let newcomer = join(2, &second, &initial_members[0].1, &dir).expect("replica should join");
-    // One change added the replica, and another bound its data directory.
+    // The version has increased by two, because one change added the replica and a second change
+    // recorded its data directory.
     assert_eq!(version_when_bound(&newcomer), version + 2);
 }
 
-/// The moved replicas still use the original list of initial members, because it identifies the
-/// cluster.
+/// The replicas that have moved are still configured with the original list of initial members,
+/// because that list identifies the cluster.
 #[test]
 fn majority_restarts_at_new_addresses() {
     let _watchdog = Watchdog::new();
@@ -159,9 +160,9 @@ fn moved_member_finds_leader_that_joined_later() {
     });
 }
 
-/// There is no third replica that could supply the new addresses. Both must be recorded in a single
-/// membership change, because each replica now uses the address that is still recorded for the
-/// other.
+/// Two replicas swap addresses, and there is no third replica from which they could learn the new
+/// addresses. Both addresses must be updated in a single membership change, because each replica's
+/// new address is still recorded as the address of the other replica.
 #[test]
 fn two_replicas_swap_addresses() {
     let _watchdog = Watchdog::new();

@@ -167,8 +167,8 @@ fn add_reports_member_that_never_starts() {
     }
 }
 
-/// The ids in the error are supplied by the leader, which is tested by the core's scenario
-/// `p35_change_without_quorum_is_rejected`.
+/// Checks that the error message lists the unreachable members. The core's scenario test
+/// `p35_change_without_quorum_is_rejected` checks that the leader reports the correct ids.
 #[test]
 fn no_quorum_error_names_unreachable_members() {
     let error = ChangeError::NoQuorum(vec![ReplicaId(3), ReplicaId(5)]);

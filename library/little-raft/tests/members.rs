@@ -233,8 +233,8 @@ fn leadership_returns_to_preferred_member_and_timing_is_shared() {
     }
 }
 
-/// The moved replica still uses the original list of initial members, because it identifies the
-/// cluster.
+/// The replica that has moved is still configured with the original list of initial members,
+/// because that list identifies the cluster.
 #[test]
 fn initial_member_moves_to_new_address() {
     let dir = Dir::new("moved");
@@ -278,7 +278,8 @@ fn stopping_leader_transfers_leadership() {
     );
 }
 
-/// A caller that adds a member before starting it cannot wait for the promotion.
+/// If the caller starts a new member only after adding it, the member cannot be promoted during the
+/// call. The call must therefore be able to return as soon as the change is committed.
 #[test]
 fn addition_can_complete_once_committed() {
     let cluster = TestCluster::new(3);

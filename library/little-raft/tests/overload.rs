@@ -1,5 +1,5 @@
-//! A replica with a slow or hung state machine, on real threads. The engine's tests check the
-//! throughput and the timing with a simulated clock.
+//! Tests for a replica with a slow or hung state machine, using real threads. Throughput and timing
+//! are covered separately by the engine's tests, which use a simulated clock.
 #![allow(missing_docs)]
 
 mod common;
@@ -180,8 +180,8 @@ fn hung_leader_transfers_leadership_and_reports_why() {
     until("a command is applied", || {
         outcome(replicas[1].propose(Bytes::new())).ok()
     });
-    // A loaded host may cause elections, so keep making replica 1 the leader until it reports the
-    // stall.
+    // A loaded host may cause elections, so keep transferring leadership back to replica 1 until
+    // that replica reports the stall.
     let (id, successor, text) = until("the stall is reported", || {
         let report = reports.lock().expect("lock should not be poisoned").pop();
         for replica in replicas[1..].iter().filter(|_| report.is_none()) {
@@ -251,8 +251,8 @@ fn stop_cancels_sending_a_snapshot() {
     stop(replicas);
 }
 
-/// One thread is still evaluating its condition while the replica stops, which can happen if the
-/// thread is preempted.
+/// Every waiter must receive the final status, even if one thread is still evaluating its condition
+/// while the replica stops. This can happen if that thread is preempted.
 #[test]
 fn concurrent_waiters_receive_the_final_status() {
     let replica = single(&Slow::default());

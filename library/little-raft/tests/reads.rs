@@ -16,8 +16,8 @@ use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Cluster};
 use little_raft_core::message::Body;
 
-/// A replica must not serve a read as soon as it has the read index. Its state machine must first
-/// apply that index.
+/// A replica must not serve a read as soon as it has the read index. It must wait until its state
+/// machine has applied the entries up to that index.
 #[test]
 fn p39_read_waits_until_local_replica_has_applied() {
     let mut test_cluster = TestCluster::new(3);
@@ -40,8 +40,8 @@ fn p39_read_waits_until_local_replica_has_applied() {
         (bound && status.applied == leaders.last).then_some(())
     };
     until("the leader's internal entries are applied", has_all);
-    // Once a replica's state machine has been detected as slow, it no longer delays the other
-    // replicas.
+    // Once a replica's state machine has been detected as slow, that replica no longer delays the
+    // other replicas.
     assert_eq!(
         outcome(test_cluster.at(leader).propose("slow".into())),
         Ok(1)

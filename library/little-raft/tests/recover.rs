@@ -220,8 +220,9 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
     assert_eq!(voters(&first), [1, 2, 4]);
 }
 
-/// An uncommitted entry may have been committed by the lost replicas, so recovery treats it as
-/// committed. The inspection reports such entries before the recovery.
+/// An entry that is uncommitted on the surviving replica may have been committed by the lost
+/// replicas, so recovery treats the entry as committed. Inspecting the replica before the recovery
+/// reports such entries.
 #[test]
 fn recovery_commits_uncommitted_entries() {
     let _watchdog = Watchdog::new();
@@ -315,8 +316,8 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
     );
     let received = dir(&at, 3).join(name);
 
-    // A corrupt snapshot causes an error, because its existence shows that the replica had newer
-    // data than its log contains.
+    // A corrupt snapshot must cause an error instead of being ignored, because the snapshot shows
+    // that the replica had received newer data than its log contains.
     let sound = fs::read(&received).expect("file should be readable");
     fs::write(&received, &sound[..sound.len() - 1]).expect("write should succeed");
     let error = inspect_cluster(dir(&at, 3)).expect_err("inspection should fail");

@@ -124,8 +124,8 @@ fn replica_and_witness_join_over_a_custom_transport() {
         .start_witness();
     let witness = witness.expect("replica should join");
     await_vote(&witness);
-    // This replica takes its own address from `members`, and its join request is handled by a
-    // witness.
+    // The third replica takes its own address from `members`. It sends its join request to a
+    // witness, which must be able to handle the request.
     let third = builder(3, &hub).members([(3, "three")]).join(["two"]);
     let third = third.start(Counter::default).expect("replica should join");
     await_vote(&third);
@@ -307,8 +307,8 @@ fn error_kind_decides_whether_the_outcome_is_unknown() {
             }
         });
         let client = Client::<Counter>::with_cluster(["one"], link);
-        // This request also makes the client select a replica, so that the client does not have to
-        // probe under the short timeout below.
+        // This first request also makes the client select a replica. Otherwise, the client would
+        // have to probe the replicas within the short timeout that is set below.
         outcome(client.members()).expect("replica should respond");
         let client = client.timeout(Duration::from_millis(300));
         outcome(client.query_leader("query")).expect_err("query should fail")
@@ -446,8 +446,8 @@ fn client_command_that_needs_a_newer_version_is_rejected() {
     assert_eq!(outcome(replica.read(|state| state.0)), Ok(1));
 }
 
-/// Decoding and re-encoding a hash map can change the order of its entries, and therefore the
-/// checksum by which a retried command is recognized.
+/// A retried command is recognized by its checksum. Decoding and re-encoding a hash map can change
+/// the order of its entries, which would also change the checksum.
 #[test]
 fn client_retry_of_a_hash_map_is_recognized() {
     #[derive(Clone, Default, Serialize, Deserialize)]

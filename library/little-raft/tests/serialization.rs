@@ -38,7 +38,8 @@ impl<C: Clone + Serialize + DeserializeOwned + Send + 'static> StateMachine for 
     }
 }
 
-/// A type that cannot be decoded if it has no tags, because the field lacks `#[serde(default)]`.
+/// A type whose encoding cannot be decoded if `tags` is empty, because the field is then omitted
+/// and lacks `#[serde(default)]`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Post {
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -196,7 +197,7 @@ fn opting_out_skips_only_the_decoding() {
 
 #[test]
 fn unserializable_response_fails_only_the_retry() {
-    /// Responds with a value that cannot be encoded, or one that cannot be decoded.
+    /// A state machine whose responses fail either to encode or to decode.
     #[derive(Clone, Default, Serialize, Deserialize)]
     struct Counter(u64);
 

@@ -146,7 +146,8 @@ fn skip_applies_to_lagging_new_and_restarted_replicas() {
     );
     for replica in [&one, &two] {
         assert_eq!(commands(replica), ["before", "after"]);
-        // The entry is not exported, because replaying it would also fail.
+        // The skipped entry is not exported, because replaying it would make the state machine fail
+        // again.
         let exported = outcome(replica.export_entries(entry.position.index, 0));
         assert!(matches!(exported, Err(ReadError::Compacted { .. })));
         outcome(replica.take_snapshot()).expect("snapshot should succeed");

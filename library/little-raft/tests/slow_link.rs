@@ -66,8 +66,9 @@ fn p53_slow_link_does_not_cause_election() {
     }
 }
 
-/// Forwards connections from `public` to `private`. All data to `private` shares one slow link. As
-/// on a real link, small messages on one connection can interleave with the chunks of another.
+/// Forwards connections from `public` to `private`. All data sent to `private` shares one slow
+/// link. As on a real link, small messages on one connection can be interleaved with chunks of data
+/// on another connection.
 fn narrow(public: &str, private: String) {
     let listener = TcpListener::bind(public).expect("port should be free");
     let link = Arc::new(Link(Mutex::new(Instant::now())));

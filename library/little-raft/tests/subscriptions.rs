@@ -128,9 +128,9 @@ fn stop_ends_a_waiting_subscription() {
     );
 }
 
-/// A client retries a command from an expired session in a new session. If both attempts were
-/// delivered, a subscriber could not recognize them as duplicates, because their session keys
-/// differ.
+/// When a client's session expires, the client retries its command in a new session. Only the retry
+/// must be delivered. If both attempts were delivered, a subscriber could not recognize them as
+/// duplicates, because their session keys differ.
 #[test]
 fn attempt_in_an_expired_session_is_not_delivered() {
     let cluster = TestCluster::new(1);

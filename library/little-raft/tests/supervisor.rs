@@ -257,7 +257,7 @@ impl Three {
         repair.expect("status should show the repair").cause
     }
 
-    /// Starts a repair that blocks for the rest of the test, because the other replicas are
+    /// Starts a repair that cannot complete during the test, because the other replicas are
     /// stopped.
     fn begin_blocked_repair(&self) {
         let slow = Timing {

@@ -184,8 +184,9 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
     }
 }
 
-/// No client waits for the entries that a follower applies. The core must still be notified that
-/// they have been applied, or it stops passing committed entries to the apply thread.
+/// A follower's apply thread must report its progress to the core, even though no client is waiting
+/// for the applied entries. Otherwise, the core would stop passing committed entries to the apply
+/// thread.
 #[test]
 fn continuous_stale_reads_do_not_starve_apply() {
     let test_cluster = TestCluster::new(3);
@@ -304,7 +305,8 @@ fn p54_entry_replaced_by_new_leader_is_proposed_again() {
     assert_eq!(commands.expect("read should succeed"), ["kept", "lost"]);
 }
 
-/// A follower stores the entry, but its acknowledgment to the old leader is lost.
+/// A follower stores an entry, but its acknowledgment never reaches the old leader. When a new
+/// leader commits the entry, the proposer must still receive the response.
 #[test]
 fn p54_entry_committed_by_new_leader_gets_response() {
     let test_cluster = TestCluster::new(3);
@@ -341,8 +343,8 @@ fn another_leader(test_cluster: &TestCluster, old: u64) -> u64 {
     })
 }
 
-/// The lost entries have indices beyond the end of the new leader's log, and no new proposal
-/// extends the log to those indices.
+/// The old leader's lost entries have indices beyond the end of the new leader's log. The entries
+/// must be proposed again, even though no new proposal extends the log to those indices.
 #[test]
 fn entries_beyond_new_leaders_log_are_proposed_again() {
     let test_cluster = TestCluster::new(3);
@@ -524,8 +526,8 @@ fn no_lock_is_held_while_sending() {
     assert_eq!(outcome(replica.stop()), Ok(()));
 }
 
-/// A transport that records the messages it is asked to send. Once `armed` is set, it panics
-/// instead.
+/// A transport that records outgoing messages. Once `armed` is set, the transport panics on each
+/// send instead.
 struct Panicking {
     inbox: Arc<Mutex<Option<Inbox>>>,
     armed: Arc<AtomicBool>,

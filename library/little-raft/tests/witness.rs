@@ -380,8 +380,8 @@ fn replica_added_with_wrong_kind_stops() {
     }
 }
 
-/// The witness reuses the id of a removed full replica. It was stopped while catching up, so its
-/// log ends before that removal and still lists the id as a full replica.
+/// The witness reuses the id of a full replica that was removed. The witness was stopped before it
+/// had caught up, so its log does not include the removal and still lists the id as a full replica.
 #[test]
 fn witness_starts_with_membership_of_former_replica() {
     let dir = Dir::new("former-replica");

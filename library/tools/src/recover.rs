@@ -51,8 +51,8 @@ impl Recovery {
     }
 
     /// Sets the first command that the recovered cluster applies. Every present and future replica
-    /// applies it exactly once, so the state machine can use it to detect the recovery. The command
-    /// is stored atomically with the recovery.
+    /// applies this command exactly once, so the state machine can use the command to detect that a
+    /// recovery took place. The command is stored atomically with the recovery.
     pub fn first_command(mut self, command: impl Into<Bytes>) -> Self {
         self.first_command = Some(command.into());
         self
@@ -353,8 +353,8 @@ impl LockedDirectory {
             members: vec![own.clone()],
             timing: self.survivor.membership.timing,
         };
-        // The id is random, so that if two survivors are both recovered by mistake, they do not
-        // form a single cluster.
+        // The id is random so that two survivors that are both recovered by mistake do not form a
+        // single cluster.
         let drawn = recovery.cluster_id.unwrap_or(self.around.random);
         let is_other = drawn != self.survivor.cluster;
         let cluster = if is_other { drawn } else { !drawn };
@@ -407,14 +407,15 @@ fn has(log: &Restored, at: Position) -> bool {
     log.term_at(at.index) == Some(at.term)
 }
 
-/// Returns whether a snapshot at `at` is ahead of the log or conflicts with the log. This happens
-/// if the snapshot was fully received but the log has not been reset yet.
+/// Returns whether a snapshot at `at` is ahead of the log or conflicts with the log. Either case
+/// occurs if the snapshot was fully received but the log has not been reset to the snapshot yet.
 fn is_ahead(log: &Restored, at: Position) -> bool {
     at.index >= log.base.position.index && !has(log, at)
 }
 
-/// Returns the newest intact snapshot. Corrupt snapshots are skipped, as they are at startup. A
-/// corrupt snapshot that is ahead of the log is an error, because the replica has then lost data.
+/// Returns the newest intact snapshot. Corrupt snapshots are normally skipped, as they are at
+/// startup. However, a corrupt snapshot that is ahead of the log is an error, because it means that
+/// the replica has lost data.
 fn newest_snapshot(
     snapshots: &SnapshotStore,
     log: &Restored,

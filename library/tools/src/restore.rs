@@ -75,8 +75,9 @@ impl Restoration {
         self
     }
 
-    /// Sets the first command that the cluster applies. Every present and future replica applies it
-    /// exactly once, with the Unix epoch as its time. Use the same command on all members.
+    /// Sets the first command that the cluster applies. Every present and future replica applies
+    /// this command exactly once. The command's timestamp is the Unix epoch. Use the same command
+    /// on all members.
     pub fn first_command(mut self, command: impl Into<Bytes>) -> Self {
         self.first_command = Some(command.into());
         self
@@ -112,8 +113,8 @@ impl Restoration {
         self.members.iter().any(|member| member.id == self.replica)
     }
 
-    /// Returns a hash of the token and the members, which is the id that the cluster would have if
-    /// it were bootstrapped empty.
+    /// Returns a hash of the token and the members. The hash equals the id that the cluster would
+    /// have if it were bootstrapped without a backup.
     pub fn members_hash(&self) -> u64 {
         cluster_id(&self.token, &self.members)
     }
@@ -153,7 +154,8 @@ impl Restoration {
         }
     }
 
-    /// Returns the first entry, which is committed because all members start with it.
+    /// Returns the first entry. The entry counts as committed, because every member starts with it
+    /// in its log.
     fn first_entry(&self) -> Write {
         let (kind, payload) = match &self.first_command {
             Some(command) => (EntryKind::Command, command.clone()),

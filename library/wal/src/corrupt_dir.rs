@@ -35,8 +35,9 @@ pub struct CorruptDirectory {
 impl CorruptDirectory {
     /// Locks and reads the directory `dir`. Corruption is not reported as an error.
     ///
-    /// A missing directory is treated as empty, but is not created. An operator may have renamed
-    /// the directory, and moving it back would then nest it inside the newly created directory.
+    /// A missing directory is treated as empty. It is not created, because an operator may have
+    /// renamed the original directory, and moving the original back would then nest it inside the
+    /// newly created directory.
     ///
     /// # Errors
     ///

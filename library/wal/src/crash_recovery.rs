@@ -286,8 +286,8 @@ impl Scan {
         }
     }
 
-    /// Replays a segment's batches. `stop` is this segment's end as recorded in the next segment,
-    /// if there is one.
+    /// Replays a segment's batches. If there is a next segment, `stop` is the end offset that the
+    /// next segment records for this segment.
     fn segment(
         &mut self,
         segment: &Segment,
@@ -421,7 +421,8 @@ impl Scan {
     }
 
     /// Checks a segment that is listed in the manifest and appears to be unused. If the segment
-    /// contains a batch at a later offset, the start of the segment is corrupt.
+    /// nevertheless contains a batch after its start, then the segment was used and its start is
+    /// corrupt.
     fn check_unused_segment(&self, segment: &Segment) -> Result<Option<Torn>, OpenError> {
         let identity = segment_identity(self.directory_id, segment.number);
         let mut window = Window::new(segment);

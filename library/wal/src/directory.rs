@@ -32,8 +32,8 @@ pub(crate) fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, Ope
     })
 }
 
-/// Creates the files of a new data directory. The incarnation number is 0 until the first startup
-/// increments it, which marks the directory as not fully initialized.
+/// Creates the files of a new data directory. The incarnation number is initially 0, which marks
+/// the directory as not fully initialized. The first startup increments the number.
 pub(crate) fn create(
     disk: &dyn Disk,
     dir: &Path,
@@ -162,7 +162,8 @@ fn remove_leftovers(
 }
 
 /// Returns an error if a segment contains data but is not listed in the manifest. Segments are
-/// listed before they are used, so this means that an update to the manifest was lost.
+/// listed before they are used, so an unlisted segment with data means that an update to the
+/// manifest was lost.
 fn check_unlisted(
     disk: &dyn Disk,
     path: &Path,

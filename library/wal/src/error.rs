@@ -158,8 +158,8 @@ impl OpenError {
     }
 }
 
-/// Converts an error to `None` if the file was read successfully but cannot be parsed. Other errors
-/// are returned unchanged, because they do not show that the file is corrupt.
+/// Converts an error to `None` if the error means that the file was read successfully but cannot be
+/// parsed. Other errors are returned unchanged, because they do not show that the file is corrupt.
 pub(crate) fn unless_corrupt<T>(result: Result<T, OpenError>) -> Result<Option<T>, OpenError> {
     match result {
         Err(OpenError::Corrupt(_) | OpenError::OtherFormat { .. }) => Ok(None),

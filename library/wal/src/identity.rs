@@ -1,5 +1,6 @@
-//! The identity file, which records the replica that owns a data directory. It is written when the
-//! directory is created, and at each startup to store the incarnation number.
+//! The identity file, which records the replica that owns a data directory. The file is written
+//! when the directory is created, and is rewritten at each startup to store the new incarnation
+//! number.
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
@@ -17,8 +18,8 @@ const NAME: &str = "identity";
 const MAGIC: &[u8; 8] = b"LRIDENT\n";
 const BYTES_MAX: usize = 1 << 20;
 
-/// The identity of the replica that opens a data directory. A new directory records this identity.
-/// For an existing directory, it must match the recorded identity.
+/// The identity of the replica that opens a data directory. If the directory is new, this identity
+/// is recorded in it. Otherwise, this identity must match the recorded one.
 #[derive(Clone, Debug)]
 pub struct Bootstrap {
     /// The cluster id.
@@ -57,8 +58,8 @@ impl Bootstrap {
     ///
     /// After quorum-loss recovery, the cluster has a new id that cannot be derived from its initial
     /// members. For a recovered directory, the check therefore also accepts the settings from
-    /// before the recovery, as well as settings that list only the surviving member. The recorded
-    /// identity is used in both cases.
+    /// before the recovery, as well as settings that list only the surviving member. In both cases,
+    /// the replica runs with the recorded identity instead of the given settings.
     pub(crate) fn check(
         &self,
         recorded: &Identity,
@@ -147,7 +148,8 @@ pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, Open
     let Some(file) = SmallFile::read(disk, &path, MAGIC, BYTES_MAX, wrong_magic)? else {
         return Ok(None);
     };
-    // Version 0 never existed, so it means that the file was zeroed.
+    // Format version 0 never existed, so a version of 0 means that the file was overwritten with
+    // zeros.
     if file.version != FORMAT_VERSION && file.version != 0 {
         return Err(other_format(&path, file.version));
     }

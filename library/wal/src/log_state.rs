@@ -176,12 +176,13 @@ impl LogState {
         self.runs.front().map(|run| run.span.segment)
     }
 
-    /// Returns a write that contains only snapshot metadata, if storing that metadata ahead of
+    /// Returns a write that contains only snapshot metadata, if storing that metadata before
     /// `writes` would free the oldest segment.
     ///
-    /// The metadata is the newest in `writes` that can safely be stored first, which means that it
-    /// matches a log entry that none of the writes replaces. The hard state is left unchanged,
-    /// because a newer hard state may mark entries as committed that are not stored yet.
+    /// The method selects the newest metadata in `writes` that can safely be stored first. Metadata
+    /// is safe to store first if it matches a log entry that none of the writes replaces. The hard
+    /// state is left unchanged, because a newer hard state may mark entries as committed before
+    /// they are stored.
     pub(crate) fn write_that_frees_a_segment(
         &self,
         writes: &[&Write],

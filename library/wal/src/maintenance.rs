@@ -196,10 +196,11 @@ impl Shared {
     fn recycle(&self, upkeep: &mut MaintenanceState, segment: Arc<Segment>) {
         let path = segment.path.clone();
         let full_size = segment.bytes == self.options.segment_bytes();
-        // A reader that still holds the file must not see it overwritten.
+        // Do not reuse the file while a reader still holds it, because the reader would see
+        // overwritten data.
         let unread = Arc::try_unwrap(segment).is_ok();
-        // When the disk is nearly full, new segments are too small to reuse this file, and keeping
-        // it would take up space that they need.
+        // When the disk is nearly full, new segments are created smaller than this file and so
+        // cannot reuse it. Keeping the file would only take up space that the new segments need.
         let has_room = !self.low_space.load(Ordering::Relaxed);
         if unread && full_size && has_room && upkeep.recycled.len() < RECYCLED_MAX {
             let name = path.with_extension("recycled");
@@ -212,7 +213,8 @@ impl Shared {
     }
 
     /// Deletes the recycled files if the disk is nearly full. In that situation, new segments are
-    /// too small to reuse the files, and the state machine may need the space.
+    /// created smaller than these files and so cannot reuse them, and the state machine may need
+    /// the space.
     fn release_recycled(&self, upkeep: &mut MaintenanceState) {
         let free_bytes = || self.disk.free_bytes(&self.dir);
         if !upkeep.recycled.is_empty() && free_bytes().is_some_and(|free| free < LEFT_BYTES) {
@@ -222,8 +224,9 @@ impl Shared {
         }
     }
 
-    /// Ensures that a next segment of at least `need` bytes exists, or returns `false` if there is
-    /// no space. With `fill`, the segment is zero-filled, which makes later writes faster.
+    /// Ensures that the next segment exists and has at least `need` bytes. Returns `false` if there
+    /// is no space for it. If `fill` is set, the segment is zero-filled, which makes later writes
+    /// faster.
     pub(crate) fn prepare(
         &self,
         upkeep: &mut MaintenanceState,
@@ -280,9 +283,9 @@ impl Shared {
         synced.map_err(|error| {
             if is_new && is_out_of_files(&error) {
                 // Nothing was synced and the manifest does not list the new segment yet, so a later
-                // call can retry. A retry is not possible if the new file replaced a smaller spare
-                // segment with the same number, because the rename has removed the file that the
-                // manifest lists.
+                // call can retry. The exception is a new file that replaced a smaller spare segment
+                // with the same number. In that case, a retry is not possible, because the rename
+                // has removed the file that the manifest lists.
                 PrepareError::Full
             } else {
                 failed(&self.dir, error)
@@ -304,8 +307,8 @@ impl Shared {
 
     /// Returns the size of the next segment. Segments start small and double until they reach the
     /// configured size, so that the first startup is fast and a small log uses little space. If the
-    /// log has many segments, they grow beyond the configured size, because each segment holds a
-    /// file descriptor.
+    /// log has many segments, new segments are made larger than the configured size. This limits
+    /// the number of open files, because each segment holds a file descriptor.
     fn planned_bytes(&self) -> u64 {
         let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
         let usual = self.options.segment_bytes();
@@ -387,7 +390,7 @@ pub(crate) fn reserve(
         while offset < bytes {
             let chunk = &zeros[..FILL_BYTES.min(bytes - offset) as usize];
             file.write_at(chunk, offset)?;
-            // Sync in small steps, to avoid delaying the syncs of appends.
+            // Sync in small steps, so that a large sync does not delay concurrent appends.
             file.sync_data()?;
             offset += chunk.len() as u64;
         }

@@ -136,8 +136,8 @@ impl Manifest {
         self.write()
     }
 
-    /// Rewrites and syncs the loaded manifest, which a killed process may have left only in the
-    /// page cache.
+    /// Rewrites and syncs the loaded manifest, because a killed process may have left the manifest
+    /// in the page cache without syncing it.
     pub(crate) fn write_again(&self) -> io::Result<()> {
         self.write()
     }

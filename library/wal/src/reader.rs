@@ -115,7 +115,8 @@ impl Reader {
     }
 }
 
-/// Returns an index at or before the start of the newest entries that fit into `bytes_max`.
+/// Returns a lower bound on the first index of the log's tail. The tail consists of the newest
+/// entries that together fit into `bytes_max`.
 fn tail_begin(log: &LogState, bytes_max: usize) -> u64 {
     let lowest = log.base.position.index + 1;
     let mut bytes = 0;

@@ -24,8 +24,9 @@ struct RealLock {
 impl DiskLock for RealLock {}
 
 impl Drop for RealLock {
-    /// Releases the lock explicitly. A child process that another thread is spawning shares the
-    /// open file until it calls `exec`, so closing the file alone could leave the lock held.
+    /// Releases the lock explicitly, because closing the file alone could leave the lock held. If
+    /// another thread is spawning a child process, the child shares the open file until it calls
+    /// `exec`.
     fn drop(&mut self) {
         // An error is harmless, because closing the file eventually releases the lock as well.
         let _ = flock(&self.file, FlockOperation::Unlock);

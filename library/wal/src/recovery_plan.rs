@@ -40,7 +40,7 @@ pub(crate) struct Plan {
     pub(crate) cluster: u64,
     pub(crate) initial_members: Vec<Member>,
     pub(crate) former: FormerCluster,
-    /// The write to append, as if this replica had elected itself.
+    /// The write to append. It is the write that this replica would make if it had elected itself.
     pub(crate) write: Write,
 }
 
@@ -80,8 +80,8 @@ impl Plan {
         }
     }
 
-    /// Returns an error if `dir` contains a plan. This check is used for directories whose replica
-    /// was never started, which cannot have been recovered.
+    /// Returns an error if `dir` contains a plan. This check is used for a directory whose replica
+    /// was never started, because such a directory cannot have been recovered.
     pub(crate) fn check_absent(
         disk: &dyn Disk,
         dir: &Path,
@@ -164,8 +164,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Completes the recovery. The identity is written before the log, so that even a binary that
-    /// ignores recovery plans never finds a single-voter log with the old cluster id.
+    /// Completes the recovery. The identity file is updated first and the log second, so that even
+    /// a binary that ignores recovery plans never finds a single-voter log with the old cluster id.
     pub(crate) fn finish(
         &self,
         disk: &dyn Disk,

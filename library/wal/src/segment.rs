@@ -192,7 +192,7 @@ impl BatchHeader {
     }
 
     /// Returns whether `bytes` looks like the start of a torn batch of this segment. An intact
-    /// header from another segment is stale data in a recycled file.
+    /// header from another segment does not count, because it is stale data in a recycled file.
     pub(crate) fn looks_like_torn_batch(bytes: &[u8], identity: u64) -> bool {
         let is_valid = |mut named: &[u8]| Self::parse(bytes, named.get_u64_le()).is_some();
         let is_leftover = || bytes.get(8..16).is_some_and(is_valid);

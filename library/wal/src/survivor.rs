@@ -122,8 +122,8 @@ impl OfflineWal {
         self.plan.is_some()
     }
 
-    /// Returns whether a crash interrupted a recovery. Both [`finish`](Self::finish) and the next
-    /// startup complete it.
+    /// Returns whether a crash interrupted a recovery. Such a recovery is completed either by
+    /// [`finish`](Self::finish) or by the next startup.
     pub fn is_unfinished(&self) -> bool {
         let plan = self.plan.as_ref();
         plan.is_some_and(|plan| plan.cluster != self.recorded.cluster || plan.is_pending(&self.wal))
@@ -161,7 +161,8 @@ impl OfflineWal {
             cluster: self.recorded.cluster,
             initial_members: self.recorded.initial_members.clone(),
         };
-        // After a second recovery, the operator's settings still refer to the original cluster.
+        // If the directory was recovered before, keep the cluster that the earlier plan recorded,
+        // because the operator's settings still refer to that original cluster.
         let former = self.plan.take().map_or(now, |plan| plan.former);
         let plan = Plan {
             cluster: rewrite.cluster,

@@ -82,9 +82,9 @@ pub struct RecoveredLog {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Whether the next segment cannot be preallocated, because the disk is full or too many files
-    /// are open. Only the rest of the active segment is then available, so the caller should reject
-    /// proposals and transfer leadership. [`Wal::maintenance`] clears the flag when space is
-    /// available again.
+    /// are open. While this flag is set, only the rest of the active segment is available, so the
+    /// caller should reject proposals and transfer leadership. [`Wal::maintenance`] clears the flag
+    /// when space is available again.
     pub low_space: bool,
 }
 
@@ -468,8 +468,8 @@ impl Wal {
 
     fn next_segment(&self, need: u64) -> Result<Arc<Segment>, AppendError> {
         let mut upkeep = self.shared.upkeep();
-        // Skip zero-filling, because it would delay this append. Later appends to this segment are
-        // slower as a result.
+        // Skip zero-filling, because it would delay this append. The trade-off is that later
+        // appends to this segment are slower.
         let ready = self.shared.prepare(&mut upkeep, need, false)?;
         let spare = upkeep.spare.clone().filter(|_| ready);
         spare.ok_or_else(|| AppendError::NoSpace {

@@ -12,8 +12,8 @@ from programs import Cluster, Load, Scene, encoded, pairs, spelled, until
 
 KILLS, MOMENTS = map(int, [*sys.argv[1:], *["20", "100"][len(sys.argv) - 1 :]])
 URL = "s3://past/kills"
-# The allowed clock skew. The cluster's clock tracks the host's clock, but a new leader initializes
-# it from messages that may have been delayed.
+# The allowed skew between the cluster's clock and the host's clock. The two can differ because a
+# new leader initializes the cluster's clock from messages that may have been delayed.
 CLOCKS_APART = 0.2
 
 

@@ -181,8 +181,8 @@ class Load:
             try:
                 with member.connect() as connection:
                     while not self.is_over:
-                        # If the writer falls behind schedule, it makes up for at most one second of
-                        # the delay.
+                        # If the writer falls behind schedule, it catches up on at most one second
+                        # of missed writes.
                         due = max(due + self.pause, time.time() - 1)
                         time.sleep(max(0, due - time.time()))
                         put = {"key": encoded(f"key/{next(numbers) % KEYS}".encode()), "value": encoded(os.urandom(128).hex().encode())}

@@ -79,8 +79,8 @@ func main() {
 		both.Wait()
 		for n, measure := range scenario.measures {
 			etcd, ours, verdict := answers[0][n], answers[1][n], "WORSE"
-			// A failed scenario yields NaN, and comparisons with NaN are false, so it counts as worse than
-			// etcd.
+			// A failed scenario yields NaN. Comparisons with NaN are false, so a failed scenario counts as
+			// worse than etcd's result.
 			if ours <= measure.enough || ours <= etcd {
 				verdict = ""
 			} else {

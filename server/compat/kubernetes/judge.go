@@ -153,8 +153,8 @@ func revision(text string) uint64 {
 	return revision
 }
 
-// compareLists waits until every server lists the same objects from its store, with pagination, and
-// from its cache. It returns the number of objects.
+// compareLists waits until all servers list the same objects, both when they read from the store
+// with pagination and when they read from their caches. It returns the number of objects.
 func compareLists(servers []dynamic.NamespaceableResourceInterface) int {
 	expected := list(servers[0], meta.ListOptions{})
 	for n, server := range servers {
@@ -196,8 +196,9 @@ func list(things dynamic.ResourceInterface, options meta.ListOptions) *unstructu
 	}
 }
 
-// call retries a request while the store has no leader. If an attempt took effect but reported a
-// failure, the retry fails too; done identifies such errors, which are treated as success.
+// call retries a request while the store has no leader. If an attempt took effect even though it
+// reported a failure, the retry fails because the change has already been made. The done function
+// recognizes such errors, which are treated as success.
 func call(attempt func() error, done func(error) bool) {
 	for start, failed := time.Now(), false; ; time.Sleep(100 * time.Millisecond) {
 		err := attempt()

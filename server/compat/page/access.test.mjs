@@ -15,8 +15,8 @@ for (const colorScheme of ['light', 'dark']) {
   for (const server of [{ mode: 'demo' }, { mode: 'demo', down: [0, 1] }, { mode: 'watch', size: 5, down: [2] }, { mode: 'play' }]) {
     test(`axe finds nothing serious: ${colorScheme}, ${JSON.stringify(server)}`, () => withPage(browser, server, { colorScheme }, async page => {
       if (server.mode === 'watch') await page.locator('.long button').nth(3).click();
-      // The content security policy blocks external scripts, but not those injected by the browser
-      // driver.
+      // The content security policy blocks external scripts, but it does not block scripts that the
+      // browser driver injects.
       await page.evaluate(axe);
       const { violations } = await page.evaluate(() => window.axe.run());
       const serious = violations.filter(({ impact }) => ['serious', 'critical'].includes(impact));

@@ -1,5 +1,6 @@
-// A new user's first steps, with real servers: write a key, kill the leader, see the failover explained, and read the key back.
-// The recording is then replayed. With PICTURE=file.png, the test also saves the README's screenshot.
+// Tests a new user's first steps with real servers: write a key, kill the leader, read the
+// explanation of the failover, and read the key back. The test then replays the recording. With
+// PICTURE=file.png, it also saves the README's screenshot.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';

@@ -24,7 +24,7 @@ async function clickAndWait(button) {
   const start = performance.now();
   button.click();
   while (!button.matches('[aria-current]') || !document.querySelector('.past')) await picture();
-  // The next callback runs after the frame with the change has been painted.
+  // The next callback runs only after the browser has painted the change.
   await picture();
   return performance.now() - start;
 }

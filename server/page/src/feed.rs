@@ -9,7 +9,8 @@ use tokio::sync::broadcast::{self, error::RecvError};
 
 use crate::frame::Frame;
 
-/// The number of frames that a subscriber can lag behind before it misses some.
+/// The maximum number of frames by which a subscriber can lag. A subscriber that lags further
+/// misses frames.
 const UNREAD_MAX: usize = 256;
 
 /// A broadcast channel for frames. Frames that contain events are retained for later subscribers.

@@ -65,14 +65,14 @@ pub struct Replica {
     /// The election timer, or `None` on a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timer: Option<Timer>,
-    /// The followers that are responding, if this replica is the leader.
+    /// The followers that are responding to this replica. Empty unless this replica is the leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub followers: Vec<Follower>,
     /// The metrics for the last second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub figures: Option<ReplicaMetrics>,
-    /// The time up to which the archive is complete, if this replica writes an archive and the
-    /// archive is lagging.
+    /// The time up to which the archive is complete. Set only if this replica writes an archive and
+    /// that archive is lagging.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_behind_since: Option<f64>,
 }
@@ -193,7 +193,7 @@ pub struct Message {
     pub kind: String,
     /// The time at which it was sent.
     pub sent: f64,
-    /// The time at which it arrives, or `None` if it is lost.
+    /// The time at which the message arrives, or `None` if the message is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub arrives: Option<f64>,
 }
@@ -211,8 +211,9 @@ pub struct PageEvent {
     /// Whether the event can cause a leader change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cause: bool,
-    /// The description of the event. It has no grammatical subject, because the subject is always
-    /// the replica. Other replicas are referred to by ID.
+    /// The description of the event, such as an action or a state change. The text omits its
+    /// grammatical subject, which is always the event's replica. Other replicas are referred to by
+    /// ID.
     pub text: Text,
 }
 

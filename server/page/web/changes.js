@@ -19,8 +19,8 @@ export function lastChange({ changes, events }, frame) {
   const causes = near.filter(event => event.is_cause);
   if (!leads) return { before: change.after, after: null, why: list(causes[0], causes.at(-1)) };
   const own = near.filter(event => event.replica === change.after.id && event.kind === 'election');
-  // The first cause describes the old leader's failure, and the new leader's last event is its
-  // election.
+  // The first causal event describes the old leader's failure. The last election event of the new
+  // leader records that it was elected.
   return { before: fallen?.after, after: change.after, why: list(causes[0], own.findLast(event => event.is_cause), own.at(-1)) };
 }
 

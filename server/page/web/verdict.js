@@ -58,7 +58,8 @@ export function Majority({ health }) {
   if (!all) return null;
   const spare = all - needed;
   const rows = Array.from({ length: spare + 2 }, (_, down) => ({ down, left: all - down }));
-  // The last row also applies if more replicas have failed than it shows.
+  // The last row is also the current row if the number of failed replicas exceeds the number in
+  // that row.
   const current = Math.min(all - up, spare + 1);
   return html`
     <section class="majority ${all > 5 ? 'most' : all > 3 ? 'many' : ''}" aria-labelledby="majority">

@@ -97,8 +97,8 @@ fn names_file(data_dir: &Path) -> PathBuf {
     data_dir.join("names")
 }
 
-/// Saves the member names to a file for the `replay` command, which cannot read them from the store
-/// while a running server holds the store's lock.
+/// Saves the member names to a file for the `replay` command. That command cannot read the names
+/// from the store, because a running server holds the store's lock.
 pub(crate) fn save_names<'a>(
     data_dir: &Path,
     names: impl Iterator<Item = (ReplicaId, &'a str)>,
@@ -124,7 +124,7 @@ pub(crate) fn names(data_dir: &Path) -> BTreeMap<String, String> {
 
 /// Creates the data directory, or checks that an existing directory belongs to the same kind of
 /// member (full or witness). The log performs the same check, but only after it has received a
-/// member list. By then, a store file would already have been created.
+/// member list, which is too late to prevent a store file from being created.
 pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
     let failed = |source| DirError::Io {
         path: data_dir.into(),

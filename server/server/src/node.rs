@@ -33,8 +33,8 @@ use crate::views::Views;
 use crate::work::offload;
 
 /// How long a command that frees space is retried while the log's disk is full. A retry can succeed
-/// because the leader's store checks the disk every second and releases part of its reserved space
-/// to the log.
+/// because the leader's store checks the disk every second and, if the disk is full, releases part
+/// of its reserved space for the log to use.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval between those retries.
 const ROOM_INTERVAL: Duration = Duration::from_millis(100);

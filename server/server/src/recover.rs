@@ -100,8 +100,8 @@ pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
 /// stays locked.
 fn recover(args: &RecoverArgs, log: &Path) -> Result<Recovered, RecoverError> {
     let file = store_file(&args.data_dir);
-    // `Store::open` would create a missing file. A member without a store replays its log from the
-    // start.
+    // Open the store only if its file exists, because `Store::open` would create the file. A member
+    // without a store replays its log from the start.
     let store = file.exists().then(|| Store::open(&file)).transpose()?;
     let durable = store.as_ref().map(DurableStateMachine::durable);
     let at = durable.map_or(Position::default(), |(position, _)| position);

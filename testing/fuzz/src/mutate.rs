@@ -71,7 +71,7 @@ pub fn put_checksum(bytes: &mut [u8], at: usize, covered: std::ops::Range<usize>
     }
 }
 
-/// Returns the number at offset `at`, or zero if the bytes end before it.
+/// Returns the number at offset `at`, or zero if `bytes` is too short.
 pub fn number_at(bytes: &[u8], at: usize) -> u32 {
     let number = bytes.get(at..).and_then(|rest| rest.first_chunk());
     number.map_or(0, |number| u32::from_le_bytes(*number))

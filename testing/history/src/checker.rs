@@ -86,7 +86,7 @@ fn events(history: &[Operation]) -> Vec<Event> {
 
 /// Returns which operations can affect the result. An operation with an unknown outcome can be
 /// omitted if no other operation observed its value. Faults leave many operations unfinished, so
-/// this prunes the search considerably.
+/// omitting these operations speeds up the search considerably.
 fn is_relevant(history: &[Operation]) -> Vec<bool> {
     let mut seen: BTreeSet<u64> = history
         .iter()
@@ -183,8 +183,8 @@ impl<'a> Search<'a> {
         self.pending.insert(which);
     }
 
-    /// Completes an operation, keeping only the configurations in which it has taken effect. If
-    /// there are none, returns the values that the register may have held.
+    /// Completes an operation, and keeps only the configurations in which the operation has taken
+    /// effect. If no such configuration exists, returns the values that the register may have held.
     fn end(&mut self, which: usize) -> Result<(), Vec<Held>> {
         if !self.pending.contains(&which) {
             // The operation has already taken effect in all configurations.
@@ -205,8 +205,8 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the configurations in which this operation has taken effect. The search only tries
-    /// applying other pending operations before this one, because applying them after it can be
-    /// deferred to a later step.
+    /// orders in which other pending operations take effect before this operation. Orders in which
+    /// they take effect after it are explored in a later step.
     fn configurations_with(&self, which: usize) -> BTreeSet<Configuration> {
         let mut with = BTreeSet::new();
         let configurations = self.configurations.iter().cloned();
@@ -234,8 +234,9 @@ impl<'a> Search<'a> {
         with
     }
 
-    /// Applies all pending reads that match the register's value. Reads do not affect other
-    /// operations, so this avoids trying every order of concurrent reads.
+    /// Applies all pending reads that match the register's value. A read does not affect other
+    /// operations, so applying it immediately is safe and avoids trying every order of concurrent
+    /// reads.
     fn with_pending_reads(&self, mut configuration: Configuration) -> Configuration {
         let reads = |which: &usize| {
             let operation = &self.history[*which];

@@ -10,14 +10,14 @@ pub enum Action {
     /// Time advances to a replica's deadline, and that replica's timer fires. The timers of other
     /// replicas fire in later events, even if their deadlines have also passed.
     Timeout(ReplicaId),
-    /// Like `Timeout`, but the clock of the second given replica runs as slowly as the bounds
-    /// allow.
+    /// Like `Timeout`, but while time advances, the clock of the second replica runs as slowly as
+    /// the bounds allow.
     TimeoutWhileSlow(ReplicaId, ReplicaId),
     /// The oldest message on a link arrives.
     Deliver(Envelope),
     /// The oldest message on a link is delayed, and later messages overtake it.
     HoldUp(Envelope),
-    /// A delayed message arrives. If this never happens, the message was lost.
+    /// A delayed message arrives. A delayed message that never arrives models a lost message.
     Straggle(Envelope),
     /// The oldest message on a link arrives, and a copy of it is delayed.
     Duplicate(Envelope),

@@ -98,7 +98,7 @@ pub enum Setting {
     /// four nanoseconds.
     Leases,
     /// Replica 2 is the leader. The former leader, replica 1, has two entries that no other replica
-    /// has, and is missing the entries that replicas 2 and 3 have committed since.
+    /// has, and is missing the entries that replicas 2 and 3 have committed in the new term.
     Snapshots,
 }
 

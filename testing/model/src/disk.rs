@@ -48,8 +48,8 @@ self.entries.clear()
         self.base = base.clone();
     }
 
-    /// Resets the log to a snapshot's position if it does not contain that position, as a
-    /// restarting replica does.
+    /// Resets the log to a snapshot's position if the log does not contain that position. A real
+    /// replica does the same when it restarts.
     pub(crate) fn reach(&mut self, base: &SnapshotMeta) {
         if self.holds(base.position) {
             return;

@@ -19,7 +19,8 @@ pub struct Envelope {
 impl Envelope {
     pub(crate) fn new(mut message: Message) -> Self {
         if let Body::AppendEntriesReply(reply) = &mut message.body {
-            // The core ignores this field, so it must not distinguish states.
+            // The core ignores this field, so clear it to keep otherwise equal states from being
+            // treated as different.
             reply.applied = 0;
         }
         let sent = moment(&mut message.body).map_or(0, std::mem::take);

@@ -27,8 +27,8 @@ pub enum Invariant {
     /// Two replicas applied different entries at one index, or a replica skipped an index (Raft
     /// §5.4.3).
     StateMachineSafety,
-    /// A read missed an entry that was committed when the read was requested, or saw an uncommitted
-    /// one (thesis §6.4).
+    /// A read missed an entry that was already committed when the read was requested, or observed
+    /// an uncommitted entry (thesis §6.4).
     Reads,
     /// A snapshot or the base of a log differs from the committed entries up to its index (Raft
     /// §7).
@@ -93,8 +93,8 @@ impl History {
         newest.is_some_and(|newest| !newest.is_joint())
     }
 
-    /// Resets the progress of a replica that crashed. It restarts from its snapshot at index
-    /// `saved`.
+    /// Resets the progress of a replica that crashed. The replica restarts from its snapshot at
+    /// index `saved`.
     pub(crate) fn crashed(&mut self, id: ReplicaId, saved: u64) {
         self.progress.insert(id, (saved, 0));
         self.reads.crashed(id);
@@ -151,8 +151,7 @@ impl History {
         ensure(earlier.all(has), Invariant::LeaderCompleteness)
     }
 
-    /// Returns the positions of the entries that this replica has committed before any other
-    /// replica.
+    /// Returns the positions of the entries that this replica is the first to commit.
     fn commits(&mut self, replica: &Replica) -> Result<Vec<Position>, Invariant> {
         let raft = &replica.raft;
         let (_, seen) = self.progress.entry(replica.id()).or_default();
@@ -181,7 +180,8 @@ impl History {
         Ok(new)
     }
 
-    /// Checks that the log starts after a committed entry, with the membership at that position.
+    /// Checks that the log's base is a committed entry, and that the base has the membership that
+    /// was in effect at that position.
     fn begins(&self, replica: &Replica) -> Result<(), Invariant> {
         let base = &replica.logical.base;
         match base.position.index {

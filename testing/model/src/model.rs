@@ -50,7 +50,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the state after replica 1 was elected and all messages were delivered.
+    /// Returns the state that results from electing replica 1 and delivering all messages.
     fn elected(&self) -> State {
         let mut state = self.started();
         let one = IDS[0];
@@ -117,8 +117,8 @@ impl Cluster {
             Part::Leader => state.left.heartbeats,
             _ => state.left.timeouts,
         };
-        // The three replicas are symmetric before the first election, so only replica 1 may time
-        // out first.
+        // The three replicas are interchangeable before the first election, so it is sufficient to
+        // explore the case in which replica 1 times out first.
         let is_first = state.now == 0 && self.setting == Setting::Elections;
         left > 0 && raft.deadline().is_some() && !(is_first && id != IDS[0])
     }

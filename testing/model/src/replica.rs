@@ -38,8 +38,8 @@ pub(crate) struct Replica {
     machine: Machine,
     /// The newest snapshot, which is durable.
     saved: Machine,
-    /// The followers that were sent a snapshot, each with the minimum index that its snapshot had
-    /// to cover.
+    /// The followers to which a snapshot was sent. Each follower maps to the minimum index that the
+    /// snapshot had to cover.
     served: BTreeMap<ReplicaId, u64>,
 }
 

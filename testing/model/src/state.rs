@@ -24,7 +24,8 @@ pub struct State {
     pub(crate) known: Arc<History>,
     /// The number of events of each kind that may still happen.
     pub(crate) left: Bounds,
-    /// The invariant that was violated, if any. Such a state has no successors.
+    /// The invariant that was violated, if any. A state that violates an invariant has no
+    /// successors.
     pub(crate) broken: Option<Invariant>,
 }
 

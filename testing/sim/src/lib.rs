@@ -1,9 +1,10 @@
 //! A deterministic simulator that runs a Little Raft cluster on one thread, with simulated time,
 //! network, disks and clients.
 //!
-//! The same seed always produces the same run. While faults are injected, checks that are
-//! independent of the library's code verify each step. Afterward, the simulator repairs first part
-//! of the cluster and then all of it, and checks each time that the cluster makes progress.
+//! The same seed always produces the same run. While faults are being injected, each step is
+//! verified by checks that are independent of the library's code. After the fault phase, the
+//! simulator repairs part of the cluster, and then the whole cluster. After each of these repairs,
+//! it checks that the cluster makes progress.
 //!
 //! Use [`simulate`] to test your own state machine:
 //!

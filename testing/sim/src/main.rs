@@ -16,8 +16,8 @@ use print::Tally;
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    // Silence the panic hook. Panics are reported as violations with their seed, and would
-    // otherwise be printed for every shrinking attempt.
+    // Silence the panic hook. A panic is already reported as a violation together with its seed,
+    // and the default hook would print the panic again for every shrinking attempt.
     std::panic::set_hook(Box::new(|_| {}));
     let began = Instant::now();
     let mut tally = Tally::default();

@@ -126,8 +126,8 @@ pub(crate) fn tally(tally: &Tally, wall: Duration, arguments: &Arguments) {
     }
 }
 
-/// Returns the CPU time of this process, which unlike wall time does not depend on other load on
-/// the host.
+/// Returns the CPU time of this process. Unlike wall-clock time, CPU time does not depend on other
+/// load on the host.
 fn cpu_time() -> Duration {
     let spent = clock_gettime(ClockId::ProcessCPUTime);
     Duration::new(spent.tv_sec as u64, spent.tv_nsec as u32)

@@ -254,7 +254,8 @@ impl DurableStateMachine for Stored {
 fn missing_sync_in_durable_state_machine_is_detected() {
     let run = |flushes: bool, seeds| {
         let mut simulation = Simulation::durable(|disk| Stored::open(disk, flushes), bytes);
-        // Corruption is excluded, because this state machine has no checksum to detect it.
+        // Do not inject corruption, because this state machine has no checksum with which to detect
+        // corrupted files.
         simulation.options.faults = "kill,all-lose-power,full-disk,loss".parse().unwrap();
         simulation.run_all(seeds)
     };

@@ -1,9 +1,9 @@
 //! Shares the disk status of the replicas within the cluster, using leader queries.
 //!
 //! If only a minority of the replicas has free space, new data would use up the reserved space that
-//! the full replicas need to commit deletions. The leader therefore collects reports of full disks,
-//! and in that case replies that all replicas must reject new data. An idle cluster with enough
-//! space sends no queries.
+//! the full replicas need to commit deletions. The leader therefore collects reports of full disks.
+//! If the reports show that no majority has free space, the leader replies that all replicas must
+//! reject new data. An idle cluster with enough space sends no queries.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,8 +19,8 @@ use tokio::time::{sleep, timeout};
 
 use super::{DiskSpace, INTERVAL};
 
-/// The time after which a report of a full disk expires. A new leader waits for the same time to
-/// collect the reports of all replicas.
+/// The time after which a report of a full disk expires. A new leader also waits this long, so that
+/// it receives the reports of all replicas.
 const REPORT_TTL: Duration = Duration::from_secs(1);
 /// The payload that a replica sends as its query when its disk is full. The leader replies with the
 /// same payload if no majority of the replicas has free space.

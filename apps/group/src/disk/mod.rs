@@ -1,8 +1,8 @@
 //! Keeps a replica running when its disk is full.
 //!
 //! A replica rejects new data while its own disk is full, or while no majority of the replicas has
-//! free space. Reads, deletions and restarts still work, because a reserve file shrinks to free
-//! space for them.
+//! free space. Reads, deletions and restarts still work, because the replica shrinks a reserve file
+//! to make room for these operations.
 
 mod cluster;
 mod reserve;
@@ -49,7 +49,7 @@ struct State {
     /// Whether new data was admitted since the last leader query.
     has_new_data: AtomicBool,
     /// Whether the replica has started and owns the data directory. The reserve file does not grow
-    /// before then.
+    /// until the replica has started.
     has_started: AtomicBool,
     reports: Mutex<Reports>,
 }
@@ -135,8 +135,8 @@ impl State {
             _ => {}
         }
         let target = if self.is_paused.load(Relaxed) {
-            // The state machine is paused by an operation that ran out of disk space, and the
-            // amount of space that this operation needs is unknown.
+            // The state machine is paused because an operation ran out of disk space. Release as
+            // much space as possible, because the amount that the operation needs is unknown.
             usage.minimum()
         } else if self.has_started.load(Relaxed) {
             usage.target()

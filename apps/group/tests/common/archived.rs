@@ -64,8 +64,8 @@ impl Archived {
         replicas
     }
 
-    /// Returns the current time, after waiting until that point in time can be restored from the
-    /// archive. All subsequent writes have a later cluster time.
+    /// Records the current time, waits until that point in time can be restored from the archive,
+    /// and returns it. All subsequent writes have a later cluster time.
     pub fn moment(&self) -> String {
         let moment = now();
         eventually(|| self.run(&["restore", "archive", "--dry-run", "--at", &moment]));

@@ -119,7 +119,7 @@ impl Cluster {
         self.free_and_resume();
     }
 
-    /// Fills the first `count` disks while a client of each replica writes.
+    /// Fills the first `count` disks while one client per replica keeps writing.
     fn fill_under_load(&self, count: usize) {
         let is_over = &AtomicBool::new(false);
         thread::scope(|scope| {

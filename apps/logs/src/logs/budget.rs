@@ -2,7 +2,8 @@
 //! tenant's lines to be evicted.
 //!
 //! A chunk can contain lines from all tenants. Chunks are therefore evicted to free label memory
-//! only while there is a single tenant. With multiple tenants, new streams are rejected instead.
+//! only while there is a single tenant. With multiple tenants, a new stream is rejected instead if
+//! its labels would exceed the limit.
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -12,8 +13,8 @@ use crate::line::{Labels, TENANT_LABEL};
 
 /// The memory limit for the labels of one tenant's streams.
 pub const TENANT_BYTES_MAX: u64 = 128 << 20;
-/// The memory limit for the labels of all tenants combined. It is needed because clients can use
-/// arbitrary tenant IDs.
+/// The memory limit for the labels of all tenants combined. A per-tenant limit alone is not enough,
+/// because clients can use arbitrary tenant IDs.
 const TOTAL_BYTES_MAX: u64 = 2 * TENANT_BYTES_MAX;
 
 /// New streams were rejected because their labels exceed the budget.

@@ -18,8 +18,8 @@ const GENERATION_LINES: usize = 500_000;
 /// timestamp can collide.
 type Fingerprint = (Time, u64);
 
-/// The fingerprints of recent lines, in two generations. The older generation is dropped all at
-/// once.
+/// The fingerprints of recent lines, in two generations. When the newer generation is full, the
+/// entire older generation is dropped.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Fingerprints {
     newer: OrdSet<Fingerprint>,

@@ -26,19 +26,20 @@ use crate::parquet::Row;
 const REPEATED_WITHIN: Time = 3_600 * 1_000_000_000;
 /// The maximum number of idempotency keys to keep.
 const NAMES_MAX: usize = 1_000_000;
-/// The size at which the buffered new lines are turned into a chunk. No entries are applied while a
-/// chunk is being written.
+/// The size at which the buffered new lines are turned into a chunk. The size is limited because no
+/// entries are applied while a chunk is being written.
 const CHUNK_BYTES: u64 = 16 << 20;
 /// The minimum number of chunks that fit within the retention limits. The size of each chunk is
 /// limited accordingly.
 const CHUNKS_MIN: u64 = 16;
 /// The maximum number of metadata names that a chunk records.
 const METADATA_NAMES_MAX: usize = 100;
-/// The total size of new streams' labels at which the buffered new lines are turned into a chunk,
-/// so that evicting the chunk can free those labels.
+/// The buffered lines are turned into a chunk when the labels of new streams reach this total size,
+/// so that the labels can later be freed by evicting that chunk.
 const NEW_STREAM_BYTES_MAX: u64 = TENANT_BYTES_MAX / 4;
 
-/// The retention policy. Every command carries it, so that all replicas remove the same lines.
+/// The retention policy. Every command includes the policy, so that all replicas remove the same
+/// lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     /// The maximum age of a line, in nanoseconds.
@@ -86,7 +87,8 @@ struct Stream {
 }
 
 impl Logs {
-    /// Removes the new streams that exceed the label budget from a batch before it is pushed.
+    /// Removes the new streams that exceed the label budget from a batch. Call this method before
+    /// pushing the batch.
     ///
     /// # Errors
     /// If a stream was removed. The rest of the batch can still be pushed.

@@ -34,8 +34,8 @@ const BYTES_MAX: usize = 96 << 20;
 /// Name-value pairs. If a name occurs twice, the last value wins.
 type Pairs = Vec<(String, String)>;
 
-/// The memory used by one request. A small request can expand without bound, because each line
-/// copies its resource's attributes and each nested attribute copies its parent's name.
+/// The memory used by one request. It is tracked because a small request can expand without bound:
+/// each line copies its resource's attributes, and each nested attribute copies its parent's name.
 #[derive(Default)]
 struct Budget(usize);
 

@@ -1,8 +1,9 @@
 //! Copies a database while clients keep writing to it.
 //!
-//! The whole file is copied first. The pages that changed in the meantime are then copied in
+//! The whole file is copied first. The pages that changed during that copy are then copied again in
 //! rounds, until only a few changed pages remain. The leader prepares such a copy before it
-//! proposes a fork, so that its state machine is blocked only while the last few pages are copied.
+//! proposes a fork, so that applying the fork blocks its state machine only for the time needed to
+//! copy the last few pages.
 
 use std::mem;
 use std::path::Path;

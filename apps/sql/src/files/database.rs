@@ -1,5 +1,5 @@
-//! One database on this replica. The Raft log determines the expected state of the database. The
-//! database file contains either that state or a later state, or else the file is corrupt.
+//! One database on this replica. The Raft log determines the expected state of the database. An
+//! intact database file contains either that state or a later state.
 //!
 //! Corruption affects only the database whose file is corrupt. Changes to that database are skipped
 //! until the file is replaced with a copy from another replica.
@@ -30,11 +30,12 @@ type Missed = BTreeMap<u32, Page>;
 /// The view that was opened on behalf of a snapshot when the database was forked, if any.
 type PinnedView = Mutex<Option<Result<View, PagesError>>>;
 
-/// A database that a snapshot has not read yet.
+/// A database that is part of a snapshot in progress, but has not been read for that snapshot yet.
 ///
-/// A snapshot may contain a later state of the database than the snapshot's catalog records.
-/// However, that state must not be later than a fork of the database, because replaying the fork
-/// entry requires the source database as it was at that entry.
+/// A snapshot may contain a newer state of the database than the snapshot's catalog records.
+/// However, if the database is forked in the meantime, the snapshot must not contain changes made
+/// after the fork, because replaying the fork entry requires the source database as it was at that
+/// entry.
 pub struct Reservation {
     database: Arc<Database>,
     pinned: Arc<PinnedView>,
@@ -53,8 +54,8 @@ impl Reservation {
     }
 }
 
-/// A database. Its locks must be acquired in the order of the fields. The locks of its files must
-/// be acquired after `missed`.
+/// A database. Its locks must be acquired in the order in which the fields are declared. The lock
+/// on `missed` must be acquired before any lock on the database's files.
 pub struct Database {
     /// The index of the entry that created the database.
     pub id: u64,
@@ -114,7 +115,8 @@ impl Database {
         stored.corruption().is_none().then_some(index)
     }
 
-    /// Sets the expected state without changing the file, at startup or after a snapshot or fork.
+    /// Sets the expected state without changing the file. This method is called at startup, after a
+    /// snapshot is restored, and for a fork.
     pub fn expect(&self, stamp: Stamp) {
         let mut missed = lock(&self.missed);
         *missed = None;
@@ -190,7 +192,7 @@ impl Database {
     /// Checks that the state machine that owns this database still exists.
     ///
     /// # Errors
-    /// If it was dropped.
+    /// If the state machine was dropped.
     pub fn check_current(&self) -> Result<(), PagesError> {
         self.common.gate.check()
     }
@@ -327,8 +329,9 @@ impl Database {
         self.open().and_then(View::open)
     }
 
-    /// Copies this database's expected state to `target`. If the file is corrupt or ahead of the
-    /// log, `target` is marked as corrupt, so that it is fetched from another replica.
+    /// Copies this database's expected state to `target`. If the source file is corrupt or ahead of
+    /// the log, `target` is marked as corrupt, so that the target database is fetched from another
+    /// replica.
     ///
     /// # Errors
     /// If an I/O operation fails. The call must then be retried before this database changes.
@@ -337,8 +340,8 @@ impl Database {
         if stamp.index > 0 {
             self.pin_reservations();
         }
-        // The copy is made durable before the source file changes again, so the copy already exists
-        // if the fork entry is replayed after a restart.
+        // The target file already exists if the fork entry is being replayed after a restart,
+        // because the copy is made durable before the source file changes again.
         if stamp.index > 0 && !target.stored().path.exists() {
             let copied = self.copy_at(stamp).and_then(|new| target.install(new));
             if let Err(error) = copied {

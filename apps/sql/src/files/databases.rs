@@ -113,8 +113,8 @@ impl Databases {
     pub fn close(&self) {
         self.common.gate.close();
         while self.common.gate.is_in_use() {
-            // Deleted databases may still be open, and this list is the only place that tracks
-            // them.
+            // Also close the databases in the `open` list, because a deleted database may still be
+            // open and is tracked only in that list.
             let open = std::mem::take(&mut *lock(&self.common.open));
             for database in open.iter().filter_map(Weak::upgrade).chain(self.all()) {
                 database.close();
@@ -134,7 +134,8 @@ impl Databases {
     /// Verifies the databases that are due for verification, so that corruption is found even in
     /// unused databases.
     fn verify_due(&self) {
-        // Weak references let a deleted database be removed during a long pass.
+        // Use weak references, so that a database that is deleted during a long verification pass
+        // can be removed before the pass ends.
         for database in Vec::from_iter(self.all().iter().map(Arc::downgrade)) {
             let begun = Instant::now();
             let Some(database) = database.upgrade().filter(|candidate| is_due(candidate)) else {
@@ -221,8 +222,8 @@ impl Env {
         Arc::new(StoredFile::new(&self.directory, name, gate, on_corruption))
     }
 
-    /// Registers an open database. Closing a database requires fsyncs, so this method closes excess
-    /// databases only if the background thread cannot keep up.
+    /// Registers an open database. Excess databases are normally closed by the background thread,
+    /// because closing requires fsyncs. This method closes them only if that thread cannot keep up.
     pub fn has_opened(&self, database: &Arc<Database>) {
         lock(&self.open).push_back(Arc::downgrade(database));
         self.close_excess(self.open_max + self.open_max / 4);

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use crate::files::directory::aux_path;
 
-/// The number of 32-bit page numbers in each block of the WAL index. They are followed by SQLite's
-/// hash table.
+/// The number of 32-bit page numbers in each block of the WAL index. The rest of the block holds
+/// SQLite's hash table.
 const NUMBERS: u64 = 4_096;
 const BLOCK_BYTES: u64 = 32 << 10;
 /// The number of slots that the header occupies in the first block.

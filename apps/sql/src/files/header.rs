@@ -9,8 +9,8 @@ use crate::files::pages::PAGE_BYTES;
 pub const HEADER_BYTES: usize = 100;
 const MAGIC: &[u8] = b"SQLite format 3\0";
 const PAGE_SIZE: Range<usize> = 16..18;
-/// The file format versions: 1 without a WAL, and 2 with one. SQLite does not write to files with
-/// higher versions.
+/// The file format version fields, which are 1 in rollback journal mode and 2 in WAL mode. SQLite
+/// does not write to files with higher versions.
 const VERSIONS: Range<usize> = 18..20;
 /// The payload fractions, which are the same in all files.
 const FRACTIONS: Range<usize> = 21..24;

@@ -12,7 +12,8 @@ use crate::files::directory::{create_temp_file, sync_dir};
 use crate::files::pages::{PAGE_BYTES, Page, STAMP, Stamp, numbers};
 use crate::files::write_queue::lock;
 
-/// The number of bytes between syncs. One large sync would delay the syncs of the Raft log.
+/// The number of bytes written between syncs. The file is synced incrementally because one large
+/// sync would delay the syncs of the Raft log.
 const STEP_BYTES: u64 = 4 << 20;
 
 /// A database file under construction, which is removed on drop.

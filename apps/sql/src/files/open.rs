@@ -1,9 +1,8 @@
 //! An open database and the only connection that commits to it.
 //!
 //! To keep corruption from spreading, a replica holds each page's hash in memory and never proposes
-//! a change to a page that does not match its hash. If applying a committed change to a file
-//! produces the wrong checksum, the corruption must therefore be in that file rather than in the
-//! change.
+//! a change to a page that does not match its hash. Committed changes are therefore always intact.
+//! If applying a change produces the wrong checksum, the local file must be corrupt.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -32,8 +31,8 @@ pub type ChangedPages = Mutex<BTreeSet<u32>>;
 /// The pages that a transaction has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The log index of the preceding change. If another change commits first, this change is
-    /// outdated.
+    /// The log index of the change that this change is based on. If another change to the database
+    /// commits first, this change is outdated.
     pub base: u64,
     /// The database checksum after the change.
     pub checksum: u64,
@@ -49,15 +48,15 @@ pub struct OpenFile {
     /// The queue of writers.
     pub turns: Arc<WriteQueue>,
     own: Mutex<LockedState>,
-    /// The open views. A change acquires this lock before it saves the original pages for these
-    /// views, and holds the lock until it has committed.
+    /// The open views. The state machine acquires this lock before it saves the original pages for
+    /// these views, and holds the lock until the change has been committed to the file.
     pub(super) views: Mutex<Vec<Weak<Mutex<Preimages>>>>,
     /// The WAL index, which lists the pages that a transaction has written.
     pub frames: Frames,
     /// The main database file, without its WAL.
     pub plain: Mutex<File>,
     schema_version: AtomicU64,
-    /// The file's path, page hashes and corruption status, which outlive this handle.
+    /// The file's path, page hashes and corruption status, which are kept after the file is closed.
     pub stored: Arc<StoredFile>,
     _permit: Permit,
 }
@@ -108,7 +107,8 @@ impl OpenFile {
     }
 
     /// Returns whether the WAL has room for another write. If the WAL is full, this method first
-    /// tries again to truncate it, because truncation is otherwise retried only after a change.
+    /// tries to truncate it. Without this attempt, a failed truncation would be retried only after
+    /// the next change, which the full WAL prevents.
     ///
     /// # Errors
     /// If the size of the WAL cannot be read.
@@ -194,7 +194,8 @@ impl OpenFile {
         I: Iterator<Item = Result<Page, PagesError>>,
     {
         let mut own = lock(&self.own);
-        // A file may be ahead of the log after a restart, or if it came from another replica.
+        // A file may be ahead of the log after a restart, or if the file was fetched from another
+        // replica.
         if stamp.index < own.stamp.index || stamp == own.stamp {
             return Ok(());
         }

@@ -30,7 +30,8 @@ pub struct Page {
     pub content: Bytes,
 }
 
-/// The version of a database. Each replica stores it in the 20 reserved bytes of the SQLite header.
+/// The version of a database. Each replica stores the stamp in the 20 reserved bytes of the SQLite
+/// header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
     /// The index of the last entry that changed the database.

@@ -110,8 +110,8 @@ pub fn plain(page: Page) -> Bytes {
         header::for_backup(&mut content);
     }
     if page.number == LOCK_PAGE + 1 {
-        // Replicas skip the lock-byte page that precedes this page, but a plain SQLite file must
-        // contain it.
+        // A plain SQLite file must contain the lock-byte page, which replicas skip. Insert it in
+        // front of this page.
         content.splice(..0, [0; PAGE_BYTES]);
     }
     content.into()

@@ -1,8 +1,9 @@
 //! Limits the size of a database's SQLite write-ahead log (WAL).
 //!
 //! SQLite cannot reuse the WAL while a reader needs an old snapshot, so overlapping readers make
-//! the WAL grow without limit. A replica cannot reject a committed change, so it aborts the readers
-//! instead. If the WAL still cannot be truncated, the leader rejects further writes.
+//! the WAL grow without limit. A replica cannot reject a committed change to keep the WAL small, so
+//! it aborts the readers instead. If the WAL still cannot be truncated, the leader rejects further
+//! writes.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -30,9 +31,9 @@ static FAILURES: LogThrottle = LogThrottle::every(Duration::from_secs(60));
 /// is older than the duration passed to it. If truncation fails, it is retried at the next change.
 pub fn enforce_limit(database: &Path, page_count: u32, abort_readers: impl Fn(Duration)) {
     let start = Instant::now();
-    // New readers cannot prolong this loop. No changes are applied while it runs, so new readers do
-    // not block a checkpoint, and readers that start after a complete checkpoint do not use the
-    // WAL.
+    // New readers cannot prolong this loop. Because no changes are applied while the loop runs, new
+    // readers do not block a checkpoint. Readers that start after a complete checkpoint do not use
+    // the WAL at all.
     truncate_above(database, limit(page_count), || {
         abort_readers(READER_GRACE);
         thread::sleep(Duration::from_millis(1));
@@ -54,8 +55,8 @@ pub fn can_shrink(database: &Path) -> bool {
 }
 
 /// Releases the disk space of a WAL that has grown. No transaction may hold a snapshot during this
-/// call, because truncation rewrites the WAL header. SQLite would then treat the snapshot as
-/// outdated and reject the transaction's writes.
+/// call. Truncation rewrites the WAL header, so SQLite would treat such a snapshot as outdated and
+/// reject the transaction's writes.
 pub fn shrink(database: &Path) {
     truncate_above(database, RETAINED_BYTES, || false);
 }

@@ -68,7 +68,8 @@ impl WriteQueue {
                 writer.roll_back();
             }
             match connection.execute_batch("BEGIN IMMEDIATE") {
-                // A client has just begun a transaction, and is about to register it.
+                // The database is locked by a client that has just begun a transaction but has not
+                // registered it yet.
                 Err(error) if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) => {
                     thread::sleep(Duration::from_millis(1));
                 }

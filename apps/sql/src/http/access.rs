@@ -52,7 +52,8 @@ pub async fn for_database(
     let database = match open(&api, &name, given) {
         Ok(database) => database,
         Err(_) => {
-            // The database or its token may be newer than this replica's state.
+            // Catch up and check again, because this replica may not yet have applied the entry
+            // that created the database or set its token.
             api.service.barrier().await?;
             open(&api, &name, given)?
         }

@@ -50,8 +50,8 @@ pub async fn save(
     let is_operator = has_operator_token(&api, &headers);
     let permit = database.traffic.start_backup(is_operator)?;
     let view = spawn_blocking(move || database.open().and_then(View::open)).await??;
-    // `Content-Length` lets clients detect a truncated response. The response is truncated if the
-    // database turns out to be corrupt.
+    // If the database turns out to be corrupt during the download, the response is truncated.
+    // `Content-Length` lets clients detect the truncation.
     let length = u64::from(view.count) * PAGE_BYTES as u64;
     let headers = [
         (CONTENT_TYPE, "application/vnd.sqlite3".to_owned()),
@@ -89,7 +89,7 @@ pub async fn load(
 }
 
 /// Checks that an upload fits within the database's size limit and the free disk space. The free
-/// space is queried on each call, because concurrent uploads also consume it.
+/// space is queried on each call, because concurrent uploads also use disk space.
 pub fn check_room(length: u64, limit: Option<u64>, directory: &Path) -> Result<(), Failure> {
     let text = match limit {
         Some(limit) if length > limit => {
@@ -120,8 +120,8 @@ pub async fn receive(
         let bytes = bytes.map_err(io::Error::other)?;
         length += bytes.len() as u64;
         if let Err(failure) = check(length) {
-            // Drain the body, because most clients read the response only after they have sent
-            // everything.
+            // Drain the body before returning the error, because most clients read the response
+            // only after they have sent the whole request.
             drop(
                 timeout(STALL_TIMEOUT, async {
                     while let Some(Ok(_)) = body.next().await {}

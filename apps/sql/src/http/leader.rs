@@ -2,8 +2,8 @@
 //! replicas would conflict with the leader's transactions.
 //!
 //! If the leader fails, the forwarding replica determines the outcome of a request from the Raft
-//! log (see [`receipts`](crate::state::receipts)). It then either takes the response from the log,
-//! or sends the request to the next leader.
+//! log (see [`receipts`](crate::state::receipts)). If the request was committed, the replica takes
+//! the response from the log. Otherwise, it sends the request to the next leader.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -136,8 +136,8 @@ fn origin(header: &HeaderValue) -> Option<Origin> {
 
 impl Pending {
     async fn find_leader(self) -> Response {
-        // The timeout starts at the first failure rather than at the first attempt, because the
-        // leader may fail just before a long attempt completes.
+        // The timeout starts at the first failure rather than at the first attempt, so that a
+        // long-running request is still retried if the leader fails just before completing it.
         let mut first_failure = None;
         while first_failure.is_none_or(|at: Instant| at.elapsed() < TIMEOUT) {
             if let Some(answer) = self.attempt().await {
@@ -158,7 +158,8 @@ impl Pending {
         self.handle_locally(Origin { term, number }).await
     }
 
-    /// Returns `None`, without any effect, if this replica is not the leader in the request's term.
+    /// Runs the request on this replica. Returns `None` without running it if this replica is not
+    /// the leader in the request's term.
     async fn handle_locally(&self, origin: Origin) -> Option<Response> {
         let (api, term) = (&self.api, origin.term?);
         if *api.service.leadership.borrow() != Some((term, api.id)) {

@@ -123,8 +123,8 @@ impl Api {
         let of_database = at_leader(calls)
             .route_layer(for_database)
             .route("/file", files);
-        // A restore is never retried, because a retry could undo writes made after the first
-        // attempt.
+        // A restore request is never retried, because a retry could undo writes that clients made
+        // after the first attempt.
         let restore = post(restore::restore)
             .route_layer(from_fn_with_state(budget.clone(), collect))
             .route_layer(from_fn_with_state(Arc::clone(&self), forward_upload));

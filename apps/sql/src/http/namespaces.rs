@@ -24,7 +24,8 @@ use crate::statements::statistics::SlowStatement;
 
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
-/// The disk space that must remain free for the leader's Raft log after a fork.
+/// The disk space that must remain free after a fork, so that the leader can still write its Raft
+/// log.
 pub const SPARE_BYTES: u64 = 256 << 20;
 
 /// A settings update, in which `null` restores a setting's default. Unknown fields are rejected,
@@ -161,8 +162,8 @@ pub async fn remove(
     spawn_blocking(move || dispatch(&api.service, Action::Delete(name), origin)).await?
 }
 
-/// Copies a database. The copy has the state at some point in time during this request, or at the
-/// `timestamp` in the request body if one is given.
+/// Copies a database. If the request body contains a `timestamp`, the copy has the state of the
+/// source database at that time. Otherwise, it has the state at some point during this request.
 pub async fn fork(
     State(api): State<Arc<Api>>,
     Extension(origin): Extension<Origin>,

@@ -90,8 +90,8 @@ impl Peers {
         let address = self.address(to).ok_or(PeerError::Refused)?;
         let uri = format!("http://{address}{}", request.uri().path()).parse();
         *request.uri_mut() = uri.map_err(|_| PeerError::Refused)?;
-        // This replica has already checked the `Host` and `Origin` headers, and the peer might
-        // reject the original host name.
+        // Replace the `Host` header and remove the `Origin` header. This replica has already
+        // checked both, and the peer might reject the original host name.
         let headers = request.headers_mut();
         headers.insert(HOST, HeaderValue::from_static("localhost"));
         headers.remove(ORIGIN);

@@ -68,8 +68,8 @@ pub async fn send(
     Path((cluster, id, index)): Path<(u64, u64, u64)>,
 ) -> Result<Body, StatusCode> {
     check_cluster_id(&api, cluster)?;
-    // Try to catch up, because the requester may be ahead of this replica. Even if there is no
-    // leader, the local state may be recent enough.
+    // Try to catch up, because the requesting replica may be ahead of this one. Ignore a failure,
+    // because the local state may be recent enough even if there is no leader.
     drop(timeout(TIMEOUT / 2, api.service.barrier()).await);
     let database = api.service.state().databases.get(id);
     let database = database.filter(|candidate| candidate.expected().index >= index);

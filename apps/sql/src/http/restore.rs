@@ -1,7 +1,7 @@
-//! Point-in-time recovery of one database while the others stay online.
+//! Point-in-time recovery of one database while the other databases stay online.
 //!
-//! The leader replays the archive in a temporary directory, and then installs the database like an
-//! [upload](upload).
+//! The leader replays the archive in a temporary directory, and then installs the recovered
+//! database in the same way as an [upload](upload).
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -140,8 +140,8 @@ fn create(
         statement_ms_max: Some(limits.statement_ms_max),
         token: given.token,
     };
-    // The receipt has no response, so that a forwarding replica neither retries the request nor
-    // reports the empty database as a success.
+    // The receipt contains no response. If the leader fails, the forwarding replica therefore does
+    // not retry the request, and does not report success for a database that is still empty.
     let receipts = Vec::from_iter(origin.receipt(None));
     let action = Action::Create(name.clone(), settings);
     service.dispatch(Command { action, receipts }, origin.term)?;

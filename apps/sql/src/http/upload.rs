@@ -61,15 +61,16 @@ pub fn replace(
     service.catch_up()?;
     let (base, cookie) = base_and_cookie(View::open(Arc::clone(&open))?)?;
     // Change the schema cookie, because the uploaded file may happen to have the same cookie as the
-    // database. Open connections would then read the new pages with the old schema.
+    // database. If the cookie stayed the same, open connections would read the new pages with the
+    // old schema.
     Field::SchemaCookie.set(&mut first, cookie.wrapping_add(1));
     let first = Page::new(1, first);
     let checksum = checksum.wrapping_add(first.hash());
     let pages = once(Ok(first)).chain(others());
     match service.replace(database, (base, checksum), pages, None, Vec::new()) {
         Err(failure) if failure.code == "OUTCOME_UNKNOWN" => {
-            // The replicas may still be writing the new database. The database checksum shows
-            // whether the upload was applied.
+            // The replicas may still be writing the new database. Wait for this replica to catch
+            // up, and then use the database checksum to determine whether the upload was applied.
             let begun = Instant::now();
             while service.catch_up().is_err() && begun.elapsed() < TIMEOUT {}
             let record = service.record(database);
@@ -110,8 +111,8 @@ fn normalize_page_size(
     Ok((copy, count))
 }
 
-/// Opens a file in a sandbox, because checking the file's integrity runs SQL from its schema,
-/// namely constraints and any views that virtual tables read.
+/// Opens a file in a sandbox, because the integrity check runs SQL from the file's schema. That SQL
+/// includes constraints and any views that virtual tables read.
 fn open(path: &Path, caller: Caller) -> rusqlite::Result<Connection> {
     let mut connection = sandbox::open(path)?;
     // SQLite does not call the authorizer for functions in constraints. With this setting, SQLite
@@ -149,8 +150,8 @@ fn check(file: &Connection) -> Result<(), Failure> {
     }
 }
 
-/// Returns whether the schema is valid UTF-8. This check is needed because `rusqlite` panics on
-/// names and types that are not.
+/// Returns whether the schema is valid UTF-8. This check is needed because `rusqlite` panics if a
+/// name or type is not valid UTF-8.
 fn has_unicode_schema(file: &Connection) -> rusqlite::Result<bool> {
     let mut texts =
         file.prepare("SELECT concat_ws(' ', name, tbl_name, sql) FROM sqlite_schema")?;

@@ -235,8 +235,8 @@ fn random_file(chance: &mut StdRng) -> Vec<u8> {
         chance.fill(&mut file[field]);
     }
     if chance.random_bool(0.3) {
-        // Old SQLite versions leave a stale page count. The version-valid-for field then differs
-        // from the change counter.
+        // Simulate the stale page count that old SQLite versions leave in the header. In such a
+        // file, the version-valid-for field differs from the change counter.
         chance.fill(&mut file[28..32]);
         file[95] ^= 1;
     }

@@ -1,8 +1,9 @@
 //! Recovers databases from the archive at a point in time.
 //!
-//! A snapshot omits any database whose file was corrupt on the leader, and during a replay there is
-//! no other replica from which to fetch an intact copy. Each database is therefore checked before
-//! it is used, and the replay is retried from the previous snapshot if the check fails.
+//! If a database's file was corrupt on the leader when a snapshot was taken, the snapshot omits
+//! that database. A replay cannot fetch the missing database from another replica. Each database is
+//! therefore checked before it is used, and the replay is retried from the previous snapshot if the
+//! check fails.
 
 mod export;
 #[cfg(test)]

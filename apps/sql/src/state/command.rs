@@ -32,8 +32,8 @@ pub enum Action {
     Change(NewPages),
     /// Creates an empty database.
     Create(String, NewSettings),
-    /// Copies the database with the first name to a new database with the second name. The copy
-    /// inherits the limits of the source, but not its token.
+    /// Copies a database. The first name is the source, and the second name is the new database.
+    /// The copy inherits the limits of the source, but not its token.
     Fork(String, String, NewSettings),
     /// Changes the settings of a database.
     Configure(String, NewSettings),
@@ -50,8 +50,8 @@ pub struct NewPages {
     pub name: String,
     /// The ID of the database.
     pub id: u64,
-    /// The log index of the preceding change. If another change has been committed since that
-    /// index, this change is rejected.
+    /// The log index of the change that this change is based on. If another change to the database
+    /// has been committed since that index, this change is rejected.
     pub base: u64,
     /// The database checksum after the change.
     pub checksum: u64,

@@ -87,7 +87,8 @@ struct Shared {
     next: Option<Job>,
     is_closed: bool,
     durable: (Position, LibraryState),
-    /// A failed sync is never retried, because the OS may have dropped the dirty pages.
+    /// The error of a failed sync. Such a sync is never retried, because the OS may have dropped
+    /// the dirty pages.
     failure: Option<String>,
 }
 

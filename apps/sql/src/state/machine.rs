@@ -29,8 +29,8 @@ use crate::state::staged::{Progress, StagedPages};
 
 /// The number of entries, or of payload bytes, after which the state is synced.
 const FLUSH_EVERY: (u64, usize) = (5_000, 64 << 20);
-/// Staged pages are discarded if their change makes no progress for this long (ten minutes, in
-/// nanoseconds).
+/// Staged pages are discarded if no further pages of the same change arrive for this long (ten
+/// minutes, in nanoseconds).
 const STAGED_FOR: u64 = 600_000_000_000;
 
 /// The parts of the state machine that request handlers read.
@@ -41,8 +41,8 @@ pub struct Shared {
     pub databases: Arc<Databases>,
 }
 
-/// The unreplicated state that a state machine shares with its service. It outlives the state
-/// machine, which is reopened after a repair.
+/// The unreplicated state that a state machine shares with its service. This state is kept when the
+/// state machine is reopened after a repair.
 #[derive(Default)]
 pub struct LocalState {
     /// Answers the other replicas' queries about disk space.
@@ -97,7 +97,8 @@ impl Machine {
             None => return Err(PagesError::corrupt("the file `catalog` is missing")),
         };
         for record in flushed.catalog.databases.values() {
-            // Assume that the file is up to date. This is checked when the file is opened.
+            // Assume that the file is up to date. The assumption is checked when the file is
+            // opened.
             if let Some(found) = databases.get(record.id) {
                 let index = record.stamp.index;
                 found.stored().index.store(index, Ordering::SeqCst);
@@ -320,7 +321,8 @@ impl RawStateMachine for Machine {
         Ok(self.snapshot_with(Box::new(Inventory::new)))
     }
 
-    /// Files are verified against the catalog, so this digest also covers them.
+    /// Hashes only the catalog. The digest still covers the database files, because they are
+    /// verified against the checksums in the catalog.
     fn digest(&self) -> Option<u64> {
         let catalog = lock(&self.shared.catalog);
         let part = |record: &Record| record.stamp.checksum.wrapping_mul(2 * record.id + 1);
@@ -332,8 +334,9 @@ impl RawStateMachine for Machine {
         self.local.disk.answer(query)
     }
 
-    /// The stager has already installed the database files. If a file has been lost since then, its
-    /// database is treated as corrupt and is fetched from another replica.
+    /// Restores only the snapshot header, because the stager has already installed the database
+    /// files. If a file has been lost since it was installed, its database is treated as corrupt
+    /// and is fetched from another replica.
     fn restore(&mut self, head: &mut dyn Read) -> io::Result<()> {
         let head = SnapshotHeader::read(head)?;
         self.staged = StagedPages::open(self.shared.databases.directory(), head.staged)?;

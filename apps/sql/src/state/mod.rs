@@ -1,8 +1,8 @@
 //! The replicated state and the commands that change it.
 //!
 //! The state is the [`Catalog`](catalog::Catalog), which depends only on the log. Database files
-//! never determine the outcome of a command, so a replica can keep applying while some of its files
-//! are corrupt.
+//! never determine the outcome of a command, so a replica can keep applying entries while some of
+//! its files are corrupt.
 
 pub mod catalog;
 pub mod command;

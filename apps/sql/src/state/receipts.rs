@@ -1,10 +1,10 @@
 //! Receipts let a replica determine the outcome of a forwarded request after the leader fails.
 //!
-//! The forwarding replica assigns a random ID to the request. The leader includes that ID and the
-//! response in the entry that commits the request, and proposes the entry only in its own term.
-//! Once the forwarding replica has applied an entry from a later term, either it has already
-//! applied the receipt, or the request will never be committed. Only the forwarding replica keeps
-//! the receipt.
+//! The forwarding replica assigns a random ID to the request. The leader adds a receipt, which
+//! consists of that ID and the response, to the entry that commits the request. The entry can be
+//! appended only in the leader's current term. If the forwarding replica applies an entry from a
+//! later term without having seen the receipt, the request will therefore never be committed. Only
+//! the forwarding replica keeps the receipt.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

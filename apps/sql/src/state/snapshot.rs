@@ -1,10 +1,11 @@
 //! Incremental snapshots, which contain the catalog and the databases that are missing or outdated
 //! on the recipient.
 //!
-//! Each database is read only when it is sent, so it may be newer than the catalog. As after a
-//! restart, the recipient skips the changes that a file already contains, and can therefore use
-//! each file as soon as it arrives. If a database is forked while the snapshot is being sent, a
-//! [`Reservation`] ensures that the snapshot contains the database as it was at the fork.
+//! Each database is read only when it is sent, so it may be newer than the catalog. The recipient
+//! can still use each file as soon as the file arrives, because it skips the changes that a file
+//! already contains, just as it does after a restart. If a database is forked while the snapshot is
+//! being sent, a [`Reservation`] ensures that the snapshot contains the database as it was at the
+//! fork.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -130,8 +131,8 @@ impl Stager for Receiver {
         for (name, record) in &head.catalog.databases {
             self.receive(&self.0.get_or_add(record.id, name), record, snapshot)?;
         }
-        // Also sync the files that the snapshot omitted, because the log will no longer contain
-        // their changes.
+        // Also sync the local files that the snapshot omitted, because their changes can no longer
+        // be replayed from the log once the snapshot is installed.
         flush_file_system(&folder)?;
         Ok(head.to_bytes())
     }

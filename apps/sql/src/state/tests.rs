@@ -147,7 +147,8 @@ impl Replica {
         self.file(name).compare(base, pages)
     }
 
-    /// Stops the replica, calls `meanwhile` with its directory, and restarts it from its last sync.
+    /// Stops the replica, calls `meanwhile` with the replica's directory, and restarts the replica
+    /// from its last synced state.
     pub fn restart(self, meanwhile: impl FnOnce(&Path)) -> Self {
         let Self { machine, dir, .. } = self;
         drop(machine);
@@ -256,8 +257,8 @@ fn no_change_is_missed_after_a_wal_restart() {
     let mut replica = Replica::new();
     let tables = "CREATE TABLE a (x UNIQUE); CREATE TABLE b (x REFERENCES a (x) DEFERRABLE INITIALLY DEFERRED)";
     assert!(replica.apply(&small(replica.write(tables))));
-    // After a full checkpoint, the next transaction restarts the WAL. That transaction fails, so
-    // the transaction after it restarts the WAL again.
+    // After a full checkpoint, the next transaction restarts the WAL. Because that transaction
+    // fails, the following transaction restarts the WAL again.
     let checkpoint = "PRAGMA wal_checkpoint";
     let busy = replica.client().query_row(checkpoint, [], |row| row.get(0));
     assert_eq!(busy, Ok(0));

@@ -1,5 +1,5 @@
-//! Defines [`Call`], which is one HTTP request that carries Hrana requests, and encodes the
-//! response to a call.
+//! Defines [`Call`], which represents one HTTP request and the Hrana requests in it. This module
+//! also encodes the response to a call.
 
 use bytes::Bytes;
 use libsql_hrana::proto::{

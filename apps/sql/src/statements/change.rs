@@ -100,9 +100,9 @@ fn listed(connection: &Connection, frames: &Frames) -> Result<Vec<u32>, PagesErr
     Ok(frames.uncommitted()?)
 }
 
-/// Makes a test change and checks that the WAL index lists it. If change tracking were broken, an
-/// empty page list would hide real changes, and the transaction would be reported as committed
-/// although its changes were lost.
+/// Makes a test change and checks that the WAL index lists it. If change tracking were broken, a
+/// transaction that wrote pages would appear to have written none. It would then be reported as
+/// committed although its changes were lost.
 fn verify_change_tracking(connection: &Connection, frames: &Frames) -> Result<(), PagesError> {
     limit(connection, u32::MAX - 1)?;
     connection.execute_batch("CREATE TABLE little_raft_never_committed (x)")?;

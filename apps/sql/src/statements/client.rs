@@ -1,5 +1,5 @@
-//! A restricted SQLite connection for clients. It cannot commit, or change anything that
-//! replication depends on.
+//! A restricted SQLite connection for clients. The connection cannot commit transactions, and
+//! cannot change anything that replication depends on.
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -19,7 +19,8 @@ use crate::statements::counters::Counters;
 use crate::statements::keywords::{Verb, is_read_only_begin};
 use crate::statements::sandbox::{self, is_rejected_call, rejection};
 
-/// The maximum size of a string, blob or row. No request or response could carry a larger one.
+/// The maximum size of a string, blob or row. A larger value would not fit in a request or
+/// response.
 const VALUE_BYTES_MAX: i32 = 64 << 20;
 /// The capacity of a connection's statement cache, and the maximum SQL length of a cached
 /// statement.
@@ -144,8 +145,8 @@ pub type Caller = Weak<()>;
 /// A connection for clients.
 #[derive(Clone)]
 pub struct Client {
-    /// The SQLite connection. The state machine locks the connection when it needs to roll back a
-    /// transaction that blocks applying.
+    /// The SQLite connection. The state machine locks the connection to roll back a client
+    /// transaction that prevents it from applying an entry.
     pub connection: Arc<Mutex<Connection>>,
     /// The limits and properties of its statements.
     pub watched: Arc<HookState>,
@@ -168,8 +169,8 @@ struct Watch {
     /// Whether the read snapshot must be released because it keeps an oversized WAL from being
     /// truncated.
     is_aborted: bool,
-    /// The properties of previously prepared statements. They are stored because the authorizer
-    /// does not run for cached statements, and are valid for one schema version.
+    /// The properties of previously prepared statements, which are stored because the authorizer
+    /// does not run for cached statements. They are valid only until the schema version changes.
     known: HashMap<String, StatementInfo>,
     schema_version: u64,
     /// Whether the schema or a setting may have changed. If so, the connection caches no statements
@@ -287,8 +288,8 @@ impl HookState {
             return Ok(());
         }
         lock(&self.0).is_modified = true;
-        // SQLite prepares statements against the schema that it last read. This pragma discards the
-        // cached schema without starting a read transaction.
+        // SQLite prepares statements against its cached schema, which may be outdated. This pragma
+        // discards the cached schema without starting a read transaction.
         connection.execute_batch("PRAGMA writable_schema = RESET")
     }
 
@@ -324,8 +325,8 @@ impl HookState {
         let sql = if is_read_only { "BEGIN" } else { sql };
         let mut watch = lock(&self.0);
         watch.is_modified |= !Verb::of(sql).is_plain();
-        // `rusqlite` trims SQL before caching it, and also removes Unicode whitespace that SQLite
-        // does not treat as whitespace.
+        // Do not cache SQL that starts or ends with Unicode whitespace. `rusqlite` trims such
+        // characters before caching a statement, but SQLite does not treat them as whitespace.
         let may_keep = !watch.is_modified && sql.len() <= KEPT.1 && sql.trim() == sql.trim_ascii();
         let known = watch.known.get(sql).filter(|_| may_keep).cloned();
         drop(watch);

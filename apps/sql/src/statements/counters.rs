@@ -1,7 +1,9 @@
-//! Hides the replica's own statements from `changes()` and `last_insert_rowid()`.
+//! Keeps the replica's internal statements from affecting the results of `changes()` and
+//! `last_insert_rowid()`.
 //!
-//! Collecting the pages of a transaction makes full-text tables flush their pending terms, which
-//! overwrites both counters. SQLite has no setter for `changes()`, so that function is replaced.
+//! When the replica collects the pages of a transaction, full-text tables flush their pending
+//! terms, and this flush overwrites both counters. SQLite has no API to restore the value of
+//! `changes()`, so this module replaces that SQL function.
 
 use std::sync::{Arc, Mutex};
 

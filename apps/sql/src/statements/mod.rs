@@ -44,8 +44,9 @@ pub const READERS: usize = 2;
 /// starved of threads.
 const THREADS: usize = 256;
 
-/// The maximum number of concurrent backups of one database. The limit applies separately to the
-/// operator and to other clients. Each backup may use as much disk space as the database itself.
+/// The maximum number of concurrent backups of one database. Backups are limited because each one
+/// may use as much disk space as the database itself. The operator's backups are counted separately
+/// from those of other clients.
 const BACKUPS: usize = 4;
 
 /// The queues and statistics that the clients of one database share.

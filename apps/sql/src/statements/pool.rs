@@ -17,8 +17,8 @@ const AGE_MAX: Duration = Duration::from_secs(60);
 /// The idle connections of one database.
 #[derive(Default)]
 pub struct Pool {
-    /// Connections that have never written, so `changes()` and similar functions reveal nothing
-    /// about other clients.
+    /// Connections for reading. They have never been used to write, so `changes()` and similar
+    /// functions reveal nothing about other clients.
     readers: Mutex<Vec<Client>>,
     writer: Mutex<Vec<Client>>,
     /// Every connection that can hold a read snapshot, whether it is idle or in use.

@@ -15,8 +15,8 @@ use crate::files::pages;
 const PATTERN_BYTES_MAX: i32 = 5_000;
 /// The denied functions. SQLite itself rejects `load_extension`, with the same error as sqld.
 const FORBIDDEN_FUNCTIONS: &[&str] = &[
-    // This function reads and sets function pointers. No SQLite setting disables that behavior when
-    // the arguments are bound parameters.
+    // This function reads and sets function pointers. If its arguments are bound parameters, no
+    // SQLite setting can disable that behavior.
     "fts3_tokenizer",
     "sqlite_log",
     // Debugging functions. A view can make `rtreecheck` recurse until the stack overflows.

@@ -307,8 +307,8 @@ impl Session {
         if !connection.is_autocommit() {
             return result;
         }
-        // Some errors roll back the whole transaction. The state machine also rolls it back when it
-        // preempts a writer.
+        // The transaction was rolled back, either by SQLite because of an error, or by the state
+        // machine when it preempted the writer.
         let failure = result.err().unwrap_or_else(Failure::write_permit_lost);
         if failure.is_constraint {
             // The client requested the rollback with `OR ROLLBACK`, so the session continues in

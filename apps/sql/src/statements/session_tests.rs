@@ -301,7 +301,8 @@ fn transaction_sees_schema_changes_before_its_first_read() {
     let (mut client, mut other) = (database.session(), database.session());
     assert_eq!(client.execute_all("SELECT * FROM t; BEGIN"), Ok(()));
     assert_eq!(code(&mut other, "ALTER TABLE t ADD COLUMN y"), None);
-    // Loading the schema takes no snapshot, so another commit does not conflict.
+    // Loading the schema does not take a snapshot, so the other client's commit does not cause a
+    // conflict.
     assert_eq!(code(&mut client, "SAVEPOINT s"), None);
     assert_eq!(code(&mut other, "INSERT INTO t VALUES (1, 0)"), None);
     let written = client.execute_all("INSERT INTO t VALUES (2, 0); COMMIT");

@@ -2,8 +2,8 @@
 //! (group commit).
 //!
 //! The request runs under a savepoint, and its own `BEGIN` and `COMMIT` statements only delimit its
-//! work. If a request could observe or affect another client, it exits the shared transaction: its
-//! changes are rolled back to the savepoint, and the request is retried separately.
+//! work. If a request could observe or affect the work of another client, the request exits the
+//! shared transaction: its changes are rolled back to the savepoint, and it is retried separately.
 
 use std::time::Duration;
 
@@ -65,8 +65,8 @@ struct GroupMember<'a> {
     is_read_only: bool,
     /// Whether the client's current transaction has written.
     is_writing: bool,
-    /// Whether one of the request's transactions has written and committed. The savepoint cannot
-    /// roll back a second transaction without also undoing the first.
+    /// Whether the request has already committed a transaction that wrote data. In that case, a
+    /// second transaction could not be rolled back to the savepoint without also undoing the first.
     has_committed: bool,
     exit: Option<Exit>,
 }

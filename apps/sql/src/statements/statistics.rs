@@ -8,7 +8,8 @@ use serde::Serialize;
 
 use crate::files::write_queue::lock;
 
-/// The number of slow statements to keep, and the maximum length of each one's SQL.
+/// The number of slow statements to keep, and the maximum length of the SQL text kept for each
+/// statement.
 const SLOWEST: (usize, usize) = (5, 300);
 
 /// Counts statements and keeps the slowest ones.

@@ -30,8 +30,8 @@ struct IdleStream {
 }
 
 impl IdleStream {
-    /// Returns whether the session is still valid. A repair invalidates all sessions, and waits for
-    /// them to close their files.
+    /// Returns whether the session is still valid. A repair invalidates all sessions, and waits
+    /// until the sessions have closed their files.
     fn is_current(&self) -> bool {
         self.session.database.check_current().is_ok()
     }
@@ -94,8 +94,8 @@ impl Streams {
         let since = Instant::now();
         let mut waiting = lock(&self.waiting);
         // If the store is full, the session is dropped. The client still receives a baton, because
-        // without one it would send the rest of its transaction to a new session. A database never
-        // uses more slots than it leaves free for the other databases.
+        // a client without a baton would send the rest of its transaction to a new session. To
+        // leave room for other databases, a database never uses more slots than remain free.
         let own = waiting
             .values()
             .filter(|stream| stream.session.database.id == session.database.id);

@@ -85,7 +85,7 @@ pub fn restore_infinities(json: Vec<u8>, infinities: &[f64]) -> Vec<u8> {
     if infinities.is_empty() {
         return json;
     }
-    // The pattern cannot match inside a string, where quotes are escaped.
+    // The pattern cannot match inside a JSON string, because quotes in strings are escaped.
     let json = String::from_utf8_lossy(&json);
     let mut parts = json.split(r#"{"type":"float","value":null}"#);
     let mut restored = parts.next().unwrap_or_default().to_owned();

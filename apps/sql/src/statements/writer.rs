@@ -2,8 +2,8 @@
 //! proposes the changed pages as one log entry, and responds to the requests after that entry
 //! commits. The requests therefore share one fsync.
 //!
-//! Writes need no read barrier, because the entry identifies the state that it is based on, and is
-//! rejected if that state is outdated.
+//! Writes need no read barrier, because each entry records the database state that it is based on.
+//! If that state is outdated, the state machine rejects the entry.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -140,7 +140,8 @@ enum LocalOutcome {
     /// The log index of the base state, and the written pages. There are no pages if no request
     /// wrote anything.
     Written(u64, Vec<Page>),
-    /// The whole shared transaction was rolled back because of a request that exited it.
+    /// The whole shared transaction was rolled back because one of its requests exited the
+    /// transaction.
     RolledBack,
     /// The written pages could not be read.
     Failed(Failure),
@@ -150,8 +151,8 @@ impl Writer {
     fn run(&self) {
         let queue = &self.database.traffic.writes;
         while queue.has_more() {
-            // A panic must not leave the database without a writer. The affected requests fail with
-            // an unknown outcome.
+            // Catch panics, so that the database is not left without a writer. After a panic, the
+            // affected requests fail with an unknown outcome.
             let serve = AssertUnwindSafe(|| self.serve_group());
             if let Ok(Err(failure)) = catch_unwind(serve) {
                 let waiting = std::mem::take(&mut lock(&queue.0).waiting);

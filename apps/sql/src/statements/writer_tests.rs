@@ -88,8 +88,8 @@ fn rollback_does_not_affect_other_calls() {
         ],
         &["INSERT INTO s VALUES (3), ('text')"],
         &["INSERT INTO t VALUES (4), (4) RETURNING zeroblob(40000000)"],
-        // The request's second transaction moves it to a session, after its first transaction has
-        // already run in the shared transaction.
+        // This request's second transaction causes the request to be retried in a session, although
+        // its first transaction has already run in the shared transaction.
         &["INSERT INTO t VALUES (5)", "INSERT INTO t VALUES (6)"],
     ]);
     let failures = [Some("SQLITE_CONSTRAINT"), Some("RESPONSE_TOO_LARGE")];

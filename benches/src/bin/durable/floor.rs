@@ -51,7 +51,8 @@ impl Floor {
         Self { probes, dir }
     }
 
-    /// Measures in all three processes concurrently, and returns the median of their medians.
+    /// Runs the measurement in all three processes concurrently, and returns the median of the
+    /// three per-process medians.
     pub fn measure(&mut self, time: Duration) -> Round {
         for probe in &mut self.probes {
             probe.tell(&time.as_millis().to_string());
@@ -170,8 +171,8 @@ fn echo(listener: TcpListener) {
     while stream.read_exact(&mut bytes).is_ok() && stream.write_all(&bytes).is_ok() {}
 }
 
-/// Returns the median latency of the round trip, of the write and sync, and of both together, in
-/// microseconds.
+/// Returns three median latencies in microseconds: for the round trip, for the write and sync, and
+/// for the two steps combined.
 fn run(stream: &mut TcpStream, file: &File, time: Duration) -> io::Result<[f64; 3]> {
     let (mut trips, mut flushes, mut boths) = (Vec::new(), Vec::new(), Vec::new());
     let (mut message, page) = ([1; TRIP_BYTES], [2; WRITE_BYTES]);

@@ -1,6 +1,6 @@
 //! Measures the durable write latency of a three-process cluster on loopback, and compares it with
-//! a lower bound for the hardware. The lower bound is measured in the same run as a raw TCP round
-//! trip plus a raw write and fsync, performed by three processes concurrently.
+//! the lower bound that the hardware allows. To measure the lower bound, the same run has three
+//! processes concurrently perform a raw TCP round trip followed by a raw write and fsync.
 //!
 //! `durable [--rounds 35] [--seconds 0.4] [--dir path] [--json]`
 

@@ -11,10 +11,12 @@ use crate::names::{TIMELINES_DIR, TimelineId};
 use crate::timeline::{Branch, Origin};
 
 impl Archive {
-    /// Allows restores without write access, by not recording the new cluster's timeline.
+    /// Allows restores without write access to the archive. Such a restore does not record the new
+    /// cluster's timeline.
     ///
     /// Restore every member to the same [`RecoveryTarget`](crate::RecoveryTarget). The cluster id
-    /// is derived from the restored state, so members with different states reject each other.
+    /// is derived from the restored state, so members that were restored to different states reject
+    /// each other's connections.
     pub fn read_only(mut self) -> Self {
         self.bucket.is_read_only = true;
         self

@@ -113,8 +113,9 @@ impl Candidate {
         self.clock.at(self.end.until)
     }
 
-    /// Returns whether this timeline continues `other`, which means that it was restored from the
-    /// last entry of `other` and that `other` has not run since.
+    /// Returns whether this timeline continues `other`. That is the case if this timeline was
+    /// restored from the last entry of `other`, and the cluster of `other` has not run since the
+    /// restore.
     fn supersedes(&self, other: &Self, now: SystemTime) -> bool {
         let origin = self.end.timeline.origin.as_ref();
         origin.is_some_and(|source| {

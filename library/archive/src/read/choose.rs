@@ -44,8 +44,8 @@ impl Archive {
                     .iter()
                     .any(|candidate| candidate.will_reach(wanted, now)) => {}
                 [] => return Err(self.target_not_found(&all, wanted)),
-                // Keep waiting, because only one timeline will match if the other timelines add no
-                // segment for a little longer.
+                // Keep waiting, because the ambiguity will be resolved if the other timelines
+                // remain unchanged for a little longer.
                 _ if self.matching(&all, wanted, now + WAIT_MAX).len() == 1 => {}
                 ref several => return Err(self.ambiguous(several)),
             }

@@ -120,8 +120,8 @@ impl Archive {
         Ok((runs, bytes))
     }
 
-    /// Returns the restorable range of a run that has a snapshot, and whether the run's last
-    /// segment is unusable.
+    /// Returns the restorable range of a run of consecutive segments that has a snapshot. Also
+    /// returns whether the run's last segment is unusable.
     fn span(
         &self,
         timeline: TimelineId,

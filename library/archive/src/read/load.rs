@@ -1,5 +1,5 @@
-//! Loads the snapshot from which a replay starts, falling back to an older snapshot if that
-//! snapshot is corrupt.
+//! Loads the snapshot from which a replay starts. If that snapshot is corrupt, an older snapshot is
+//! loaded instead.
 
 use std::io;
 
@@ -13,8 +13,9 @@ use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::snapshot::{Manifest, Parts};
 
 impl Bucket {
-    /// Loads the newest intact snapshot up to `newest`. Each attempt calls `new`.
-    /// Also returns the first segment to replay, and the snapshot that was used.
+    /// Loads the newest intact snapshot that is not newer than `newest`, calling `new` to create a
+    /// state machine for each attempt. Also returns the first segment to replay, and the snapshot
+    /// that was used.
     pub(super) fn load_intact<M: RawStateMachine>(
         &self,
         mut new: impl FnMut() -> io::Result<M>,

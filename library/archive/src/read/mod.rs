@@ -19,14 +19,15 @@ use crate::TimelineId;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum RecoveryTarget<M> {
-    /// The newest archived state. Exactly one timeline must exist that has not been superseded by
-    /// another timeline.
+    /// The newest archived state. This target requires that exactly one timeline has not been
+    /// superseded by another timeline.
     Newest,
     /// A time on the leader's wall clock. The state includes every command that was acknowledged
     /// before this time, and no command that was proposed after it. While the wall clock differs
     /// from cluster time, the cutoff is accurate to about a second.
     ///
-    /// For a time in the last few seconds, a replay waits until the archive covers that time.
+    /// If the time is within the last few seconds, the replay waits until the archive covers that
+    /// time.
     At(SystemTime),
     /// A [cluster time](little_raft::status::Status::time), which is unambiguous even if the wall
     /// clock has jumped.

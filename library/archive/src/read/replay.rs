@@ -19,8 +19,8 @@ use crate::time::system_time;
 
 /// The number of segments that are fetched concurrently.
 const FETCHED_MAX: usize = 32;
-/// How far a replay looks past its target time, in nanoseconds. An entry may be committed long
-/// after its timestamp, and then appears in a later segment.
+/// How far a replay reads past its target time, in nanoseconds. This margin is needed because an
+/// entry that is committed long after its timestamp appears in a later segment.
 const UNCOMMITTED_MAX: u64 = 10_000_000_000;
 
 /// The point at which a replay ends.
@@ -164,8 +164,8 @@ fn gap(timeline: &Candidate, missing: SegmentName) -> ArchiveError {
 }
 
 impl<M: RawStateMachine> Goal<M> {
-    /// Returns whether the goal is reached because the missing segment lies beyond the end of the
-    /// chain.
+    /// Returns whether the missing segment lies beyond the end of the chain, in which case this
+    /// goal has been reached.
     fn ends_before(&self, missing: SegmentName, end: &ChainEnd) -> bool {
         matches!(self, Self::ChainEnd | Self::Revision(..)) && end.name.number < missing.number
     }

@@ -21,8 +21,8 @@ fn leader_and_follower() -> [Replica<List>; 2] {
     replicas
 }
 
-/// Waits for a condition that requires `leader` to be the leader, and restores its leadership if an
-/// overloaded host causes an election.
+/// Waits for a condition that can only become true while `leader` is the leader. If an overloaded
+/// host causes an election in the meantime, leadership is transferred back to `leader`.
 fn while_leading(
     leader: &Replica<List>,
     other: &Replica<List>,
@@ -107,7 +107,8 @@ fn stop_retries_until_the_store_recovers() {
     let all = member.list();
     std::thread::scope(|scope| {
         let stopping = scope.spawn(|| member.stop());
-        // Wait for more rejected writes than the flush and the first attempt to drain can cause.
+        // Wait until the store has rejected more writes than the flush and the first drain attempt
+        // can account for, which shows that draining is retried.
         until("several attempts", || {
             stopping.is_finished()
                 || store

@@ -127,8 +127,8 @@ fn revision_includes_later_commands_that_do_not_raise_it() {
 #[test]
 fn idle_cluster_can_be_restored_to_the_present() {
     let (_, mut archive) = archive();
-    // The reader waits for twice the idle interval, so a long interval leaves enough time on a
-    // heavily loaded host.
+    // The reader waits for at most twice the idle interval, so use a long interval to leave enough
+    // time on a heavily loaded host.
     let settings = Settings {
         max_lag: Duration::from_secs(20),
         ..QUICK

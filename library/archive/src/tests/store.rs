@@ -24,7 +24,7 @@ pub enum Fault {
     /// Writes take effect, but their responses are lost.
     LostAnswers,
     Unconditional,
-    /// Snapshot parts upload slowly, and one in three other writes fails.
+    /// Snapshot parts are uploaded slowly, and a third of all other writes fail.
     Unsteady,
     /// Reading a part of a snapshot fails.
     PartsUnavailable,

@@ -14,8 +14,8 @@ impl Backoff {
         Self { min, max, next }
     }
 
-    /// Returns the writer's backoff, which is 0.5 s to 30 s with the default `max_lag` or a larger
-    /// one.
+    /// Returns the writer's backoff. If `max_lag` has its default value or a larger one, the
+    /// backoff ranges from 0.5 s to 30 s.
     pub fn for_writer(max_lag: Duration) -> Self {
         let unit = max_lag.clamp(Duration::from_millis(10), Duration::from_secs(1));
         Self::new(unit / 2, unit * 30)

@@ -1,5 +1,5 @@
-//! The archiver. The leader writes the archive on a background thread, so cluster writes never wait
-//! for it.
+//! The archiver. The leader writes the archive on a background thread, so writes to the cluster
+//! never wait for the archive.
 
 mod backoff;
 mod drain;
@@ -40,15 +40,15 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The interval for polling leadership and the progress of a flush.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The maximum interval between two clock readings. With an interval of ten seconds, the gradual
-/// correction of cluster time would be mistaken for a clock jump.
+/// The maximum interval between two clock readings. The interval must be short: if it were ten
+/// seconds, the gradual correction of cluster time would be mistaken for a clock jump.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The settings of an archiver. Use the same values on all replicas.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// The maximum time by which the archive may lag behind the cluster. Defaults to 1 s. A busy
-    /// cluster writes two objects per interval.
+    /// cluster writes two objects to the store per `max_lag` interval.
     pub max_lag: Duration,
     /// The interval between snapshots, which bounds the number of entries that a restore replays.
     /// Defaults to 1 hour.
@@ -93,9 +93,9 @@ impl Archive {
     /// Starts archiving the cluster of `replica`. Store failures do not affect the cluster, and are
     /// reported by [`Archiver::status`].
     ///
-    /// After a failure, the archive catches up from the replica's log. If the log has been
-    /// compacted in the meantime, the archive has a gap and resumes with a snapshot. For a durable
-    /// state machine, you should therefore [retain more
+    /// Once the store has recovered from a failure, the archiver catches up from the replica's log.
+    /// If the log was compacted during the failure, the archive has a gap and resumes with a
+    /// snapshot. To avoid such gaps with a durable state machine, [retain more
     /// entries](little_raft::config::Options::retained_entries) than the default.
     ///
     /// # Errors
@@ -111,9 +111,9 @@ impl Archive {
     /// Starts archiving like [`write`](Self::write), for a state machine that has a revision
     /// counter.
     ///
-    /// `revision` returns the counter, which must never decrease. This makes it possible to restore
-    /// a specific [revision](crate::RecoveryTarget::Revision), and lets a restored cluster continue
-    /// above all revisions in the archive.
+    /// `revision` returns the counter, which must never decrease. Archiving the counter makes it
+    /// possible to restore a specific [revision](crate::RecoveryTarget::Revision), and lets a
+    /// restored cluster start at a revision that is higher than every revision in the archive.
     ///
     /// # Errors
     /// Returns an error if a thread cannot be spawned.
@@ -226,7 +226,8 @@ impl<M: RawStateMachine> Job<M> {
     /// Monitors the archive until this replica becomes the leader.
     fn follow(&self) {
         self.progress.follows();
-        // The monitor has its own thread, so that a slow request does not delay a new leader.
+        // The monitor runs on its own thread, so that a slow request by the monitor does not delay
+        // archiving when this replica becomes the leader.
         let _monitor = Monitor::start(self)
             .inspect_err(|error| tracing::warn!("cannot monitor the archive: {error}"));
         while self.is_running() && !leads(&self.replica) {
@@ -247,8 +248,8 @@ impl<M: RawStateMachine> Job<M> {
                 self.sleep(backoff.advance(), || self.progress.wanted() != wanted);
             }
         }
-        // If there is no new leader, no other replica will archive the last writes. If this attempt
-        // to archive them fails, it is retried when the archiver stops.
+        // If there is no new leader, no other replica will archive the last writes, so try to
+        // archive them now. If this attempt fails, it is repeated when the archiver stops.
         let status = self.replica.status();
         if status.stopped.is_none()
             && (status.leader.is_none() || self.stopping.is_cancelled())

@@ -1,7 +1,7 @@
-//! Checks on a follower that its applied entries reach the archive.
+//! Runs on a follower, and checks that the entries that the follower has applied reach the archive.
 //!
-//! The follower reads the store instead of querying the leader. It therefore also detects if the
-//! leader is configured with a different archive URL, with no URL, or with a path that refers to
+//! The follower reads the store instead of querying the leader. It therefore also detects a leader
+//! that is configured with a different archive URL, with no URL, or with a path that refers to
 //! another file system.
 
 use std::io;
@@ -150,8 +150,8 @@ impl<M: RawStateMachine> Monitor<M> {
         Ok(())
     }
 
-    /// Finds the timeline that this cluster wrote most recently. Data directory ids are compared as
-    /// well, because an earlier cluster may have had the same cluster id.
+    /// Finds the timeline that this cluster wrote most recently. The search compares data directory
+    /// ids as well as the cluster id, because an earlier cluster may have had the same cluster id.
     fn search(&mut self) -> Result<()> {
         let (members, cluster) = (
             self.replica.status().members,

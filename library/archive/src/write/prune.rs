@@ -18,8 +18,8 @@ pub(super) fn prune(
     let Some(stored) = bucket.find(&newest.path(own.id))? else {
         return Ok(());
     };
-    // Also use the store's clock, so that a cluster whose clock is far ahead does not delete
-    // anything too early.
+    // Use the store's clock as well as cluster time, so that a cluster whose clock is far ahead
+    // does not delete objects too early.
     let stored_at = stored.last_modified.timestamp_nanos_opt();
     let now = newest
         .time
@@ -50,7 +50,8 @@ pub(super) fn prune(
     Ok(())
 }
 
-/// Deletes everything before the newest snapshot from which the time `oldest` can be restored.
+/// Finds the newest snapshot from which the time `oldest` can be restored, and deletes all objects
+/// that are older than that snapshot.
 fn keep_from(bucket: &Bucket, timeline: TimelineId, oldest: u64) -> Result<()> {
     let mut old = bucket.snapshots(timeline)?;
     old.retain(|snapshot| snapshot.time <= oldest);

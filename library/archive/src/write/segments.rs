@@ -22,8 +22,8 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 
 impl<M: RawStateMachine> Job<M> {
     /// Returns the interval at which an idle cluster writes an empty segment. The empty segment
-    /// records that the cluster is running and that nothing has changed, so a restore to a recent
-    /// time may have to wait for it.
+    /// records that the cluster is running and that nothing has changed. A restore to a recent time
+    /// may therefore have to wait for the next empty segment.
     pub(super) fn idle_interval(&self) -> Duration {
         self.lag_multiple(IDLE)
             .min(IDLE_MAX)
@@ -60,8 +60,8 @@ impl<M: RawStateMachine> Job<M> {
         let status = self.replica.status();
         let index = status.applied.min(status.durable);
         let last = match self.entries(index, 0) {
-            // The entry at `index` has been compacted, so later writers cannot compare it with
-            // their logs either, and its timestamp is not needed.
+            // The entry at `index` has been compacted. Its timestamp is not needed, because later
+            // writers will not be able to compare that entry with their logs either.
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
                 Some((Position::new(index, status.term), 0))
             }

@@ -38,8 +38,8 @@ enum Next {
     #[default]
     NotStarted,
     Uploading(Task<io::Result<Manifest>>),
-    /// The snapshot's parts have been uploaded. The manifest is written once the segments cover the
-    /// snapshot's time and the index that was applied at that time.
+    /// The snapshot's parts have been uploaded. The manifest is written once the archived segments
+    /// cover both the snapshot's time and the last index that had been applied at that time.
     Uploaded(SnapshotName, Manifest, u64),
 }
 
@@ -105,8 +105,8 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Deletes expired objects after each snapshot and when a writer starts, so that a shorter
-    /// retention period frees space in a full store.
+    /// Deletes expired objects. This runs after each snapshot, and also when a writer starts, so
+    /// that restarting with a shorter retention period frees space in a full store.
     pub fn prune<M: RawStateMachine>(&mut self, job: &Job<M>, timeline: &Timeline) -> Result<()> {
         let is_due = |newest: &SnapshotName| {
             let pruned = self.pruned.as_mut();
@@ -131,7 +131,8 @@ impl Snapshots {
 }
 
 impl<M: RawStateMachine> Job<M> {
-    /// Starts uploading a snapshot. A replay from it continues with the segment `first`.
+    /// Starts uploading a snapshot. `first` is the first segment to replay after loading that
+    /// snapshot.
     fn upload(&self, timeline: TimelineId, first: SegmentName) -> io::Result<Next> {
         let exported = self.bucket.wait(self.replica.export_snapshot());
         let snapshot = exported

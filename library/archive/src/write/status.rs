@@ -21,11 +21,12 @@ pub struct Status {
     pub is_writer: bool,
     /// The time up to which the archive is complete. This is only set if the archive lags by more
     /// than five times [`max_lag`](crate::Settings::max_lag). If a new leader cannot read the
-    /// store, this is the time at which that leader was elected.
+    /// store, it reports the time of its election instead.
     pub behind_since: Option<SystemTime>,
     /// The time of the newest snapshot since the last gap. Only the leader reports it.
     pub last_snapshot: Option<SystemTime>,
-    /// The last error since the archive was up to date. It may contain the store's address.
+    /// The last error that occurred since the archive was last up to date. The message may contain
+    /// the store's address.
     pub error: Option<String>,
     /// The difference between this replica's wall clock and cluster time, in either direction.
     pub clock_offset: Duration,
@@ -52,7 +53,7 @@ struct ProgressState {
     wanted: u64,
     /// Whether a flush has requested another step of the writer.
     is_woken: bool,
-    /// The time since which a follower has found entries missing from the archive.
+    /// On a follower, the time since which applied entries have been missing from the archive.
     missing_since: Option<u64>,
     last_snapshot: Option<u64>,
     error: Option<String>,

@@ -1,9 +1,9 @@
 //! Finds the timeline that a new writer continues, using only the contents of the store.
 //!
 //! The cluster id is not enough to identify the timeline, because a cluster keeps its id if all of
-//! its data directories are wiped, and a copy of a cluster also has the same id. If the match is
-//! uncertain, the writer creates a new timeline, which only requires uploading one additional
-//! snapshot.
+//! its data directories are wiped, and a copy of a cluster also has the same id. If the writer
+//! cannot be sure that a timeline belongs to its cluster, it creates a new timeline. The only cost
+//! of doing so is one additional snapshot upload.
 
 use little_raft::error::ReadError;
 use little_raft::raw::RawStateMachine;
@@ -97,7 +97,8 @@ impl<M: RawStateMachine> Job<M> {
         }
         match self.bucket.end_of(timeline.id, end.next()) {
             Err(ArchiveError::Corrupt { .. }) => Ok(true),
-            // Another writer has created the segment, which the next write will detect.
+            // Another writer has created the segment. This writer will detect the conflict on its
+            // next write.
             read => read.map(|_| false),
         }
     }

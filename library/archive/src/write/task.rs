@@ -14,8 +14,8 @@ pub(super) struct Task<T> {
 }
 
 impl<T: Send + 'static> Task<T> {
-    /// Starts the thread. Requests on the bucket that `work` receives fail once the task is
-    /// canceled.
+    /// Starts a thread that runs `work`. Once the task is canceled, all requests fail on the bucket
+    /// that was passed to `work`.
     pub fn start(
         name: &str,
         bucket: &Bucket,

@@ -38,9 +38,10 @@ pub(super) struct Writer<'a, M: RawStateMachine> {
 }
 
 impl<'a, M: RawStateMachine> Writer<'a, M> {
-    /// Resumes from the state in the store. If this replica's `former` writer failed while writing
-    /// the same run of segments, its snapshot upload is continued. Otherwise, a large snapshot
-    /// might never complete on an unreliable store.
+    /// Creates a writer that resumes from the state in the store. If this replica's `former` writer
+    /// failed while writing the same run of segments, the new writer continues that writer's
+    /// snapshot upload. If the upload restarted after every failure, a large snapshot might never
+    /// complete on an unreliable store.
     pub fn take_over(job: &'a Job<M>, former: &mut Option<Self>) -> Result<Self> {
         let (timeline, end) = job.find_timeline()?;
         let end = match end {
@@ -147,7 +148,8 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
             .map_or(self.end.last, |entry| (entry.position, entry.time));
         let has_caught_up = last.0.index >= applied;
         if entries.is_empty() && !has_caught_up {
-            // The leader's own disk lags behind the followers. Retry after the usual interval.
+            // The leader's own disk lags behind the disks of its followers, so retry after the
+            // usual interval.
             return Ok(true);
         }
         let until = if has_caught_up {

@@ -373,8 +373,8 @@ fn snapshot_metadata_keeps_recent_terms_across_compactions() {
     );
 }
 
-/// A sync implies that all earlier writes are durable, so a late report of an earlier sync has no
-/// effect.
+/// A completed sync implies that all earlier writes are durable. If the completion of an earlier
+/// sync is reported afterward, that report has no effect.
 #[test]
 fn p73_syncs_can_be_reported_in_any_order() {
     let mut log = with(&[1]);

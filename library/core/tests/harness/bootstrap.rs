@@ -80,7 +80,8 @@ impl World {
             self.machines.insert(id, Machine::new(config, disk));
             self.with_verbosity(Verbosity::Nothing, |world| world.drain(id));
         }
-        // Replicas that have not restarted have no earlier lease promise to wait for.
+        // A replica that has not restarted cannot have made a lease promise in an earlier run, so
+        // it does not have to wait before voting.
         let is_restart = words.option("restarted").is_some();
         let lease = words.option("lease").filter(|_| !is_restart);
         let promised = lease.map_or(Duration::ZERO, time);

@@ -22,9 +22,10 @@ use super::world::World;
 /// The pause between the two parts.
 const PAUSE_MS: f64 = 1000.0;
 
-/// Runs a scenario. The scenario's bug is enabled if `LITTLE_RAFT_MUTANT` names it. If
-/// `LITTLE_RAFT_RECORDINGS` is set, the recording is written to that directory. The run with the
-/// bug must be recorded first, because the run without the bug is appended to the same recording.
+/// Runs a scenario. The scenario's bug is enabled if `LITTLE_RAFT_MUTANT` names that bug. If
+/// `LITTLE_RAFT_RECORDINGS` is set, the recording is written to the directory that the variable
+/// specifies. The run with the bug must be recorded first, because the run without the bug is
+/// appended to the same recording.
 pub fn record(path: &Path) {
     let active = std::env::var("LITTLE_RAFT_MUTANT").ok();
     let active = active.as_deref().filter(|mutant| !mutant.is_empty());

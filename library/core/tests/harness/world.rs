@@ -131,7 +131,8 @@ impl World {
         self.drain(id);
     }
 
-    /// Processes a replica's outputs until there are none. The `hold` command postpones this.
+    /// Processes a replica's outputs until there are none left. The `hold` command postpones the
+    /// processing.
     pub fn drain(&mut self, id: u64) {
         let machine = self.machine(id);
         if machine.raft.is_none() || std::mem::take(&mut machine.is_held) {
@@ -335,8 +336,8 @@ impl World {
         while self.deliver_all(|_| true) | self.flush_some(|_| true) {}
     }
 
-    /// Elects `id` with the votes of `voters`. Their clocks advance by an election timeout, so that
-    /// leader stickiness no longer applies.
+    /// Elects `id` with the votes of `voters`. The voters' clocks are first advanced by an election
+    /// timeout, so that leader stickiness no longer applies.
     pub fn elect(&mut self, id: u64, voters: &[u64]) {
         let is_vote =
             |m: &Message| matches!(m.body, Body::RequestVote(_) | Body::RequestVoteReply(_));

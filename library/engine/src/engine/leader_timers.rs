@@ -14,16 +14,16 @@ use crate::{after, is_due};
 /// The delay between a member reconnecting and the digest comparison, so that one comparison can
 /// cover several members.
 const COMPARE_AFTER: Duration = Duration::from_millis(500);
-/// The delay before a wake-up is proposed again. The earlier proposal may have been lost, or may
-/// not be applied yet.
+/// The delay before a wake-up is proposed again. The retry is needed because the earlier proposal
+/// may have been lost, and is delayed because that proposal may simply not have been applied yet.
 const WAKE_AGAIN: Duration = Duration::from_millis(500);
 
 /// The timers of a leader. They are discarded when its term ends.
 pub(super) struct LeaderTimers {
     /// The time of the next digest comparison, or `None` if the state machine has no digest.
     digest_at: Option<u64>,
-    /// Whether a member has reconnected since the last comparison. If so, the next comparison runs
-    /// even if no entry has been applied.
+    /// Whether a member has reconnected since the last digest comparison. If so, the next
+    /// comparison runs even if no entry has been applied in the meantime.
     has_member_back: bool,
     /// The last wake-up that was proposed.
     woken: Option<ProposedWake>,

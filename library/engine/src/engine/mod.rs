@@ -70,7 +70,8 @@ pub struct Engine<M: RawStateMachine> {
     leader_timers: Option<LeaderTimers>,
     /// The last rejection of this replica's connection by a peer. Cleared when a leader is known.
     rejected: Option<Rejected>,
-    /// The last index that was passed to the applier. `applied` is the applier's last report.
+    /// The last index that was passed to the applier. `applied` holds the progress that the applier
+    /// last reported.
     applying: u64,
     applied: Applied,
     backlog: Backlog,
@@ -167,7 +168,8 @@ impl<M: RawStateMachine> Engine<M> {
         self.pass_on_outputs(now);
         self.changes
             .complete_decided(now, &self.raft, &mut self.outputs.ended);
-        // Expire last, so that a request whose outcome has just become known does not time out.
+        // Check the deadlines last, so that a request whose outcome has just become known does not
+        // time out.
         self.expire(now);
         self.outputs.events = self.events.take(now, &self.raft, self.applied.index);
         self.outputs.record = self.raft.take_record(now);
@@ -313,7 +315,8 @@ impl<M: RawStateMachine> Engine<M> {
         };
         self.events.inspect_message(now, &self.raft, &message);
         self.raft.step(now, Input::Message(message));
-        // Check this after the step, because the message may have established the sender as leader.
+        // Check whether the sender is the leader only after the core has processed the message,
+        // because the message itself may have established the sender as leader.
         let is_leaders = (self.raft.leader(), self.raft.term()) == (Some(from), term);
         if let Some(time) = time.filter(|_| is_leaders) {
             self.clock.follow(time);

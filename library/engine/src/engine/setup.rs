@@ -84,8 +84,8 @@ impl<M: RawStateMachine> Engine<M> {
         self.clock.ahead()
     }
 
-    /// Returns the last rejection of this replica's connection by a peer, unless a leader has been
-    /// found since.
+    /// Returns the most recent rejection of this replica's connection by a peer, or `None` if a
+    /// leader has been found since that rejection.
     pub fn rejected_by(&self) -> Option<&Rejected> {
         self.rejected.as_ref()
     }

@@ -36,8 +36,8 @@ struct Work {
     /// When the applier received the work, or last made progress.
     since: u64,
     /// The last index that the applier had received at the time `since`. The applier may be stalled
-    /// on any entry up to this index, so a follower with a lower applied index may be stalled on
-    /// the same entry.
+    /// on any entry up to this index, so a follower that has not applied this index yet may be
+    /// stalled on the same entry as the leader.
     end: u64,
     /// When a follower first reported that it has applied `end`.
     overtaken_at: Option<u64>,
@@ -54,8 +54,8 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     /// Reports the start or end of a stall to the Raft core, so that no leader selects a stalled
-    /// replica as its successor. No timer is needed, because this check runs before any reply is
-    /// sent.
+    /// replica as its successor. The check needs no timer of its own, because it always runs before
+    /// this replica sends a reply.
     pub(super) fn report_stall(&mut self, now: Now) {
         let limit = STALL_TIMEOUTS * self.election_nanos();
         let work = self.stall.work.as_ref();
@@ -89,7 +89,8 @@ impl<M: RawStateMachine> Engine<M> {
             return;
         }
         let overtaken_at = *work.overtaken_at.get_or_insert(now.monotonic);
-        // Allow the leader at least twice as long as the follower took to apply the same entries.
+        // Before transferring leadership, give the leader at least twice as much time as the
+        // follower needed to apply the same entries.
         let lead = (STALL_TIMEOUTS * election).max(overtaken_at.saturating_sub(work.since));
         let allowed_at = self.stall.last_transfer + TRANSFER_TIMEOUTS * election;
         if now.monotonic < allowed_at.max(overtaken_at + lead) {

@@ -71,8 +71,8 @@ impl<M: RawStateMachine> Engine<M> {
         self.reads.await_index(index, task);
         let is_follower = self.raft.leader().is_some() && self.raft.state() != State::Leader;
         if is_follower && index > self.raft.committed() {
-            // Request a read index only to learn the commit index before the next heartbeat. No
-            // read waits for the reply.
+            // Request a read index so that this replica learns the commit index without waiting for
+            // the next heartbeat. No read waits for the reply to this request.
             self.reads.request_index(now, &mut self.raft);
         }
     }

@@ -1,5 +1,5 @@
-//! Proposes the entries that determine the cluster version. `machine/versions/mod.rs` has the
-//! rules.
+//! Proposes the entries that determine the cluster version. The rules are described in
+//! `machine/versions/mod.rs`.
 
 use little_raft_core::{Codec, EntryKind, Now, State};
 
@@ -16,8 +16,8 @@ pub(super) struct VersionReporter {
     applied: Versions,
     /// The last term in which this replica, as leader, considered setting the initial version.
     initial_term: u64,
-    /// The last version report that was proposed, and the time at which that proposal is considered
-    /// lost.
+    /// The last version report that was proposed, and the time after which that proposal is assumed
+    /// to have been lost.
     proposed: Option<(Report, u64)>,
 }
 
@@ -50,8 +50,8 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Returns this replica's version report if it is missing from the log, and the time at which
-    /// to propose it.
+    /// If this replica's version report is missing from the log, returns the report and the time at
+    /// which to propose it.
     pub(super) fn next_version_report(&self) -> Option<(Report, u64)> {
         let (reporter, config) = (&self.versions, self.raft.config());
         let applied = &reporter.applied;

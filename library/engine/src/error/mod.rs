@@ -227,8 +227,9 @@ pub enum MembersError {
     /// The replica is repairing corrupt data.
     #[error("the replica is repairing corrupt data; nothing was changed; try another replica")]
     Repairing,
-    /// The new members were added, but did not catch up before the timeout. They become voters once
-    /// they have caught up. Until then, any members that they replace keep voting.
+    /// The new members were added, but did not catch up before the timeout. They will become voters
+    /// once they have caught up. Until then, the members that they are replacing, if any, remain
+    /// voters.
     #[error(
         "{} joined, but did not catch up in time ({}); it becomes a voter once it has caught up; \
          remove it if it cannot catch up",
@@ -249,9 +250,9 @@ pub enum MembersError {
         /// The new members.
         members: Vec<ReplicaId>,
     },
-    /// The change may have taken effect, or may take effect later. The request timed out, the
-    /// replica stopped, or the replica received a snapshot instead of the log entries from which it
-    /// could determine the outcome.
+    /// The change may have taken effect, or may take effect later. This error occurs if the request
+    /// timed out, if the replica stopped, or if the replica received a snapshot instead of the log
+    /// entries that would have shown the outcome.
     #[error("the outcome is unknown: check the membership before you retry")]
     Unknown,
 }
@@ -392,8 +393,8 @@ pub enum StopReason {
          with the intended role"
     )]
     RoleMismatch,
-    /// The leader is missing entries that this replica has committed. The replica keeps its log and
-    /// refuses to start again, because it may have the only remaining copy of those entries.
+    /// The leader is missing entries that this replica has committed. Because this replica may have
+    /// the only remaining copy of those entries, it keeps its log and refuses to start again.
     #[error(
         "the other replicas have lost committed entries: their log differs at {at}, most likely \
          because one of them was restored from an older copy of its data directory; this replica \
@@ -427,8 +428,8 @@ pub enum StopReason {
     /// The state machine reported an error.
     #[error("the state machine failed: {0}")]
     Machine(Arc<str>),
-    /// The cluster version is higher than this binary supports. The replica has not applied any
-    /// entry at that version, and resumes when it is restarted with a newer binary.
+    /// The cluster version is higher than this binary supports. The replica stopped before applying
+    /// any entry at that version, and will resume when it is restarted with a newer binary.
     #[error(
         "this binary supports version {binary_version} of the state machine, but the cluster is at \
          version {cluster_version}; upgrade this replica"

@@ -79,9 +79,9 @@ pub enum ProposeError {
         /// The session id.
         session: u64,
     },
-    /// The cached response has been discarded, because the client acknowledged it or the session
-    /// has since exceeded its limit of pending commands. This attempt was not applied, but an
-    /// earlier attempt may have been.
+    /// The cached response has been discarded, either because the client acknowledged it or because
+    /// the session later exceeded its limit of pending commands. This attempt was not applied, but
+    /// an earlier attempt may have been.
     #[error(
         "the response to command {number} of the session is no longer cached; this attempt was \
          not applied"
@@ -101,8 +101,8 @@ pub enum ProposeError {
         /// The command's sequence number.
         number: u64,
     },
-    /// An operator has skipped the command because it caused the state machines to fail. No attempt
-    /// at the command was applied.
+    /// An operator has skipped the command because it caused the state machines to fail. The
+    /// command was not applied, either by this attempt or by an earlier one.
     #[error(
         "the command was skipped because it made the replicas fail; it was not applied; do not \
          propose it again"
@@ -122,10 +122,10 @@ pub enum ProposeError {
     #[error("the replica is repairing corrupt data; nothing was proposed; try another replica")]
     Repairing,
     /// The command may have been applied, or may be applied later. Check the state before proposing
-    /// it again.
+    /// the command again.
     ///
-    /// A leader failure alone does not cause this error, because the replica can then determine the
-    /// outcome from the log.
+    /// A leader failure alone does not cause this error, because the replica can determine the
+    /// outcome from the log once a new leader is elected.
     #[error(
         "the outcome is unknown, because {0}: the command may have been applied, or may still be"
     )]

@@ -86,7 +86,8 @@ pub enum StartError {
     /// The Raft configuration is invalid.
     #[error("{0}")]
     Config(ConfigError),
-    /// An earlier run found that the leader is missing entries that this replica has committed.
+    /// During an earlier run, this replica detected that the leader was missing entries that this
+    /// replica had committed.
     #[error("{}", StopReason::ClusterLostEntries { at: *at })]
     ClusterLostEntries {
         /// The position at which the leader's log differs.
@@ -135,8 +136,8 @@ pub enum StartError {
     /// The state of a durable state machine is corrupt, and was not repaired.
     #[error("{0}")]
     CorruptState(String),
-    /// A durable state machine needs a data directory, but none was set because a custom storage is
-    /// used.
+    /// A durable state machine needs a data directory, but the replica uses a custom storage and
+    /// has no data directory configured.
     #[error("a durable state machine needs a directory; set `data_dir`")]
     NoDataDir,
     /// The data directory used to be a mounted volume, and is not mounted now.
@@ -151,8 +152,8 @@ pub enum StartError {
         /// The member file next to it.
         member_file: PathBuf,
     },
-    /// The data directory is empty, but it previously belonged to a cluster member, and no other
-    /// member of that cluster is reachable.
+    /// The data directory is empty although it previously belonged to a cluster member, and no
+    /// other member of that cluster is reachable.
     #[error(
         "the data directory is empty, but it belonged to member {id} of cluster {cluster:016x}, \
          and no other member is reachable; restart when one is up, or delete {} to bootstrap a \

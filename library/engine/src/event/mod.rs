@@ -19,9 +19,9 @@ pub(crate) use text::explain;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// An event from the Raft core, such as an election, a rejected vote or a leader change. A
-    /// fault of another replica is reported once, even if it affects every message from that
-    /// replica.
+    /// An event from the Raft core, such as an election, a rejected vote or a leader change. If
+    /// another replica is faulty, the fault is reported only once, even if it affects every message
+    /// from that replica.
     Raft(RaftEvent),
     /// The membership has changed.
     Members(Membership),
@@ -37,7 +37,7 @@ pub enum Event {
     DiskFull,
     /// The log can grow again.
     DiskFree,
-    /// This leader is transferring leadership, because its state machine has stalled on entries
+    /// This replica is transferring leadership, because its state machine has stalled on entries
     /// that another voter applied long ago.
     ApplyStalled {
         /// The last index that the state machine has applied.
@@ -95,8 +95,8 @@ pub struct Repair {
     pub began: SystemTime,
     /// The time at which the repair finished, or `None` while it is in progress.
     pub ended: Option<SystemTime>,
-    /// The directory to which the old data was moved. It is deleted after the repair, unless the
-    /// state had diverged.
+    /// The directory to which the old data was moved. The directory is deleted after the repair,
+    /// unless the repair was caused by a diverged state.
     pub old_data: Option<PathBuf>,
 }
 

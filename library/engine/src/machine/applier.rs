@@ -1,5 +1,5 @@
-//! Applies committed entries to the state machine in order and in batches, without blocking
-//! heartbeats.
+//! Applies committed entries to the state machine, in order and in batches. Applying entries does
+//! not block heartbeats.
 
 use crate::raw::Kind;
 use std::collections::VecDeque;
@@ -28,8 +28,8 @@ use crate::storage::{LogReader, SnapshotFiles};
 
 /// The maximum size of one read from the log, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
-/// The number of entries or bytes after which a durable state machine is polled for its durable
-/// index. A shorter snapshot interval takes precedence.
+/// The number of applied entries or bytes after which a durable state machine is polled for its
+/// durable index. If the snapshot interval is shorter, that interval is used instead.
 const DURABLE_EVERY_COUNT: u64 = 1_000;
 const DURABLE_EVERY_BYTES: usize = 4 << 20;
 
@@ -56,8 +56,8 @@ pub struct Applier<M: RawStateMachine> {
     /// The index of the last snapshot installed into a durable state machine. The snapshot is
     /// removed once that index is durable.
     received: Option<u64>,
-    /// The index of the last snapshot, or the durable index of a durable state machine. A skipped
-    /// entry can be compacted once this index has reached the entry's index.
+    /// The index of the last snapshot, or the durable index if the state machine is durable. A
+    /// skipped entry can be compacted once this index is at least the index of that entry.
     covered: u64,
     /// The index of the last snapshot that was installed since startup, or zero.
     installed: u64,
@@ -106,8 +106,8 @@ pub enum ApplyWork<M: RawStateMachine> {
     LeaderQuery(LeaderQuery),
     /// Find or create a snapshot for a follower.
     Source(SourceRequest),
-    /// Find or create a snapshot for a member that fetches it before startup. The sender is dropped
-    /// if no snapshot is available.
+    /// Find or create a snapshot for a member that needs to fetch one before it can start. If no
+    /// snapshot is available, the channel's sender is dropped.
     Fetch(SourceRequest, mpsc::Sender<Source<M::Snapshot>>),
     /// Take a snapshot of the applied state, at a user's request.
     Snapshot(Answer<u64, ReadError>),
@@ -302,7 +302,8 @@ impl<M: RawStateMachine> Applier<M> {
                     Err(cause) => self.reject_snapshots(cause),
                 }
                 self.plan_next();
-                // The next snapshot may already be due, and an idle replica would not check again.
+                // Check now whether the next snapshot is already due, because an idle replica would
+                // not check again.
                 done.job = self.snapshot_if_due();
             }
             ApplyWork::Export(export) => export(self),
@@ -314,8 +315,9 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(done)
     }
 
-    /// Runs the tasks that remain at shutdown, until `is_late` returns `true`. Also stops if a
-    /// snapshot has not been installed yet, because later tasks depend on that snapshot.
+    /// Runs the tasks that remain at shutdown, until `is_late` returns `true`. It also stops if it
+    /// reaches a snapshot that has not been installed yet, because later tasks depend on that
+    /// snapshot.
     ///
     /// # Errors
     ///
@@ -402,7 +404,8 @@ impl<M: RawStateMachine> Applier<M> {
         last: u64,
         bytes_max: usize,
     ) -> Result<Vec<LogEntry>, StorageError> {
-        // A skipped entry is about to be compacted, and would crash any consumer that applied it.
+        // Report a skipped entry as compacted. It is about to be compacted anyway, and would crash
+        // any consumer that applied it.
         if first <= self.state.last_skipped() {
             return Err(StorageError::Compacted("an entry was skipped".into()));
         }
@@ -554,8 +557,8 @@ impl<M: RawStateMachine> Applier<M> {
     }
 
     /// Returns a snapshot for another replica, or logs a warning if none is available. A saved
-    /// snapshot is preferred, because other replicas have the same bytes and can resume an
-    /// interrupted transfer.
+    /// snapshot is preferred to a new one, because other replicas have saved the same bytes and can
+    /// therefore resume the transfer if it is interrupted.
     pub fn source(&self, wanted: SourceRequest) -> Option<Source<M::Snapshot>> {
         let reaches = |at: Position| at.index >= wanted.index_min;
         let does =
@@ -620,9 +623,9 @@ impl<M: RawStateMachine> Applier<M> {
 
     /// Removes the received snapshot if the state machine has persisted it.
     ///
-    /// Call this only at startup or after applying a batch, because the durable log is then known
-    /// to cover the snapshot. Before that, the state may be ahead of the log, and startup accepts
-    /// such a state only if the snapshot still exists.
+    /// Call this only at startup or after applying a batch, because only then is the durable log
+    /// known to cover the snapshot. At other times, the state may be ahead of the log, and a
+    /// replica can only restart from such a state if the snapshot still exists.
     fn remove_received(&mut self, durable: u64) {
         if self.received.take_if(|at| *at <= durable).is_some() {
             if let Err(error) = self.snapshots.remove_to(durable) {

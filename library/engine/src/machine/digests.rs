@@ -39,8 +39,8 @@ codec_struct! {
 }
 
 /// The maximum number of digest comparisons while the state is unchanged. A comparison is repeated
-/// in case reports were lost or members were unavailable. The limit ensures that an idle cluster
-/// eventually stops writing to its log.
+/// in case reports were lost or members were unavailable, but each comparison writes to the log.
+/// The limit ensures that an idle cluster eventually stops writing.
 const ATTEMPTS: u32 = 3;
 
 /// The state of the latest digest comparison.

@@ -44,7 +44,8 @@ pub struct Replicated<M> {
     /// The entry that is being applied.
     pub(super) applying: Option<EntryId>,
     pub(super) retry: Retry,
-    /// The indices of the latest session commands that were rejected since startup.
+    /// The log indices of the most recently rejected session commands. Only rejections since
+    /// startup are included.
     pub(super) rejected: BTreeSet<u64>,
 }
 
@@ -224,7 +225,7 @@ impl<M: RawStateMachine> Replicated<M> {
         let new = entry.position;
         assert!(
             new.index == self.at.position.index + 1,
-            "the entry after {} must be applied next, not {new}",
+            "expected the entry after {}, got {new}",
             self.at.position
         );
         if crc32c::crc32c(&entry.payload) != entry.checksum {
@@ -376,7 +377,8 @@ impl<M: RawStateMachine> Replicated<M> {
             }
             Ok(None) => {
                 let response = self.apply_command(entry, payload)?;
-                // A response that cannot be encoded must not stop the cluster.
+                // Ignore an encoding error, because a response that cannot be encoded must not stop
+                // the cluster.
                 let kept = (codec.encode)(&response).ok();
                 self.sessions.answered(once, checksum, kept);
                 Ok(Ok(Outcome::Response(response)))
@@ -484,8 +486,8 @@ mod tests {
         assert_eq!(state.base().terms, [positions[0], positions[2]]);
     }
 
-    /// A leader can assign a timestamp earlier than that of the previous entry if its log starts
-    /// with a snapshot and its wall clock is slow.
+    /// If a leader's log starts with a snapshot and its wall clock is slow, the leader can give an
+    /// entry an earlier timestamp than the previous entry.
     #[test]
     fn state_machine_time_never_decreases() {
         let new = || Replicated::new(Clock(0), SnapshotMeta::default(), Sessions::default(), 1);

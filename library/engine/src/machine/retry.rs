@@ -16,7 +16,8 @@ pub trait Pause: Send + Sync {
 pub(crate) struct Retry(pub(crate) Option<Box<dyn Pause>>);
 
 impl Retry {
-    /// Calls `attempt` until it succeeds, fails permanently, or the replica stops.
+    /// Calls `attempt` repeatedly until it succeeds or fails permanently, or until the replica
+    /// stops.
     pub(super) fn run<T>(
         &mut self,
         index: u64,

@@ -15,7 +15,7 @@ use crate::session::Once;
 /// The maximum number of cached responses per session.
 const ANSWERED_MAX: usize = 1_024;
 /// The maximum total size of cached responses. The limit is small because a durable state machine
-/// stores the responses with every batch.
+/// writes all cached responses to its storage after every batch.
 const BYTES_MAX: usize = 1 << 20;
 /// The overhead that is counted for each response, in bytes.
 const OVERHEAD_BYTES: usize = 16;
@@ -74,8 +74,9 @@ struct CachedResponse {
 }
 
 impl Sessions {
-    /// Advances the time to an entry's timestamp, and returns the result. The time never decreases,
-    /// even if a leader whose log starts with a snapshot has assigned an earlier timestamp.
+    /// Advances the time to an entry's timestamp, and returns the resulting time. The time never
+    /// decreases, even if the entry's timestamp is earlier, which can happen if the leader's log
+    /// starts with a snapshot.
     pub fn advance_time(&mut self, time: u64) -> u64 {
         self.time = self.time.max(time);
         self.time

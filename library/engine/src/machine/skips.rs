@@ -57,8 +57,8 @@ impl Agreement {
         }
     }
 
-    /// Returns the command, if any, that replica `us` still has to propose. That replica must
-    /// already have been configured to skip the entry.
+    /// Returns the skip command, if any, that replica `us` still has to propose. Call this only if
+    /// that replica has been configured to skip the entry.
     pub fn missing(&self, us: ReplicaId, members: &[Member]) -> Option<SkipCommand> {
         // A witness does not apply entries, so it cannot determine whether applying this entry
         // fails.

@@ -3,7 +3,7 @@
 /// Completed requests and their outcomes, in the order in which their callers are woken.
 ///
 /// Waking a caller runs user and executor code, so callers are woken at the end of a step, with no
-/// lock held. That code must not block, because it would block the replica.
+/// lock held. That code runs on a thread of the replica, and so must not block.
 #[derive(Default)]
 pub struct Completions(Vec<Box<dyn FnOnce() + Send>>);
 

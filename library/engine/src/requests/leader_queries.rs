@@ -25,7 +25,8 @@ pub struct LeaderQueries {
     /// The time at which to resend the unanswered queries. A query or its response can be lost even
     /// if the leader does not fail.
     repeat_at: u64,
-    /// Queries to this leader that wait for their index to be applied.
+    /// Queries that this replica has received as the leader. Each query is answered once its index
+    /// has been applied.
     to_answer: VecDeque<LeaderQuery>,
 }
 

@@ -50,7 +50,8 @@ pub struct Proposals<R> {
     bytes_max: usize,
     /// The end of the backoff after a transient rejection. Nothing is sent before this time.
     retry_at: u64,
-    /// The time at which to send a no-op if the last attempt has not reached the local log.
+    /// If the last attempt has not reached the local log by this time, a no-op is sent to detect
+    /// whether the attempt was lost.
     noop_at: u64,
     /// Holds back the first unsent command, and therefore all later commands, while its required
     /// version is being checked.
@@ -140,8 +141,8 @@ impl<R: Send + 'static> Proposals<R> {
     /// Returns when [`send`](Self::send) should next be called, if at all.
     pub fn send_at(&self, raft: &Raft) -> Option<u64> {
         let last = self.sent.back();
-        // Wait for the outcome of attempts with a different term or prefix, so that later commands
-        // cannot overtake them.
+        // If earlier attempts have a different term or number prefix, wait for their outcome before
+        // sending more commands, so that later commands cannot overtake them.
         let may_follow = |last: &Attempt<R>| {
             self.term == raft.term() && self.numbers.has_same_prefix(last.number)
         };
@@ -162,7 +163,8 @@ impl<R: Send + 'static> Proposals<R> {
             .is_some_and(|submission| !self.gate.holds(submission))
     }
 
-    /// Returns whether the next command waits for a version barrier that was not requested yet.
+    /// Returns whether the next command is waiting for a version barrier that has not been
+    /// requested yet.
     pub fn needs_version_barrier(&self) -> bool {
         self.unsent
             .front()
@@ -179,8 +181,8 @@ impl<R: Send + 'static> Proposals<R> {
         number
     }
 
-    /// If `entry`, which was just appended to the local log, belongs to a pending attempt, records
-    /// its index. Returns that attempt's stopwatch, if any.
+    /// If the newly appended `entry` belongs to a pending attempt, records the entry's index in
+    /// that attempt. Returns the attempt's stopwatch, if it has one.
     pub fn appended(&mut self, entry: &Entry) -> Option<&Stopwatch> {
         let at = self
             .sent
@@ -199,7 +201,8 @@ impl<R: Send + 'static> Proposals<R> {
     /// applier.
     pub fn committed(&mut self, last: Position, raft: &Raft) -> Waiters<R> {
         let mut waiting = Waiters::new();
-        // Another leader's entry may have replaced the attempt at its index.
+        // Check the term as well as the index, because another leader may have replaced the
+        // attempt's entry with a different entry.
         let term = self.term;
         let is_committed = |index: &u64| *index <= last.index && raft.term_at(*index) == Some(term);
         while let Some(index) = self
@@ -261,7 +264,8 @@ impl<R: Send + 'static> Proposals<R> {
     }
 
     /// Handles a snapshot that replaces the entries up to `last`. The snapshot does not indicate
-    /// which attempts were among those entries, so their outcome is unknown.
+    /// which attempts were among those entries, so the outcome of any attempt that it may cover is
+    /// unknown.
     pub fn covered_by_snapshot(&mut self, last: Position, ended: &mut Completions) {
         if last.term >= self.term {
             let first_after = self
@@ -299,8 +303,9 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// Removes the commands that have timed out. A command that was already sent is kept until it
-    /// is the oldest attempt, because the next attempt refers to it.
+    /// Removes the commands that have timed out. A command that was already sent is removed only
+    /// once all earlier attempts are gone, because the next attempt refers to it as its
+    /// predecessor.
     pub fn forget_expired(&mut self) {
         let mut keep = |submission: &Submission<R>| {
             let is_over = submission.waiter.wait().is_over();

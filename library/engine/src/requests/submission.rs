@@ -10,7 +10,7 @@ use crate::pending::Answer;
 use crate::requests::outcome::Waiter;
 use crate::stopwatch::Stopwatch;
 
-/// A command and its waiter. The engine proposes it again if an attempt is lost.
+/// A command and its waiter. If an attempt is lost, the engine proposes the command again.
 #[derive(Debug)]
 pub struct Submission<R> {
     /// The kind of the entry.

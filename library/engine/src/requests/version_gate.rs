@@ -2,8 +2,9 @@
 //!
 //! The cluster version never decreases, so a command may be proposed as soon as this replica has
 //! applied the required version. If the locally applied version is lower, the replica may simply be
-//! lagging. The command therefore waits for a read barrier that starts after the command was
-//! submitted, and is rejected only if the version is still too low after that barrier.
+//! lagging. In that case, the command waits for a read barrier that was started after the command
+//! was submitted. The command is rejected only if the version is still too low once that barrier
+//! has completed.
 
 use crate::error::ProposeError;
 use crate::requests::submission::Submission;
@@ -31,12 +32,13 @@ impl VersionGate {
         submission.min_version > self.version && self.passed <= submission.previous_barrier
     }
 
-    /// Returns whether the command waits for a barrier that was not requested yet.
+    /// Returns whether the command is waiting for a barrier that has not been requested yet.
     pub(super) fn needs_barrier<R>(&self, submission: &Submission<R>) -> bool {
         self.holds(submission) && self.requested == submission.previous_barrier
     }
 
-    /// Returns the error for a command that is no longer held, if it must be rejected.
+    /// Returns an error if the command must be rejected. Call this once the command is no longer
+    /// waiting for a barrier.
     pub(super) fn rejection<R>(&self, submission: &Submission<R>) -> Option<ProposeError> {
         (submission.min_version > self.version).then_some(ProposeError::UpgradeRequired {
             min_version: submission.min_version,

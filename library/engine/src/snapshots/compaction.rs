@@ -72,7 +72,8 @@ impl Compaction {
             stored: 0,
         };
         compaction.next_sample = compaction.step_bytes();
-        // Only the newest entries were read, so use their average size for all entries.
+        // Only the newest entries were read at startup, so use their average size as an estimate
+        // for all entries.
         let newest: usize = restored.tail.iter().map(Entry::bytes).sum();
         let average = newest / restored.tail.len().max(1);
         (base + 1..=applied).for_each(|index| compaction.applied(index, average));
@@ -129,16 +130,17 @@ impl Compaction {
     /// Returns the index up to which the log should be compacted now, if enough entries can be
     /// removed.
     ///
-    /// Entries that a follower needs to catch up are retained up to a limit, because the follower
-    /// would otherwise need one snapshot after another.
+    /// Entries that a follower needs to catch up are retained, up to a size limit. Otherwise, the
+    /// log could be compacted again during each snapshot transfer, and the follower would need one
+    /// snapshot after another.
     pub fn due(&mut self, followers: impl Iterator<Item = ActiveFollower>) -> Option<u64> {
         let held = followers.map(|follower| {
             let least = self.sample_before(self.held_bytes_max(follower));
             follower.match_index.max(least)
         });
         let index = held.fold(self.free, u64::min);
-        // A skipped entry would crash a follower, so compact it immediately and let the follower
-        // receive a snapshot.
+        // A follower would crash if it applied a skipped entry, so compact that entry immediately.
+        // The follower then receives a snapshot instead.
         let kept = self.saved.iter().copied().fold(self.stored, u64::max);
         if self.cut < self.skipped && self.skipped <= kept {
             return Some(self.cut_at(index.max(self.skipped)));
@@ -313,8 +315,8 @@ mod tests {
         assert_eq!(log.due(receiving(0).into_iter()), Some(7));
     }
 
-    /// If these entries were not counted, every restart would increase the retained log by the size
-    /// of the tail.
+    /// If the entries from before a restart were not counted, every restart would increase the
+    /// retained log by the size of the tail.
     #[test]
     fn entries_from_before_a_restart_count_toward_the_tail() {
         let entry = |index| Entry {

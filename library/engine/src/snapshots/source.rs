@@ -145,8 +145,8 @@ impl Write for SkipWriter<'_> {
         if self.skip == 0 {
             return self.out.write(data);
         }
-        // Flush so that `out` can cancel the snapshot by returning an error, even while all data is
-        // being skipped.
+        // Flush on every write, so that `out` can cancel the snapshot by returning an error even
+        // while the data is being skipped and nothing is written to `out`.
         self.out.flush()?;
         let count = self.skip.min(data.len() as u64);
         self.skip -= count;

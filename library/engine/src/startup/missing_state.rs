@@ -1,9 +1,10 @@
 //! Repairs a replica whose log and vote are intact but whose state is lost, by fetching a snapshot
 //! from any member before startup.
 //!
-//! The replica has lost no vote or acknowledged entry, so it keeps its vote and needs no
-//! re-admission. A snapshot contains only committed entries, so it does not have to come from the
-//! leader. The next startup treats it like a snapshot that a leader sent (see `reconcile.rs`).
+//! The replica has not lost a vote or an acknowledged entry, so it remains a voter and does not
+//! have to be re-admitted. A snapshot contains only committed entries, so it does not have to come
+//! from the leader. At the next startup, the fetched snapshot is treated like a snapshot received
+//! from a leader (see `reconcile.rs`).
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use crate::snapshots::stream;
 use crate::startup::validate;
 use crate::storage::{SnapshotFiles, Storage};
 
-/// The open storage of a replica that is missing the state that precedes its first log entry.
+/// The open storage of a replica that still has its log, but has lost the state to which the first
+/// log entry applies.
 pub struct MissingState {
     /// The store for the fetched snapshot.
     pub snapshots: Arc<dyn SnapshotFiles>,
@@ -31,8 +33,8 @@ pub enum SnapshotRejected {
     /// There would be a gap between the snapshot and the log.
     #[error("its snapshot ends at {0}, before this member's log begins")]
     TooOld(Position),
-    /// The snapshot may be from a second cluster with the same id, which members bootstrapped after
-    /// losing their data.
+    /// The snapshot may come from a different cluster with the same id. Such a cluster can exist if
+    /// members lost their data and then bootstrapped again.
     #[error("its snapshot does not list this member with this data directory")]
     OtherCluster,
     /// The snapshot conflicts with the log, so one of the two replicas has lost committed entries.
@@ -51,7 +53,7 @@ impl MissingState {
     ///
     /// # Errors
     ///
-    /// Fails if the log is not intact either.
+    /// Fails if the log is also corrupt.
     pub fn open(mut storage: Box<dyn Storage>, bootstrap: &Identity) -> Result<Self, StartError> {
         let mut opened = storage.open(bootstrap)?;
         validate::complete(&mut opened);
@@ -91,7 +93,7 @@ impl MissingState {
         let mut sink = self.snapshots.create(base)?;
         stream::copy_verified(stream, &mut sink)?;
         sink.finish()?;
-        // The older snapshots are corrupt, or end before the log starts.
+        // Remove the older snapshots, because they are corrupt or end before the start of the log.
         Ok(self.snapshots.remove_to(base.position.index - 1)?)
     }
 

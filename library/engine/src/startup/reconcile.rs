@@ -26,16 +26,16 @@ pub struct Reconciled {
     pub reset: Option<Write>,
 }
 
-/// Restores `machine` to the newest stored state, and aligns the log with it.
+/// Restores `machine` to the newest stored state, and aligns the log with that state.
 ///
-/// A crash can occur after a received snapshot is durable but before the log is reset. The
-/// snapshot, or a durable state machine restored from it, is then ahead of the log or conflicts
-/// with it, so the log is reset here.
+/// A crash can occur after a received snapshot has become durable but before the log has been
+/// reset. In that case, the snapshot (or a durable state machine restored from it) is ahead of the
+/// log or conflicts with the log, so this function resets the log.
 ///
 /// # Errors
 ///
 /// Fails if the snapshot that the log continues from is missing or corrupt, if the state machine
-/// cannot be restored, or if it has applied entries that the log has lost.
+/// cannot be restored, or if the state machine has applied entries that the log has lost.
 pub fn recover<M: RawStateMachine>(
     machine: &mut M,
     opened: &Opened,
@@ -83,12 +83,12 @@ pub fn recover<M: RawStateMachine>(
     })
 }
 
-/// Checks that the log has not lost entries, given that it does not contain the last applied entry
-/// `at`.
+/// Checks that the log has not lost entries. Called when the log does not contain `at`, the last
+/// applied entry.
 ///
-/// A replica applies an entry only after syncing it to its own log, so the state must have come
-/// from a snapshot or from the replica's previous log. Otherwise the log has lost that entry, and
-/// possibly later entries and a vote as well, so the replica must not vote.
+/// A replica applies an entry only after syncing it to its own log, so this situation is valid only
+/// if the state came from a snapshot or from the replica's previous log. Otherwise, the log has
+/// lost that entry, and possibly later entries and a vote as well, so the replica must not vote.
 fn check_no_entries_lost(at: &SnapshotMeta, opened: &Opened) -> Result<(), StorageError> {
     let (identity, log) = (&opened.identity, &opened.restored);
     let newest_snapshot = opened.snapshots.last();
@@ -148,8 +148,9 @@ fn snapshot_needed<M: RawStateMachine>(machine: &M, own: &SnapshotMeta, opened: 
     let log = &opened.restored;
     let own_is_in_log = own.position.index >= log.base.position.index;
     let log_reaches = log.term_at(newest.position.index) == Some(newest.position.term);
-    // A snapshot that ends before the log starts cannot be used. In that case, leave the state
-    // machine unchanged, because it is reused when the replica restarts after the repair.
+    // A snapshot that ends before the start of the log cannot be used. In that case, leave the
+    // state machine unchanged, because the same instance is reused when the replica restarts after
+    // the repair.
     let is_followed = newest.position.index >= log.base.position.index;
     ahead && is_followed && (M::Kind::durable(machine).is_none() || !own_is_in_log || !log_reaches)
 }

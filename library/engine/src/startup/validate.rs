@@ -1,5 +1,5 @@
-//! Completes and validates the state that a storage has restored. Without these checks, a field
-//! that the storage omitted would cause a panic or a log reset later.
+//! Completes and validates the state that a storage has restored. Without these checks, a storage
+//! that omits a field would later cause a panic or a log reset.
 
 use little_raft_core::{Entry, EntryKind, Membership, Position, ReplicaId, Restored};
 

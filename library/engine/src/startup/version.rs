@@ -1,4 +1,5 @@
-//! Refuses to start a binary that is older than the cluster version in its own data.
+//! Prevents a replica from starting if its binary does not support the cluster version recorded in
+//! its data.
 
 use crate::error::{StartError, StorageError};
 use crate::startup::reconcile::Reconciled;
@@ -26,7 +27,8 @@ pub(super) fn check_log(
         }
         next += entries.len() as u64;
         if entries.iter().any(|entry| versions.apply(entry).is_none()) {
-            // The applier reports the invalid entry when it tries to apply it.
+            // Stop checking here. The applier will report the invalid entry when it tries to apply
+            // that entry.
             break;
         }
     }

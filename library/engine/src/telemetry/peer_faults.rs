@@ -12,8 +12,8 @@ pub(crate) struct PeerFaults {
 }
 
 impl PeerFaults {
-    /// Returns whether to report the event: either it is about this replica, or it has not been
-    /// reported before.
+    /// Returns whether to report the event. An event is reported if it is about this replica, or if
+    /// it has not been reported before.
     pub(crate) fn should_report(&mut self, event: &RaftEvent) -> bool {
         let is_about_another = matches!(event, RaftEvent::Ignored(..) | RaftEvent::LostEntries(..));
         !is_about_another || self.is_new(event)

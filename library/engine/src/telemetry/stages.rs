@@ -96,8 +96,8 @@ impl Stages {
                 match timer {
                     Timer::Batch(since) => {
                         last_batch = Some(last);
-                        // A follower learns the commit index late, so its measurement would be
-                        // misleading.
+                        // Only the leader reports the commit stage. A follower learns the commit
+                        // index late, so its measurement would be misleading.
                         if leads || stage != Stage::Committed {
                             passed.push((stage, Duration::from_nanos(now.saturating_sub(since))));
                         }

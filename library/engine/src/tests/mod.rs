@@ -309,8 +309,8 @@ fn log_begins_after(engine: &mut Engine<Nothing>, now: Now, index: u64) -> Optio
     Some(base.position.index)
 }
 
-/// The member's state may have changed while it was disconnected, even if no new commands were
-/// committed.
+/// A digest comparison is needed because the member's state may have changed while the member was
+/// disconnected, even if no new commands were committed.
 #[test]
 fn returning_member_triggers_a_digest_comparison() {
     let mut engine = engine(Duration::from_secs(60));
@@ -365,7 +365,8 @@ fn log_is_retained_for_a_catching_up_follower() {
     assert_eq!(log_begins_after(&mut engine, now, 16), Some(12));
 }
 
-/// After the snapshot, the follower needs the entries that were appended during the transfer.
+/// The log is retained because, after installing the snapshot, the follower needs the entries that
+/// were appended during the transfer.
 #[test]
 fn log_is_retained_until_a_snapshot_stalls_for_a_minute() {
     let mut engine = engine_of(Duration::from_secs(60), 30);
@@ -418,7 +419,8 @@ fn reply_from_2(engine: &mut Engine<Nothing>, now: Now, outcome: AppendOutcome) 
     engine.step(now, EngineInput::message(from_2(engine, reply).into()));
 }
 
-/// Sends the next snapshot message to replica 2, whose stored size grows from `before` to `bytes`.
+/// Sends the next snapshot message to replica 2. The number of bytes that replica 2 has stored
+/// grows from `before` to `bytes`.
 fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) {
     let base = SnapshotMeta {
         position: Position::new(12, 1),
@@ -505,7 +507,8 @@ fn corrupt_command_is_not_applied() {
     );
 }
 
-/// The read may depend on the snapshot, which is never installed during shutdown.
+/// The read must fail because it may depend on the pending snapshot, and snapshots are never
+/// installed during shutdown.
 #[test]
 fn read_after_a_pending_snapshot_fails_at_shutdown() {
     let mut applier = applier(Membership::default(), &MemoryStorage::new());
@@ -519,8 +522,8 @@ fn read_after_a_pending_snapshot_fails_at_shutdown() {
     assert_eq!(dropped.wait(), Err(ReadError::Stopped));
 }
 
-/// A lagging replica that is applying from its stored log receives a snapshot, which resets the
-/// log.
+/// While a lagging replica is applying entries from its stored log, it receives a snapshot that
+/// resets the log.
 #[test]
 fn snapshot_may_overtake_the_applier() {
     let (mut storage, at) = (MemoryStorage::new(), Position::new(9, 1));

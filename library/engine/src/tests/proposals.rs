@@ -200,7 +200,7 @@ fn lost_commands_are_resent_in_order_before_newer_ones() {
     let [old, _] = follower.forwarded(["a", "b"]);
     follower.elect(Position::default());
     let newer = follower.propose("c");
-    // The old attempts may still be in the log of a later leader.
+    // Nothing is resent yet, because the old attempts may still be in the log of a later leader.
     follower.forwarded([]);
     follower.commit();
     let [a, b, c] = follower.forwarded(["a", "b", "c"]);
@@ -326,7 +326,8 @@ fn snapshot_of_a_later_term_resends_commands_after_it() {
     follower.forwarded(["b"]);
 }
 
-/// Stopping the threads may take a long time, during which no deadlines are checked.
+/// Pending proposals must fail immediately, because stopping the threads may take a long time and
+/// no deadlines are checked during that time.
 #[test]
 fn stop_fails_sent_proposals_as_unknown_immediately() {
     let mut follower = Follower::new();

@@ -101,8 +101,8 @@ impl<M: RawStateMachine> Builder<M> {
         let mark = self.healing.as_ref().map(Healing::former_mark);
         let mut mark = mark.transpose()?.flatten();
         // A wiped disk counts as a new identity. A former member whose data directory is empty may
-        // bootstrap only together with all other members, because any of them may still have the
-        // cluster's data.
+        // bootstrap the cluster only if all the other members take part, because any of those
+        // members may still have the data of the existing cluster.
         self.bootstrap.wait_for_all |= mark.is_some();
         let (cluster, initial_members) = match &mut mark {
             Some(mark) => self.cluster_of_former_member(storage, mark)?,
@@ -127,8 +127,8 @@ impl<M: RawStateMachine> Builder<M> {
         let (id, cluster) = (mark.identity.replica, mark.identity.cluster);
         let joins_again = Ok((cluster, Vec::new()));
         if let Some(recorded) = storage.identity()? {
-            // If the replica rejoined the cluster during an earlier start, that takes precedence
-            // over the settings.
+            // If the replica rejoined the cluster after a repair during an earlier start, it
+            // continues as a joined member, regardless of the settings.
             let has_healed = !mark.repairs.is_empty() && recorded.initial_members.is_empty();
             return if has_healed && recorded.cluster == cluster {
                 joins_again

@@ -74,8 +74,9 @@ pub struct Builder<M> {
     /// The repair settings, derived from the other fields at startup.
     healing: Option<Healing>,
     layout: Option<Layout>,
-    /// The release of the binary. If set, a diverged state is repaired only if a majority runs the
-    /// same release. Otherwise, the state machine's version is compared.
+    /// The release of the binary. If it is set, a diverged state is repaired only if a majority of
+    /// the members run the same release. If it is not set, the versions of the members' state
+    /// machines are compared instead.
     release: Option<String>,
     before_repair: Option<Box<dyn FnMut() + Send>>,
     interrupt: Interrupt,
@@ -412,8 +413,8 @@ impl<M: RawStateMachine> Builder<M> {
         })
     }
 
-    /// Returns the snapshot chunk size, which is small enough that a rate-limited transfer is not
-    /// mistaken for a stalled one.
+    /// Returns the snapshot chunk size. Under a rate limit, chunks are kept small so that they are
+    /// sent often, and the transfer is not mistaken for a stalled transfer.
     fn chunk_bytes(&self, message_bytes_max: usize) -> usize {
         let in_a_tenth_of_a_second = |rate: u64| (rate / 10) as usize;
         let rate = self.engine.snapshot_rate;

@@ -32,8 +32,8 @@ struct Transport {
 #[derive(Default)]
 struct CurrentInbox(RwLock<Option<Inbox>>);
 
-/// A handle to the transport. Once the handle is started, it receives all incoming traffic until it
-/// is dropped.
+/// A handle to the transport. From the time the handle is started until it is dropped, it receives
+/// all incoming traffic.
 struct Link {
     shared: Arc<Shared>,
     is_started: bool,

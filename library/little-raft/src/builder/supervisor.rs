@@ -78,7 +78,8 @@ impl<M: RawStateMachine> Supervisor<M> {
                 replica.serve_clients(crate::serving::answer);
             }
         }
-        // This drops the factory and any custom transport, which are user code and may panic.
+        // Dropping the supervisor drops the factory and any custom transport. Both are user code,
+        // so catch any panic.
         drop(catch_unwind(AssertUnwindSafe(|| drop(self))));
         lifecycle.finish();
     }
@@ -121,8 +122,8 @@ impl<M: RawStateMachine> Supervisor<M> {
     }
 
     fn start_once(&mut self) -> Result<Started<M>, StartError> {
-        // Check first that the volume is mounted, so that the factory does not create files in the
-        // bare mount point.
+        // Check that the volume is mounted before calling the factory. Otherwise, the factory would
+        // create its files in the empty mount point.
         if let Some(healing) = &self.settings.healing {
             healing.former_mark()?;
         }

@@ -249,7 +249,7 @@ impl Handler for Incoming {
     }
 }
 
-/// Returns the reason why a dialed replica cannot be a peer of this one.
+/// Returns the reason why the replica that was dialed cannot be a peer of this replica.
 fn rejection_reason(refusal: &Refusal) -> Option<String> {
     match &refusal.reason {
         _ if refusal.side == Side::Accepting => None,

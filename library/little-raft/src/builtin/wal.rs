@@ -272,7 +272,7 @@ impl SnapshotFiles for WalSnapshots {
 
     fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError> {
         match (self.store.at(position), &self.corruption) {
-            // The requested snapshot was deleted when newer snapshots were saved, and those
+            // The requested snapshot was deleted when newer snapshots were saved, but the newer
             // snapshots are corrupt.
             (Err(SnapshotError::Missing { log_base, .. }), Some(corruption)) => {
                 let corruption = corruption.clone();
@@ -286,7 +286,8 @@ impl SnapshotFiles for WalSnapshots {
     }
 
     fn positions(&self) -> Vec<Position> {
-        // If the directory cannot be listed, the next snapshot fails and reports the error.
+        // An error from listing the directory can be ignored here, because the next attempt to save
+        // a snapshot will fail and report the error.
         self.store.list().unwrap_or_default()
     }
 

@@ -45,7 +45,8 @@ impl BlockingClient {
         reply.is_ok()
     }
 
-    /// Starts downloading a snapshot that covers at least `index_min` from one replica.
+    /// Starts downloading a snapshot from one replica. The snapshot must cover the log at least up
+    /// to `index_min`.
     pub(crate) fn download<'a>(
         &'a self,
         member: &'a Identity,

@@ -33,7 +33,8 @@ pub(crate) fn join(
     timeout: Duration,
 ) -> Result<u64, StartError> {
     let deadline = after(timeout);
-    // A rejection, even from an earlier round, is more informative than a connection error.
+    // Remember any rejection across rounds, because a rejection is more informative to the caller
+    // than a later connection error.
     let mut rejection = None;
     loop {
         let mut errors = Vec::new();

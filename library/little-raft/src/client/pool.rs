@@ -39,8 +39,8 @@ impl Pool {
     /// Queues a job, or drops it if the queue is full or no thread can run it.
     pub(super) fn submit(self: &Arc<Self>, bytes: usize, job: Job) -> Result<(), ClientError> {
         let mut state = self.lock();
-        // An oversized job is accepted if the queue is empty, so that the job fails with a
-        // permanent error instead of `Busy`.
+        // Accept an oversized job if the queue is empty. The job then fails with a permanent error
+        // when it runs, whereas `Busy` would suggest that a retry could succeed.
         let is_over_bytes = !state.jobs.is_empty() && state.bytes + bytes > QUEUED_BYTES_MAX;
         if state.jobs.len() >= QUEUED_MAX || is_over_bytes {
             return Err(ClientError::Busy);
@@ -66,7 +66,8 @@ impl Pool {
 
     fn work(&self) {
         while let Some(job) = self.next_job() {
-            // A custom transport or encoding may panic. Unwinding completes the job's `Pending`.
+            // Catch panics from a custom transport or encoding. The job's `Pending` is still
+            // completed, because the job is dropped during unwinding.
             drop(catch_unwind(AssertUnwindSafe(job)));
         }
     }

@@ -31,8 +31,8 @@ pub(crate) enum Request {
     Renew {
         cluster: u64,
         id: ReplicaId,
-        /// The ids of the member's data directories. The membership must bind the member to one of
-        /// them.
+        /// The ids of the member's data directories. One of these ids must match the directory id
+        /// that the membership records for this member.
         directory_ids: Vec<u64>,
         last: Position,
     },

@@ -20,8 +20,8 @@ const TRANSIT: Duration = Duration::from_millis(500);
 /// The timeout of the probe that precedes the first request to a replica.
 const PROBE: Duration = Duration::from_secs(1);
 
-/// A router that uses one replica until a request fails, and then switches to the next reachable
-/// one.
+/// A router that sends all requests to the same replica until a request fails, and then switches to
+/// the next reachable replica.
 pub(super) struct Router {
     cluster: Arc<dyn Cluster>,
     /// The addresses that the user supplied, which are never removed.

@@ -4,8 +4,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use little_raft_engine::session::{Once, Session};
 
-/// The number of pending commands at which the client registers a new session, because the cluster
-/// retains only the latest 1,024 responses of each session.
+/// The number of pending commands at which the client registers a new session. The limit is needed
+/// because the cluster retains only the latest 1,024 responses of each session.
 const OPEN_MAX: usize = 1_000;
 
 /// The session for the commands of one client.
@@ -24,7 +24,8 @@ impl ClientSession {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a key for a new command, unless the session is missing or full.
+    /// Returns a key for a new command, or `None` if there is no session or the session has too
+    /// many pending commands.
     pub(crate) fn name(&self) -> Option<Once> {
         let mut state = self.lock();
         let session = state.session.as_mut();

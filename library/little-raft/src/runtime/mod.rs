@@ -83,7 +83,8 @@ type RequestHandler = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 /// acknowledges entries directly after syncing them. Sending never blocks.
 type SharedCluster = Arc<dyn Cluster>;
 
-/// The limits on queued external inputs and on queued stale reads.
+/// The limits on the items that callers and peers can add to each queue, such as the inputs in the
+/// inbox and the stale reads in the apply thread's queue.
 const EXTERNAL_LIMITS: Limits = Limits {
     count_max: 1 << 16,
     bytes_max: 64 << 20,
@@ -277,8 +278,8 @@ impl<M: RawStateMachine> Runtime<M> {
         let (answer, pending) = Answer::new();
         let answer = repair::GuardedAnswer::new(answer, self.status.clone());
         let export = move |applier: &Applier<M>| answer.send(export(applier));
-        // If the queue rejects the work item, the item is dropped, which completes the request with
-        // an error.
+        // If the queue rejects the work item, the item is dropped. Dropping the item completes the
+        // request with an error.
         let _ = self.apply.offer(ApplyWork::Export(Box::new(export)), 0);
         pending
     }
@@ -327,8 +328,8 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn emit(&self, event: &Event) {
-        // The listener may panic. Catch the panic and stop the replica explicitly, because
-        // unwinding a transport thread would leave the replica running.
+        // The listener may panic. Catch the panic and stop the replica explicitly, because an
+        // uncaught panic would end only this transport thread and leave the replica running.
         let emit = || self.observer.emit(event);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(emit)) {
             self.fail(panicked(&*panic));

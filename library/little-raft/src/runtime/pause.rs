@@ -26,7 +26,8 @@ pub(super) struct Blocked {
 }
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Updates the blocked parts, and reports any change in the replica's ability to write.
+    /// Updates the record of whether the log and the state machine are blocked, and reports any
+    /// resulting change in the replica's ability to write.
     pub(super) fn update_blocked(&self, update: impl FnOnce(&mut Blocked)) {
         // The input is queued under the lock, so that the updates of two threads stay in order.
         let mut blocked = lock(&self.blocked);
@@ -40,8 +41,8 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 }
 
-/// An exponential backoff between retries, which also logs the error and publishes it in the
-/// status.
+/// An exponential backoff between retries. The backoff also logs the error that caused the retries,
+/// and publishes that error in the status.
 pub(super) struct Backoff<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
     /// The most recent delay, or `None` if the apply thread is not paused.

@@ -119,8 +119,8 @@ impl<M: RawStateMachine> RaftThread<M> {
         outputs.stop.map_or(Ok(()), Err)
     }
 
-    /// Passes the membership to the transport if it has changed, and returns whether it has. This
-    /// must happen before any message is sent to a new member.
+    /// Passes the membership to the transport if the membership has changed, and returns `true` in
+    /// that case. This method must be called before any message is sent to a new member.
     fn update_transport_members(&mut self) -> bool {
         let membership = self.engine.raft().membership();
         let has_changed = self.members_version != membership.version;

@@ -44,7 +44,7 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     /// Discards work that the apply thread will not run. Reads and snapshot requests are rejected.
-    /// All other work is dropped, which reports an unknown outcome to its callers.
+    /// All other work items are dropped, so their callers receive an unknown outcome.
     pub(super) fn discard(&self, works: impl IntoIterator<Item = ApplyWork<M>>) {
         for work in works {
             match work {

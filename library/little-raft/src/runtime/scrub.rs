@@ -132,7 +132,8 @@ impl Scrub {
     }
 
     /// Stops the runtime once the cluster can tolerate the loss of this member. Until then, the
-    /// replica keeps running, because the corrupt data is only needed for a restart.
+    /// replica can keep running, because it would need to read the corrupt data only if it
+    /// restarted.
     fn stop_when_dispensable<M: RawStateMachine>(
         &self,
         runtime: &Runtime<M>,

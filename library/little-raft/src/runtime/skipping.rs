@@ -1,9 +1,10 @@
 //! Handles poison entries at startup. A poison entry is an entry that the state machine has
 //! previously failed to apply. See [`Agreement`] for the rules.
 //!
-//! The apply thread waits until the cluster has decided whether to skip the entry. The Raft thread
-//! keeps running in the meantime, so that the decision can be committed. The decision comes after
-//! the poison entry in the log, so it is read directly from storage.
+//! The apply thread waits until the cluster has decided whether to skip the poison entry. The Raft
+//! thread keeps running in the meantime, so that the decision can be committed. The decision has a
+//! higher log index than the poison entry, so the apply thread cannot reach it by applying entries,
+//! and reads it directly from storage instead.
 
 use std::io;
 use std::thread;
@@ -109,8 +110,8 @@ fn wait<M: RawStateMachine>(
             return Ok(Outcome::Skip);
         } else if note != Some(SkipNote::Agreed) {
             let is_over = begun.elapsed() >= RETRY_AFTER_TIMEOUTS * election;
-            // If an operator concurrently agrees to skip the entry, the note has been renamed and
-            // removing it has no effect.
+            // If an operator has just agreed to skip the entry, the `Failed` note has already been
+            // renamed, so this attempt to remove it has no effect.
             if is_over
                 && (note.is_none() || notes.remove(entry, SkipNote::Failed).map_err(unusable)?)
             {
@@ -132,7 +133,7 @@ fn wait<M: RawStateMachine>(
     Ok(Outcome::Stopped)
 }
 
-/// Reads the log up to `last`, stopping early if it finds the decision to skip the entry.
+/// Reads the log up to index `last`, and stops early at a decision to skip the poison entry.
 fn read<M: RawStateMachine>(
     applier: &Applier<M>,
     agreement: &mut Agreement,

@@ -25,7 +25,7 @@ use little_raft_engine::pending::{self, Answer, Pending};
 use little_raft_engine::raw::RawStateMachine;
 
 /// The maximum time that a stopping leader waits for a leadership transfer. The wait is limited
-/// because no other replica may be able to take over.
+/// because there may be no replica that can take over.
 const TRANSFER_MAX: Duration = Duration::from_millis(500);
 /// The polling interval during a leadership transfer.
 const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -94,7 +94,8 @@ impl<M: RawStateMachine> Runtime<M> {
         self.end.stop_by.get().copied()
     }
 
-    /// Returns whether a stop was requested and the wait for a successor is over.
+    /// Returns `true` if a stop has been requested and the replica no longer needs to wait for a
+    /// leadership transfer.
     pub(super) fn is_stop_due(&self) -> bool {
         self.stop_by().is_some_and(|stop_by| {
             clock::monotonic() >= stop_by || !self.status.get().has_successor()

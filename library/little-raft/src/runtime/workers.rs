@@ -56,8 +56,8 @@ pub(super) fn write_log<M: RawStateMachine>(
             continue;
         }
         // A failed write or fsync stops the replica (`Runtime::fail`), because the page cache
-        // cannot be trusted afterward. A write is retried only if it never started because the disk
-        // was full.
+        // cannot be trusted afterward. The only write that is retried is one that could not start
+        // because the disk was full.
         let begun = clock::monotonic();
         let mut outcome = log.run(writes)?;
         let time = Duration::from_nanos(clock::monotonic() - begun);

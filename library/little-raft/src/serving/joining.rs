@@ -22,9 +22,9 @@ pub(super) fn add<M: RawStateMachine>(
         let text = format!("replica belongs to cluster {cluster_id:016x}, not to {wanted:016x}");
         return Some(Err(Failure::Rejected(text)));
     }
-    // If this replica is a witness or is lagging, its cluster version may be outdated. In that case
-    // the check passes and the new replica is added, but it stops when it reaches the version
-    // change in the log.
+    // If this replica is a witness or is lagging, its cluster version may be outdated, so this
+    // check may pass for a new replica that is too old. The new replica is then added to the
+    // cluster, but stops when it reaches the version change in the log.
     if !newcomer.witness && newcomer.version < status.cluster_version {
         return Some(Err(Failure::TooOld(status.cluster_version)));
     }

@@ -129,9 +129,9 @@ fn serve<M: RawStateMachine>(
     })
 }
 
-/// Returns the membership version if the member `id` is bound to one of these data directories.
-/// Other directories are rejected, because they may be old copies or may hold the only remaining
-/// data of a former cluster.
+/// Returns the membership version if the membership records one of these data directories for the
+/// member `id`. Any other directory is rejected, because it may be an old copy or may hold the only
+/// remaining data of a former cluster.
 fn check_directory(
     members: &Membership,
     id: ReplicaId,
@@ -147,8 +147,8 @@ fn check_directory(
     }
 }
 
-/// Returns the next snapshot chunk. Only members may download snapshots, which limits the number of
-/// concurrent downloads.
+/// Returns the next snapshot chunk. To bound the number of concurrent downloads, only members of
+/// the cluster may download snapshots.
 fn chunk<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     id: ReplicaId,
@@ -163,8 +163,8 @@ fn chunk<M: RawStateMachine>(
         if status.applied < index_min {
             return Err("the replica's state is too old");
         }
-        // Request a snapshot at the applied index, because a saved snapshot may predate the entry
-        // that binds the member to its data directory.
+        // Request a snapshot at the applied index, because a saved snapshot may be older than the
+        // entry that records the member's data directory in the membership.
         let begun = runtime.begin_download(id, status.applied, time);
         begun.ok_or("no snapshot is available")?;
     }
@@ -194,8 +194,8 @@ fn addresses<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     addresses.to_bytes()
 }
 
-/// Returns the committed membership. A replica's own membership may include an uncommitted change,
-/// which can still be lost.
+/// Returns the committed membership. The replica's latest membership is not used, because it may
+/// include an uncommitted change that can still be lost.
 fn members<M: RawStateMachine>(
     replica: &dyn Fn() -> Option<Replica<M>>,
     time: Duration,

@@ -51,7 +51,7 @@ pub struct Status {
     /// The term of the last applied entry. It may briefly lag behind [`applied`](Self::applied).
     pub applied_term: u64,
     /// The last index at which the state machine's [digest](crate::StateMachine::digest) matched
-    /// that of a majority, or 0 if there has been no match since startup.
+    /// the digests of a majority of the replicas, or 0 if there has been no match since startup.
     pub last_matching_digest: u64,
     /// The members of the cluster.
     pub members: Arc<[Member]>,
@@ -70,16 +70,17 @@ pub struct Status {
     /// The progress of each responsive follower, if this replica is the leader. Unreachable members
     /// are omitted.
     pub followers: Vec<Follower>,
-    /// The time since the last contact with the leader or, on the leader, with a majority. It is
-    /// [`Duration::MAX`] if there has been no contact since startup.
+    /// The time since this replica was last in contact with the leader. On the leader, this is the
+    /// time since its last contact with a majority. The value is [`Duration::MAX`] if there has
+    /// been no contact since startup.
     pub out_of_contact: Duration,
     /// The maximum fsync latency of the log during the last one to two minutes.
     pub flush: Duration,
     /// The recommended timeouts for the measured round-trip times and fsync latency. The replica
     /// logs a warning if the [current timeouts](Self::timing) are too short for a follower.
     pub recommended_timing: Timing,
-    /// The most recent rejection of this replica's connection by a peer. It is set only while this
-    /// replica has no leader.
+    /// The most recent error with which a peer rejected a connection from this replica. This field
+    /// is set only while this replica has no leader.
     pub rejected: Option<Rejected>,
     /// The last [repair](crate::Builder::healing), which may still be in progress.
     pub repair: Option<Repair>,
@@ -173,8 +174,8 @@ fn could_lead(member: &Member) -> bool {
 pub(crate) struct SharedStatus {
     inner: Mutex<Inner>,
     applier: ApplierProgress,
-    /// The monotonic time at which the algorithm started, which is also the initial time of last
-    /// contact.
+    /// The monotonic time at which the algorithm started. The time of last contact has this value
+    /// until the replica's first contact with the cluster.
     began: u64,
 }
 
@@ -332,8 +333,9 @@ impl SharedStatus {
 
     /// Evaluates the conditions, and stores those that are not yet satisfied.
     ///
-    /// The conditions are user code, so they run without the lock. If the status is updated in the
-    /// meantime, they are evaluated again, because there may be no further update to trigger them.
+    /// The conditions are user code, so they run without the lock. If the status is updated while
+    /// they are running, the conditions are evaluated again, because there may be no later update
+    /// to trigger another evaluation.
     fn check(&self, mut conditions: Vec<Condition>) {
         let mut seen = None;
         while !conditions.is_empty() {
@@ -407,7 +409,8 @@ impl SharedStatus {
         status.revision += 1;
     }
 
-    /// Records a follower's round-trip time, and returns a warning if one is due.
+    /// Records a follower's round-trip time. Returns a warning if the election timeout is too short
+    /// for the measured times, unless a warning was issued recently.
     pub(crate) fn record_round_trip(&self, follower: ReplicaId, time: Duration) -> Option<String> {
         let mut inner = self.lock();
         let timing = inner.status.timing;
@@ -459,8 +462,8 @@ impl SharedStatus {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Builds the public status. The other indices are raised to the applied index, because the
-    /// applier may publish its progress before the algorithm does.
+    /// Builds the public status. Any index that is lower than the applied index is raised to match
+    /// it, because the applier may publish its progress before the Raft thread does.
     fn status_in(&self, inner: &Inner) -> Status {
         let applied = self.applier.applied.load(Ordering::Acquire);
         let mut status = Status {

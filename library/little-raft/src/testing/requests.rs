@@ -66,8 +66,8 @@ pub(super) fn check(
     address: &str,
     responder: &Responder,
 ) -> Result<(), Violation> {
-    // Test an empty response, which is valid, and the size of a snapshot chunk, which is up to half
-    // the message size limit.
+    // Test an empty response, which is valid, and a response as large as a snapshot chunk, which
+    // can be up to half the message size limit.
     for length in [100, 0, (cluster.max_message_bytes() / 2).min(1 << 20)] {
         let request: Bytes = (0..length).map(|offset| offset as u8).collect();
         if !round_trip(cluster, address, &request, responder)? {

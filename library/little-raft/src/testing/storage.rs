@@ -25,10 +25,11 @@ const WHOLE: &str = "a snapshot is visible only once it is finished, and is inta
 const KEEPS: &str =
     "only the two newest snapshots are kept, and `remove_to` removes those up to an index";
 
-/// Checks that a storage persists its data and rejects other identities.
+/// Checks that a storage persists its data, and that it cannot be opened with the identity of a
+/// different replica or cluster.
 ///
-/// Each call to `open` must return a storage at the same location, which is initially empty. The
-/// previous storage is dropped before the next call.
+/// Each call to `open` must return a storage at the same location, and that location must initially
+/// be empty. The previous storage is dropped before the next call.
 ///
 /// This check cannot verify that `append` syncs to disk, because that would require a power
 /// failure.

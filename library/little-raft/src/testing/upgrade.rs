@@ -152,7 +152,8 @@ where
     step.compare(SAME_EFFECT, "responses", &converted, new)
 }
 
-/// Compares states of different types, by restoring each into a blank instance of the other type.
+/// Compares the states of the two versions. Because their types differ, a snapshot of each state is
+/// restored into a blank instance of the other version.
 fn compare_states<Old, New>(
     step: &Step,
     (old, blank_old): (&Old, Old),

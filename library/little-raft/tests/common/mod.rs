@@ -119,8 +119,8 @@ pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// A watchdog for the whole test. If the test hangs, for example in a `stop` that never returns, it
-/// prints a message and exits the process.
+/// A watchdog for the whole test. If the test hangs, for example in a `stop` that never returns,
+/// the watchdog prints a message and exits the process.
 pub struct Watchdog(Option<Sender<()>>);
 
 impl Watchdog {

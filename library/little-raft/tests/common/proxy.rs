@@ -78,8 +78,9 @@ impl Shared {
             [(&near, &far), (&far, &near)].map(|(from, to)| (from.try_clone(), to.try_clone()));
         let mut open = self.open.lock().expect("lock should not be poisoned");
         open.extend([near, far]);
-        // The lock is held here, so a concurrent `cut` either has already set the flag or will
-        // close the connections that were just registered.
+        // Check the flag while holding the lock. If `cut` runs concurrently, it has either set the
+        // flag already, or it will acquire the lock later and close the connections that were just
+        // registered.
         if self.is_cut.load(Ordering::SeqCst) {
             drop(open);
             return self.break_all();

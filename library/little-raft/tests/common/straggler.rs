@@ -1,4 +1,5 @@
-//! Two replicas and a lagging third one, which catches up over TCP through a proxy.
+//! A test cluster of three replicas, one of which lags behind and catches up over TCP through a
+//! proxy.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;

@@ -15,8 +15,9 @@ use little_raft_engine::Frame;
 /// The flight recording of one replica.
 ///
 /// All returned times are on the wall clock of the replica's host. The recording itself uses
-/// cluster time, which is unsuitable for display: each message from the leader sets cluster time
-/// back by the message's transit time, so messages would appear to arrive instantly.
+/// cluster time (the clock used for entry timestamps), which is unsuitable for display: each
+/// message from the leader sets cluster time back by the message's transit time, so messages would
+/// appear to arrive instantly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     /// The data directory, for error messages.
@@ -101,9 +102,9 @@ impl Record {
     }
 }
 
-/// Returns the offset of the wall clock from the monotonic clock during a chunk. The largest offset
-/// of cluster time is used, because cluster time catches up with the wall clock between messages
-/// from the leader.
+/// Returns the offset of the wall clock from the monotonic clock during a chunk. The recording
+/// contains only cluster time, which catches up with the wall clock between messages from the
+/// leader. The function therefore uses the largest offset of cluster time in the chunk.
 fn ahead(mut part: Bytes, last: &mut Now) -> i64 {
     let mut most = i64::MIN;
     while let Some((now, _)) = Frame::take(&mut part, *last) {

@@ -16,7 +16,8 @@ use super::playback::{Part, Record};
 /// The file header. It is followed by a list of recordings, each a list of chunks.
 const HEAD: &str = concat!("a run of littleraft-sim ", env!("CARGO_PKG_VERSION"), "\n");
 
-/// The fields of a [`Part`]. The codec has no signed numbers, so `ahead` is stored as its bits.
+/// The fields of a [`Part`]. The codec has no signed numbers, so `ahead` is stored as a `u64` with
+/// the same bits.
 type StoredPart = (bool, u64, Bytes);
 
 /// Writes the recordings of a run to a file.

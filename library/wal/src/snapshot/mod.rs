@@ -111,8 +111,8 @@ pub struct NewestSnapshot {
 impl SnapshotStore {
     /// Opens or creates the store in `dir` for the data directory with the given id.
     ///
-    /// This removes unfinished snapshot files. It also syncs the directory, in case the previous
-    /// process was killed before it could do so.
+    /// Opening the store removes unfinished snapshot files. It also syncs the directory, in case
+    /// the previous process was killed before it synced the directory.
     ///
     /// # Errors
     ///
@@ -312,7 +312,7 @@ impl SnapshotStore {
         positions[..old_count]
             .iter()
             .try_for_each(|position| self.remove(*position))?;
-        // A partially received snapshot is obsolete once a newer one is finished.
+        // A partially received snapshot is obsolete once a newer snapshot is complete.
         let newest = positions.last().map(|position| name(*position));
         self.remove_parts(|part| newest.as_deref().is_some_and(|newest| part < newest))
     }
@@ -430,8 +430,8 @@ impl SnapshotWriter {
         self.write_out()
     }
 
-    /// Syncs the snapshot, renames it into place, and removes all but the two newest snapshots. The
-    /// log must not be compacted up to the snapshot before this returns.
+    /// Syncs the snapshot, renames it into place, and removes all but the two newest snapshots.
+    /// Wait for this method to return before compacting the log up to the snapshot.
     ///
     /// # Errors
     ///

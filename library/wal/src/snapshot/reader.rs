@@ -61,8 +61,8 @@ impl SnapshotReader {
         if filled < label.len() || crc32c::crc32c(&label) != checksum {
             return corrupt(HEADER_BYTES as u64, "header checksum mismatch");
         }
-        // The version is not covered by a checksum, but it must match the version in the identity
-        // file, which has already been read.
+        // The version is not covered by a checksum. Corruption is still detected, because the
+        // version must match the version in the identity file, and that file has already been read.
         if version != FORMAT_VERSION {
             return corrupt(
                 8,

@@ -43,8 +43,8 @@ fn append_all(disk: &Arc<TestDisk>, writes: &[Write]) -> usize {
     };
     for (count, write) in writes.iter().enumerate() {
         if wal.append(&[write]).is_err() || wal.maintenance().is_err() {
-            // The append may have succeeded and only the maintenance failed. `check_survives`
-            // allows both.
+            // It is possible that the append succeeded and only the maintenance failed.
+            // `check_survives` accepts the log with or without this write.
             return count;
         }
     }

@@ -127,8 +127,8 @@ fn p46_startup_syncs_data_left_by_any_failed_operation() {
     assert!(removals > 0, "some startup should remove dropped segments");
 }
 
-/// A witness retains its log for as long as one of the two full replicas is down, and a process can
-/// only open a limited number of files.
+/// A witness retains its log for as long as one of the two full replicas is down. Even such a long
+/// log must use few files, because a process can only open a limited number of files.
 #[test]
 fn long_retained_log_uses_few_files() {
     let disk = Arc::new(TestDisk::default());
@@ -244,8 +244,8 @@ fn full_disk_rejects_appends_until_space_is_freed() {
     assert_eq!(recovered.restored, model(&writes));
 }
 
-/// A flood of connections can exhaust a process's file descriptors. The rejected appends write
-/// nothing, so the log remains usable.
+/// A flood of connections can exhaust a process's file descriptors. Appends that are rejected for
+/// this reason write nothing, so the log remains usable.
 #[test]
 fn descriptor_exhaustion_rejects_appends_temporarily() {
     for openings in 0..2 {
@@ -413,8 +413,8 @@ fn p48_reads_respect_limits_and_detect_corruption() {
     assert!(matches!(error, ReadError::Corrupt(_)), "{error}");
 }
 
-/// Each fault alone is distinguished from a torn write by the data that follows it. The corruption
-/// must also be detected when both faults occur together.
+/// If only the first batch or only the next header is corrupt, the data that follows it shows that
+/// it is not a torn write. The corruption must also be detected when both are corrupt.
 #[test]
 fn corrupt_first_batch_is_detected_despite_corrupt_next_header() {
     let disk = Arc::new(TestDisk::default());
@@ -534,8 +534,8 @@ fn fill(disk: &TestDisk, wal: &mut Wal) -> Write {
     unreachable!("the disk should fill up")
 }
 
-/// A witness's log fills its disk, and the snapshot metadata that would free space is queued after
-/// a write that does not fit.
+/// A witness's log fills its disk. The snapshot metadata that would free space is queued after a
+/// write that does not fit on the disk.
 #[test]
 fn base_frees_space_for_earlier_writes() {
     let disk = Arc::new(TestDisk::default());

@@ -255,8 +255,9 @@ fn partial_snapshot_is_removed_by_a_newer_one() {
     }
 }
 
-/// A snapshot from another data directory is dangerous regardless of its position. If it is newer
-/// than the local snapshot, it would be restored, and if it is older, it would be deleted.
+/// A snapshot from another data directory is dangerous regardless of its position. If it were
+/// accepted, it would be either restored (if it is newer than the local snapshot) or deleted (if it
+/// is older).
 #[test]
 fn snapshot_from_another_directory_is_rejected_and_kept() {
     for (theirs, ours) in [(20, 10), (10, 20)] {
@@ -328,8 +329,8 @@ fn snapshot_is_seekable_and_verified_on_a_full_read() {
     assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
 }
 
-/// The writers of a local and a received snapshot can finish concurrently, and both remove the same
-/// old snapshot.
+/// The writer of a local snapshot and the writer of a received snapshot can finish concurrently.
+/// Both writers then remove the same old snapshot.
 #[test]
 fn removing_a_snapshot_twice_succeeds() {
     let store = store(&Arc::new(TestDisk::default()));

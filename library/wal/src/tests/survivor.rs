@@ -346,7 +346,7 @@ fn corrupt_newer_or_foreign_plan_is_rejected() {
 }
 
 /// Corruption can destroy the newest batch before a checkpoint covers it. The recovery then cannot
-/// be completed, and the error must report that.
+/// be completed, and the log must be reported as corrupt.
 #[test]
 fn plan_without_its_log_is_corruption() {
     let recovered = written();

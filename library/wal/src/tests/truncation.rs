@@ -120,8 +120,8 @@ fn open_log_detects_lost_files() {
     }
 }
 
-/// A repair is rejected if the corrupt log is newer than the leader's, so `last` must not be too
-/// low.
+/// A repair is rejected if the corrupt log is newer than the leader's log. For that check to work,
+/// `last` must not be lower than the last readable entry.
 #[test]
 fn repair_sees_the_readable_entries_or_an_error() {
     let (disk, wal) = finished(&[write(1, 3, 1)]);

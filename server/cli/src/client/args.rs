@@ -359,7 +359,7 @@ pub(super) fn range(
         return Err(ClientError::Usage(text));
     }
     let all = Bytes::from_static(&[0]);
-    // An empty key at the start of a range means the smallest possible key.
+    // If the start key of a range is empty, the range starts at the smallest possible key.
     let first = if key.is_empty() && (prefix || from_key) {
         all.clone()
     } else {

@@ -50,8 +50,8 @@ pub async fn get(
 ) -> Result<RangeResponse, ClientError> {
     let call = |channel| {
         let request = plain(&request);
-        // Remove the response size limit. It protects against untrusted servers, but the user chose
-        // to connect to this server.
+        // Remove the response size limit. The limit protects against untrusted servers, which is
+        // unnecessary here because the user chose this server.
         let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
         async move { client.range(request).await.map(Response::into_inner) }
     };

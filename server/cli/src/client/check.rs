@@ -92,8 +92,7 @@ pub async fn perf(
         count_only: true,
         ..RangeRequest::default()
     };
-    // All keys with the prefix are deleted after the test, so require that the prefix is not in
-    // use.
+    // All keys with the prefix are deleted after the test, so check that no such keys exist yet.
     if kv.range(found).await?.into_inner().count > 0 {
         let text = format!(
             "--prefix: keys with prefix {:?} already exist; choose another prefix",

@@ -93,8 +93,8 @@ async fn observe(
     let without_timeout = endpoints.without_timeout();
     let call = |channel: Connected| {
         let mut request = Request::new(LeaderRequest { name: name.clone() });
-        // A member without a leader would send no events. With this metadata, such a member rejects
-        // the request instead.
+        // A member without a leader would send no events. The `hasleader` metadata makes such a
+        // member reject the request instead, so that the client can fail over.
         let yes = "true".parse().expect("literal should be valid metadata");
         request.metadata_mut().insert("hasleader", yes);
         async move {
@@ -107,7 +107,8 @@ async fn observe(
     loop {
         match leaders.message().await {
             Ok(Some(answer)) => {
-                // After a failover, the new stream starts with the leader that was already printed.
+                // After a failover, the new stream first reports the current leader. Skip that
+                // leader if it has already been printed.
                 let news = answer.kv.filter(|kv| kv.mod_revision > shown);
                 let Some(kv) = news else { continue };
                 shown = kv.mod_revision;

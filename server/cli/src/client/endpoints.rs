@@ -251,8 +251,8 @@ fn text_of(status: &Status) -> String {
     }
 }
 
-/// Returns the message of the root cause, followed by a hint if there is one. tonic's own message
-/// is only "transport error".
+/// Returns the message of the root cause, followed by a hint if one applies. The root cause is used
+/// because tonic's top-level message is only "transport error".
 fn innermost(error: &dyn std::error::Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {

@@ -82,8 +82,8 @@ async fn run(
 ) -> Result<(), ClientError> {
     let mut child = start(command, lock)?;
     let id = Pid::from_child(&child);
-    // `NOWAIT` keeps the process ID reserved until `child.wait()`, so a signal cannot reach an
-    // unrelated process.
+    // `NOWAIT` keeps the process ID reserved until `child.wait()` is called, so that a signal sent
+    // to that ID cannot reach an unrelated process.
     let ended = move || {
         waitid(
             WaitId::Pid(id),

@@ -153,8 +153,8 @@ impl TimingArgs {
 
 fn positive(text: &str) -> Result<Duration, String> {
     if text.ends_with(|c: char| c.is_ascii_digit()) {
-        // A number without a unit is ambiguous, because `serve` interprets it as milliseconds,
-        // whereas the other client flags interpret it as seconds.
+        // Reject a number without a unit as ambiguous: `serve` interprets a bare number as
+        // milliseconds, whereas the other client flags interpret it as seconds.
         return Err("missing unit (for example, 50ms)".into());
     }
     let time = seconds(text)?;

@@ -36,7 +36,7 @@ impl Signals {
     }
 }
 
-/// A lease that is renewed in the course of awaiting any of this type's methods.
+/// A lease that is renewed automatically while the caller awaits any of the session's methods.
 pub struct Session {
     endpoints: Endpoints,
     pub lease: i64,

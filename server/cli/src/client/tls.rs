@@ -152,9 +152,9 @@ pub(super) async fn connect(
 
 /// Waits until the server accepts or rejects the client certificate.
 ///
-/// In TLS 1.3, a rejection arrives after the client has completed the handshake, so without this
-/// wait it would look like an ordinary connection loss. The wait is normally short, because a
-/// server that accepts the certificate sends data immediately.
+/// In TLS 1.3, the server's rejection arrives after the client has completed the handshake. Without
+/// this wait, a rejection would look like an ordinary connection loss. The wait is normally short,
+/// because a server that accepts the certificate sends data immediately.
 async fn await_acceptance(stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
     // On timeout, assume that the certificate was accepted.
     let _ = timeout(REJECTION_TIMEOUT, stream.get_ref().0.readable()).await;

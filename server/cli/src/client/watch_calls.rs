@@ -274,8 +274,8 @@ impl Session<'_> {
 async fn open(channel: Connected, first: Vec<WatchRequest>) -> Result<Stream, Status> {
     let (requests, receiver) = channel_for(first);
     let mut call = Request::new(receiver);
-    // A member without a leader would send no events. With this metadata, such a member rejects the
-    // request instead.
+    // A member without a leader would send no events. The `hasleader` metadata makes such a member
+    // reject the request instead, so that the client can fail over.
     let yes = "true".parse().expect("literal should be valid metadata");
     call.metadata_mut().insert("hasleader", yes);
     let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
@@ -323,8 +323,8 @@ async fn run(command: &[OsString], revision: i64, event: &Event) -> Result<(), C
         )
         .env("ETCD_WATCH_KEY", quoted(&kv.key))
         .env("ETCD_WATCH_VALUE", quoted(&kv.value));
-    // Run the command on a blocking thread, so that the runtime can keep the connection alive in
-    // the meantime.
+    // Run the command on a blocking thread, so that the runtime can keep the connection alive while
+    // the command runs.
     let ended = tokio::task::spawn_blocking(move || child.status()).await;
     let failed = match ended.map_err(io::Error::other).flatten() {
         Ok(status) if status.success() => return Ok(()),

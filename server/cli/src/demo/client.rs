@@ -11,8 +11,8 @@ use little_raft_api::mvccpb::KeyValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-/// The number of keys per page of a large range, which keeps responses well below the 4 MiB message
-/// limit.
+/// The number of keys per page when reading a large range. This page size keeps responses well
+/// below the 4 MiB message limit.
 const PAGE_KEYS: i64 = 2_000;
 /// The timeout for reading one page.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);

@@ -101,7 +101,8 @@ impl DemoState {
             return no_response();
         };
         let mut replicas = self.replicas();
-        // A member that was killed still occupies its slot, and its data is preserved.
+        // A killed replica is still a member, so its slot and its data must not be reused for the
+        // new replica.
         let is_free = |seat: &usize| {
             let url = format!("http://{}", replicas.peer_address(*seat));
             let is_member = members

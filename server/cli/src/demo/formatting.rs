@@ -35,8 +35,8 @@ pub fn last_log_line(log: &Path) -> String {
     line.unwrap_or("the log is empty").trim().into()
 }
 
-/// Returns `path` relative to the current directory if possible, in a form that can be used as a
-/// shell command.
+/// Returns `path` in a form that can be run as a shell command. The result is relative to the
+/// current directory if possible.
 pub fn shortest(path: &Path) -> PathBuf {
     let here = std::env::current_dir();
     let short = here

@@ -10,8 +10,8 @@ use super::tour::{StepResult, Tour};
 
 /// The slot of the member that joins.
 const FOURTH: usize = COUNT;
-/// The slot of the replica that replaces the fourth one. It needs a different address, because IDs
-/// are derived from addresses and are never reused.
+/// The slot of the replica that replaces the fourth replica. The replacement needs a different
+/// address, because member IDs are derived from addresses and are never reused.
 const FIFTH: usize = COUNT + 1;
 const HEARTBEAT: Duration = Duration::from_millis(60);
 const ELECTION: Duration = Duration::from_millis(600);

@@ -62,9 +62,11 @@ enum Slot {
 }
 
 impl Replicas {
-    /// Creates `dir` and prepares replicas of `program` in it, without starting them.
+    /// Creates `dir` and configures replicas that run `program` and store their data in `dir`. The
+    /// replicas are not started.
     ///
-    /// Replicas are identified by their addresses, so reusing a directory also reuses its ports.
+    /// If `dir` was used before, the same ports are used again, because replicas are identified by
+    /// their addresses.
     ///
     /// # Errors
     /// Returns an error if `dir` cannot be used or no ports are free.
@@ -102,9 +104,9 @@ impl Replicas {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log)
-            // Use a separate process group so that Ctrl-C reaches only the demo. This also lets a
-            // paused replica exit after the demo does, because the kernel resumes a stopped process
-            // group when it is orphaned.
+            // Use a separate process group, so that Ctrl-C reaches only the demo process. A
+            // separate group also lets a paused replica exit when the demo exits, because the
+            // kernel resumes a stopped process group once that group is orphaned.
             .process_group(0);
         self.children[which] = Slot::Running(command.spawn()?);
         self.cut_off[which] = false;
@@ -237,8 +239,8 @@ impl Replicas {
         self.dir.join(format!("{}.log", name(which)))
     }
 
-    /// Clears a replica's data and configures the replica to join the cluster through the running
-    /// replica `member` on its next start. The configuration is stored in the data directory.
+    /// Clears a replica's data and configures the replica to join the cluster on its next start by
+    /// contacting the running replica `member`. The join flags are stored in the data directory.
     ///
     /// # Errors
     /// Returns an error if the old data cannot be removed.
@@ -247,8 +249,8 @@ impl Replicas {
         self.reset_with_flags(which, &format!("--join={url}"))
     }
 
-    /// Clears a replica's data and configures the replica to join the cluster formed by `members`
-    /// on its next start. The caller must add the replica to the cluster's membership.
+    /// Clears a replica's data and configures the replica so that, on its next start, it joins the
+    /// cluster formed by `members`. The caller must add the replica to the cluster's membership.
     ///
     /// # Errors
     /// Returns an error if the old data cannot be removed.

@@ -15,8 +15,8 @@ use super::replicas::{COUNT, SEATS};
 pub const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 /// The maximum write timeout. On a slow host, the timeout grows up to this value.
 const TIMEOUT_MAX: Duration = Duration::from_secs(5);
-/// The number of writes after which a writer task switches to another replica, so that a restarted
-/// replica receives traffic again.
+/// The number of writes after which a writer task switches to another replica. Switching ensures
+/// that a restarted replica receives traffic again.
 const WRITES_PER_REPLICA: u64 = 50;
 /// The backoff after a failed write, before trying another replica.
 const AFTER_FAILURE: Duration = Duration::from_millis(10);

@@ -26,7 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum size of a member's history in bytes. A history holds a thousand frames of a few
 /// kilobytes each.
 const PAST_BYTES_MAX: usize = 64 << 20;
-/// The capacity of the update queue. When it is full, backpressure applies to the members' streams.
+/// The capacity of the update queue. While the queue is full, no further reports are read from the
+/// members.
 const UNREAD_MAX: usize = 64;
 
 /// A function that returns the connection options for a list of URLs.
@@ -81,8 +82,9 @@ async fn follow(mut endpoints: Vec<String>, connect: Connect, sender: Sender<Upd
     let mut known = BTreeMap::<u64, (Vec<String>, AbortHandle)>::new();
     let mut asked = None;
     loop {
-        // The first member list may be stale. For later updates, require a linearizable read,
-        // because a member without a leader may return an outdated list.
+        // A stale member list is acceptable for the first request. Later requests use a
+        // linearizable read, because a member without a leader could otherwise replace the list
+        // with an outdated one.
         let must_be_new = !known.is_empty();
         if asked.is_none() {
             asked = connect_first(&endpoints, &connect).await.ok();

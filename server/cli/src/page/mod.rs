@@ -67,8 +67,8 @@ pub fn follow(
 impl ClusterSubscription {
     /// Returns a stream of the retained frames followed by live frames.
     pub async fn watch(&self) -> impl Stream<Item = Arc<Frame>> + Send + use<> {
-        // Wait until the history is loaded, because it arrives in one burst that would overflow a
-        // subscriber's buffer.
+        // Wait until the history is loaded before subscribing, because the history arrives in one
+        // burst that would overflow the subscriber's buffer.
         drop(self.has_past.clone().wait_for(|loaded| *loaded).await);
         let (past, now) = self.feed.watch();
         stream::iter(past).chain(now)

@@ -24,8 +24,8 @@ pub struct ClusterState {
 struct LatestReport {
     replica: Replica,
     last_contact: Option<Instant>,
-    /// The incarnation number and timestamp of the report, used to skip reports that are resent
-    /// after a reconnect.
+    /// The incarnation number and timestamp of the report. They are used to skip reports that a
+    /// member resends after a reconnect.
     said: (u64, f64),
 }
 

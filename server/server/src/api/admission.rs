@@ -10,8 +10,8 @@ use crate::command::Caller;
 
 impl Api {
     /// Waits until this replica has caught up after startup, then authorizes the request and
-    /// returns its caller. The order matters, because permissions may have changed while the
-    /// replica was down.
+    /// returns its caller. The replica must catch up first, because permissions may have changed
+    /// while it was down.
     ///
     /// # Errors
     ///

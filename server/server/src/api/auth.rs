@@ -319,8 +319,8 @@ fn everything() -> Permission {
 mod tests {
     use super::*;
 
-    /// bcrypt rejects an invalid hash immediately, and the faster response would reveal that the
-    /// user does not exist.
+    /// The dummy hash must be valid, because bcrypt rejects an invalid hash immediately, and the
+    /// faster response would reveal that the user does not exist.
     #[test]
     fn dummy_hash_is_a_valid_bcrypt_hash() {
         let is_right = bcrypt::verify("", DUMMY_HASH);

@@ -20,9 +20,9 @@ use crate::status;
 #[tonic::async_trait]
 impl Cluster for Api {
     /// Adds a member. As in etcd, the response is sent as soon as the addition is committed,
-    /// because the operator starts the new member only afterwards. Unlike in etcd, every new member
-    /// joins as a learner. A member that was added as a voter is promoted once it has caught up, so
-    /// adding a member cannot cause a loss of quorum.
+    /// because the operator starts the new member only after receiving the response. Unlike in
+    /// etcd, every new member joins as a learner, so adding a member cannot cause a loss of quorum.
+    /// If the request asks for a voter, the learner is promoted once it has caught up.
     async fn member_add(
         &self,
         request: Request<MemberAddRequest>,
@@ -165,9 +165,9 @@ impl Api {
         })
     }
 
-    /// Validates a member's peer URL. As in etcd, `http://` is accepted when peer TLS is enabled,
-    /// and TLS is used regardless. `https://` is rejected when peer TLS is disabled, because it
-    /// would be misleading.
+    /// Validates a member's peer URL. If peer TLS is enabled, an `http://` URL is accepted, as in
+    /// etcd, but connections still use TLS. If peer TLS is disabled, an `https://` URL is rejected,
+    /// because it would wrongly suggest that connections are encrypted.
     fn peer_url(&self, urls: &[String]) -> Result<PeerUrl, Status> {
         let [url] = urls else {
             return Err(status::bad_member_urls());
@@ -193,7 +193,7 @@ impl Api {
     }
 
     /// Resets the attributes of a new member. The new member may reuse the ID of a former member,
-    /// whose attributes would otherwise make it look as if it had already started.
+    /// and the leftover attributes would make the new member appear to have already started.
     async fn reset_attributes(&self, id: ReplicaId, name: &str) -> Result<(), Status> {
         if name.is_empty() && !self.is_started(id.0) {
             return Ok(());

@@ -1,9 +1,10 @@
 //! Routes each request to gRPC or HTTP, and rejects cross-origin requests that are not allowed.
 //!
 //! Any website can make a browser send requests to this server, with the browser's client
-//! certificate and from inside the operator's network. The `Origin` header identifies such
-//! requests. A website can also point its own host name at this server (DNS rebinding) and then
-//! read responses without sending `Origin`. The `Host` header reveals that case.
+//! certificate and from inside the operator's network. Such requests are detected by their `Origin`
+//! header. A website can also point its own host name at this server (DNS rebinding), which lets it
+//! read responses without sending `Origin`. DNS rebinding is detected by checking the `Host`
+//! header.
 
 use std::net::IpAddr;
 use std::sync::Arc;

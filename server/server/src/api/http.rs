@@ -30,8 +30,8 @@ pub fn add(router: Router, api: Arc<Api>) -> Routers {
         api: Arc::clone(&api),
         calls,
     };
-    // The gateway converts these responses to JSON, so the memory permit is held for the JSON
-    // response instead.
+    // The gateway converts these responses to JSON, so the memory permit is held by the JSON
+    // response rather than by the gRPC response.
     let passed = services
         .clone()
         .layer(from_fn_with_state(way.clone(), pass));
@@ -90,8 +90,9 @@ fn watched_pages(api: Arc<Api>) -> Router {
         .with_state(api)
 }
 
-/// Returns the `/metrics` handler. Rendering takes about a millisecond and unauthenticated clients
-/// can trigger it, so all requests are queued and served by a single thread.
+/// Returns the `/metrics` handler. Rendering the metrics takes about a millisecond, and
+/// unauthenticated clients can request them, so all requests are queued and served by a single
+/// thread to limit CPU usage.
 fn metrics_page<S: Send + Sync + 'static>(
     source: fn(&S) -> (&Metrics, little_raft::status::Status),
 ) -> MethodRouter<Arc<S>> {

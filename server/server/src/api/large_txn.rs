@@ -1,6 +1,6 @@
 //! Moves very large transactions off the async worker threads. A one-megabyte request can hold
-//! 100,000 operations, which take the server far longer to decode and validate than they take the
-//! client to send. That work must not block the threads that serve other clients.
+//! 100,000 operations. Decoding and validating such a request takes far longer than sending it, so
+//! this work must not block the threads that serve other clients.
 
 use std::time::Duration;
 

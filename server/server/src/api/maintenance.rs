@@ -60,8 +60,8 @@ impl Maintenance for Api {
     }
 
     /// Returns this member's alarms. Writes resume as soon as there is space, and the first
-    /// successful write clears the NOSPACE alarm. Until then the alarm stays listed, because
-    /// operators expect to free space and then deactivate the alarm. The alarm cannot be
+    /// successful write clears the NOSPACE alarm. Until that write, the alarm stays listed, because
+    /// operators expect to free space and then deactivate the alarm themselves. The alarm cannot be
     /// deactivated while the store is still out of space.
     async fn alarm(
         &self,

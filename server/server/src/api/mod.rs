@@ -107,8 +107,8 @@ pub struct Api {
     pub reader: Reader,
     /// The archiver, if an archive is configured.
     pub archiver: Option<Archiver<Store>>,
-    /// The time since which the leader has had no archive URL although other members have one. Used
-    /// only on a member without an archiver.
+    /// The time at which this member first observed that the leader has no archive URL although
+    /// other members have one. Used only on a member without an archiver.
     pub unarchived_since: Mutex<Option<SystemTime>>,
     /// The watch hub.
     pub hub: Arc<Hub>,

@@ -17,8 +17,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Api {
     /// Checks whether a voter can be added safely. A majority of the resulting voters must have
-    /// been started, and a majority must be reachable, counting the new voter as reachable. etcd
-    /// requires all voters to be reachable, because its new members vote immediately.
+    /// been started, and a majority must be reachable. The new voter is assumed to be reachable.
+    /// etcd is stricter and requires all voters to be reachable, because in etcd a new member
+    /// becomes a voter immediately.
     pub(super) async fn check_addition(&self, before: &ReplicaStatus) -> Result<(), Status> {
         let voters: Vec<&Member> = before
             .members
@@ -72,7 +73,8 @@ impl Api {
     }
 
     /// Returns whether the member has ever been started. A witness that was added with only
-    /// `--join` has no name, but if it is a voter, it must have started and caught up.
+    /// `--join` has no name to show that it has started, so it counts as started once it is a
+    /// voter, which implies that it has caught up.
     fn was_ever_started(&self, member: &Member) -> bool {
         self.is_started(member.id.0) || (member.witness && votes(member))
     }

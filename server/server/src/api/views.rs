@@ -78,8 +78,8 @@ impl AuthVersion {
     }
 }
 
-/// Ends a stream when the auth state differs from `begun`. Clients that are still authorized
-/// reconnect.
+/// Ends a stream when the auth state differs from `begun`. Clients that are still authorized can
+/// then reconnect.
 pub fn until_auth_changes<S: Stream>(
     stream: S,
     reader: Reader,

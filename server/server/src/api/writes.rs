@@ -65,8 +65,9 @@ impl Api {
     }
 
     /// Proposes a command that is expensive to apply. The next expensive command is delayed for as
-    /// long as this command took, which leaves half of the apply time for other commands. The delay
-    /// applies even if the caller disconnects, because the command stays in the log.
+    /// long as this command took, so that expensive commands occupy the state machine at most half
+    /// of the time. The delay applies even if the caller disconnects, because the command stays in
+    /// the log.
     async fn propose_long(
         &self,
         origin: Origin,

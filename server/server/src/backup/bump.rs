@@ -1,6 +1,6 @@
-//! Revision bumps for a store that moves to a new cluster. Clients may have cached a revision from
-//! the old cluster. Such clients must never see that revision with different contents, and must be
-//! able to detect that writes were lost.
+//! Revision bumps for a store that moves to a new cluster. A client may have cached a revision from
+//! the old cluster. The bump ensures that the client never sees that revision with different
+//! contents, and that it can detect that writes were lost.
 
 use bytes::Bytes;
 use clap::Args;

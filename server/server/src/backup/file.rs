@@ -1,7 +1,7 @@
 //! The backup file format: a store snapshot, zero padding to a multiple of 512 bytes, and a SHA-256
-//! checksum of all preceding bytes. etcd's backups use the same framing, which etcd clients rely on
-//! to recognize a complete file. The contents of an etcd backup are in [a different format](etcd),
-//! which can also be restored.
+//! checksum of all preceding bytes. etcd's backups use the same framing, and etcd clients rely on
+//! it to recognize a complete file. The data inside an etcd backup is in [a different
+//! format](etcd), but this server can restore such backups too.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, Write};

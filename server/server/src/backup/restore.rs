@@ -4,13 +4,13 @@
 //! A backup lacks the writes that the old cluster acknowledged after the backup was saved, so the
 //! restored cluster gets a new identity. Its revision is bumped above any revision that the old
 //! cluster may have served, and earlier revisions are treated as compacted. Revisions are preserved
-//! only for an etcd snapshot, because a migration shuts etcd down permanently before taking the
-//! final snapshot.
+//! only for an etcd snapshot, because an operator who migrates from etcd shuts it down permanently
+//! before taking the final snapshot.
 //!
 //! The data directory is built under a temporary name and renamed when complete, so a crash leaves
-//! either a complete data directory or none at all. An existing empty directory may be a mount
-//! point, which cannot be replaced. In that case, the data is built in a temporary subdirectory and
-//! then moved up.
+//! either a complete data directory or none at all. If the data directory already exists and is
+//! empty, it may be a mount point, which a rename cannot replace. In that case, the data is built
+//! in a temporary subdirectory and then moved into the data directory.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -351,8 +351,9 @@ fn finish(unfinished: &Path, data_dir: &Path) -> Result<(), RestoreError> {
     })
 }
 
-/// Moves the contents of the temporary directory into its parent. The log is moved first, so that a
-/// crash leaves a log without a store, in which case the member refuses to start.
+/// Moves the contents of the temporary directory into its parent. The log is moved before the
+/// store, so that a crash between the two moves leaves a log without a store. The member refuses to
+/// start in that state.
 fn move_up(unfinished: &Path, data_dir: &Path) -> io::Result<()> {
     for part in [log_dir, store_file] {
         data_dir::rename(&part(unfinished), &part(data_dir))?;

@@ -12,8 +12,8 @@ const OURS: &str = "LITTLE_RAFT_";
 const ETCDS: &str = "ETCD_";
 /// etcd needs this variable to run on unsupported architectures. It is silently ignored.
 const UNSUPPORTED_ARCH: &str = "ETCD_UNSUPPORTED_ARCH";
-/// The minimum similarity for a "did you mean" suggestion. A threshold is needed because Kubernetes
-/// sets unrelated variables with the `ETCD_` prefix.
+/// The minimum similarity for a "did you mean" suggestion. Without a threshold, the unrelated
+/// `ETCD_` variables that Kubernetes sets would also get suggestions.
 const SIMILARITY_MIN: f64 = 0.75;
 
 /// Binds every flag of `serve` to its environment variable.

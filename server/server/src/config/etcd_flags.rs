@@ -5,8 +5,8 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 use super::ConfigError;
 
-/// The ignored flags. Each flag is paired with the value that matches this server's behavior, for
-/// which no warning is logged.
+/// The ignored flags. Each flag is paired with the value that matches this server's behavior. No
+/// warning is logged if the flag is set to that value.
 const UNUSED: &[(&str, &str)] = &[
     ("backend-batch-interval", ""),
     ("backend-batch-limit", "0"),
@@ -91,9 +91,9 @@ const UNUSED: &[(&str, &str)] = &[
     ("warning-unary-request-duration", ""),
 ];
 
-/// Flags that cannot be ignored, because the server would bootstrap a different cluster than
-/// intended. Each entry holds the flag, the value that matches this server's behavior, and a
-/// suggested alternative.
+/// Flags that cannot be ignored, because the server would then bootstrap a different cluster than
+/// the operator intended. Each entry holds the flag, the value that matches this server's behavior,
+/// and a suggested alternative.
 const REJECTED: &[(&str, &str, &str)] = &[
     (
         "discovery",

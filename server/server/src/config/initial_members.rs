@@ -179,8 +179,9 @@ pub(crate) fn names(initial_members: &[InitialMember]) -> String {
 
 /// Derives a member ID from a peer URL.
 ///
-/// The ID depends only on the normalized host and port, so `member add` and the new member compute
-/// the same ID, with or without TLS, and a joining member does not need the cluster token.
+/// The ID depends only on the normalized host and port. As a result, `member add` and the new
+/// member compute the same ID whether or not they use TLS, and a joining member does not need the
+/// cluster token.
 pub(crate) fn replica_id(peer_url: &str) -> ReplicaId {
     let url = peer_url.trim().trim_end_matches('/');
     let address = url.split_once("://").map_or(url, |(_, address)| address);

@@ -229,8 +229,8 @@ impl ServeArgs {
     }
 
     /// Returns whether these flags can re-create the member `former` in an empty data directory.
-    /// The operator may have removed the `--initial-*` flags, because an initialized member no
-    /// longer needs them. The remaining flags would then describe a new single-member cluster.
+    /// The check is needed because the operator may have removed the `--initial-*` flags after the
+    /// member was initialized. The remaining flags would then describe a new single-member cluster.
     fn is_first_start_of(&self, former: &Identity) -> bool {
         let described = self.member.initial_members();
         described.is_ok_and(|(own, all)| {

@@ -12,7 +12,7 @@ use little_raft::status::{Event, RaftEvent, State};
 use little_raft_page::frame::{Kind, PageEvent, Text};
 
 /// Syncs slower than this are shown on the dashboard. The threshold is comparable to the heartbeat
-/// interval, so a slower sync starts to delay followers.
+/// interval, which is the point at which slow syncs start to delay followers.
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
 
 /// Converts an event for the dashboard. Returns `None` for high-frequency events, without calling

@@ -82,8 +82,8 @@ struct PeerMetrics {
     received: IntCounterVec,
     failures: IntCounterVec,
     round_trips: HistogramVec,
-    /// The cached metrics of each peer. Looking up a metric by label is slower than incrementing
-    /// it.
+    /// The metrics of each peer, cached because looking up a metric by label is slower than
+    /// incrementing it.
     known: RwLock<BTreeMap<ReplicaId, Arc<Peer>>>,
 }
 

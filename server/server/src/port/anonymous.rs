@@ -21,7 +21,7 @@ const CONNECTIONS_MAX: usize = 8192;
 const CALLS_MAX: usize = 1024;
 /// The grace period for authenticating, after which a connection may be evicted.
 const LOGIN_TIME: Duration = Duration::from_secs(1);
-/// If an IP address has more anonymous connections than this, those connections get no grace
+/// If an IP address has more anonymous connections than this limit, its connections get no grace
 /// period. This prevents a single client from filling the listen backlog.
 const FEW: usize = 64;
 /// The interval between searches for an evictable connection.

@@ -29,13 +29,14 @@ use crate::work::Origin;
 const FILES_MAX: u64 = 10_240;
 /// The timeout for completing the TLS handshake and the first request.
 pub(super) const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The number of bytes after which reading from an anonymous client pauses. This limits bursts of
-/// frames, because the HTTP/2 library never releases the memory for its largest burst, and a
-/// ten-byte frame takes hundreds of bytes once decoded.
+/// The number of bytes after which the server pauses reading from an anonymous client. The pause
+/// limits bursts of frames. Bursts are costly because a ten-byte frame takes hundreds of bytes once
+/// decoded, and the HTTP/2 library never releases the memory that it allocated for the largest
+/// burst.
 const PORTION_BYTES: usize = 8 << 10;
 const PORTION_PAUSE: Duration = Duration::from_millis(5);
-/// The backoff after a failed `accept`. The likely cause is resource exhaustion, during which the
-/// socket stays readable, so retrying immediately would busy-loop.
+/// The backoff after a failed `accept`. The likely cause of the failure is resource exhaustion. The
+/// socket stays readable in that case, so retrying immediately would result in a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A client's byte stream, in plaintext or TLS.

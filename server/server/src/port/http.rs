@@ -32,8 +32,8 @@ use super::request_memory::{Framing, Json};
 /// themselves.
 const CALLS_MAX: u32 = 10_000;
 /// The HTTP/2 connection window. The window does not limit memory use, because incoming data is
-/// read immediately. It must be large because the HTTP/2 library counts each small frame as 256
-/// bytes and disconnects a client whose burst of frames exceeds half of the window.
+/// read immediately. The window must be large, because the HTTP/2 library counts each small frame
+/// as 256 bytes and disconnects a client whose burst of frames exceeds half of the window.
 const WINDOW_BYTES: u32 = 256 << 20;
 /// The maximum size of HTTP/1 request headers.
 const HEADER_BYTES_MAX: usize = 64 << 10;
@@ -71,8 +71,8 @@ pub(crate) async fn serve_client(
     calls_max: Option<u32>,
     stop: CancellationToken,
 ) {
-    // Extend the deadline, because the client may have spent its time waiting for the server to
-    // start.
+    // Extend the deadline, because it may have expired while the client was waiting for the server
+    // to start.
     let deadline = client.deadline.max(Instant::now() + NOTICE_TIME);
     let connection = Arc::new(ConnectionState {
         connection: client.connection.clone(),
@@ -105,9 +105,9 @@ fn builder(calls_max: Option<u32>) -> Builder<TokioExecutor> {
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE)
         .max_concurrent_streams(CALLS_MAX.min(calls_max.unwrap_or(CALLS_MAX)))
-        // Allow every concurrent request to be reset at once, because their deadlines may expire
-        // together. Without any limit, a client could open and reset streams faster than the server
-        // drops them.
+        // Allow a client to reset all of its concurrent requests at once, because their deadlines
+        // may expire together. A limit is still needed, because a client could otherwise open and
+        // reset streams faster than the server drops them.
         .max_pending_accept_reset_streams(CALLS_MAX as usize)
         .initial_connection_window_size(WINDOW_BYTES);
     builder

@@ -35,7 +35,7 @@ pub const SMALL_BYTES_MAX: u64 = 64 << 10;
 /// How long a request waits for other connections to release memory.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
 /// If other requests are waiting for memory, a response is evicted after its client has read
-/// nothing for this long. The timeout allows for a heavily loaded client or server.
+/// nothing for this long. The timeout is long enough to tolerate a heavily loaded client or server.
 const STALLED: Duration = Duration::from_secs(10);
 /// The interval between scans for stalled responses.
 const STALLED_INTERVAL: Duration = Duration::from_millis(200);
@@ -304,8 +304,9 @@ impl UnreadResponse {
                 Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
             }
         }
-        // Copy the chunk, because HTTP/2 buffers it until the client reads it. A slice would keep
-        // the entire response in memory, even after eviction.
+        // Copy the chunk instead of slicing it, because the HTTP/2 library buffers the chunk until
+        // the client reads it. A slice would keep the entire response in memory, even after the
+        // response is evicted.
         let chunk = Bytes::copy_from_slice(&self.rest[..self.rest.len().min(CHUNK_BYTES)]);
         self.rest.advance(chunk.len());
         Poll::Ready(Some(Ok(Frame::data(chunk))))

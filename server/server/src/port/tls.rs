@@ -90,8 +90,8 @@ impl Warnings {
 }
 
 impl Handshakes {
-    /// Validates the certificates. If configured to do so, first generates a self-signed
-    /// certificate for the hosts in `names`.
+    /// Validates the certificates. If the port is configured to use a self-signed certificate,
+    /// first generates that certificate for the hosts in `names`.
     pub(crate) fn new(
         certificates: Certificates,
         names: Vec<String>,

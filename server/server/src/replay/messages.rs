@@ -30,8 +30,8 @@ struct Sent {
     from: ReplicaId,
     to: ReplicaId,
     kind: &'static str,
-    /// Whether the message was held back until the log was synced. Such a message may have been
-    /// superseded by a newer reply before it was sent.
+    /// Whether the message was held back until the log was synced. Such a message may never have
+    /// been sent, because a newer reply can supersede it while it is held back.
     is_prepared: bool,
 }
 

@@ -28,9 +28,9 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 const ARRIVING: &str =
     "waiting for a snapshot from the leader; this member becomes active once it is installed";
 
-/// Publishes this member's attributes whenever they are missing from the store, until the replica
-/// stops. The attributes can go missing because the cluster discards them when a member is added
-/// again under the same ID.
+/// Publishes this member's attributes whenever they are missing from the store. Runs until the
+/// replica stops, because the cluster discards the attributes if the member is added again under
+/// the same ID.
 pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>) {
     let mut warn_at = Instant::now() + FIRST_WARNING_DELAY;
     let mut lost_at = Instant::now();
@@ -43,8 +43,8 @@ pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>)
         }
         if !status.members.iter().any(|member| is_member(member.id)) {
             // A nonzero term means that a leader has contacted this replica, so the replica has
-            // been added to the cluster. On a slow link, the replica may still lose contact with
-            // the leader intermittently.
+            // been added to the cluster. The replica may nevertheless have no leader at this
+            // moment, because a slow link can interrupt contact with the leader.
             if status.term > 0 && !std::mem::replace(&mut has_seen_leader, true) {
                 tracing::info!("{ARRIVING}");
             }

@@ -1,7 +1,8 @@
 //! Runs a full member. The replica is started once and reopens the store after each repair.
 //!
-//! The API holds readers that keep the store file open. The API therefore runs on a separate tokio
-//! runtime each time the store is opened, and dropping that runtime releases all of the readers.
+//! The API holds readers that keep the store file open. To release those readers before a repair,
+//! the API runs on its own tokio runtime, which is dropped together with all of its tasks. A new
+//! runtime is created each time the store is opened.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;

@@ -1,8 +1,8 @@
 //! Lease expiry on the leader.
 //!
 //! Keep-alives update only the leader's memory (see `store/lease_deadlines.rs`). To expire a lease,
-//! the leader proposes a command that takes effect only in the current term, because the next
-//! leader resets every lease to its full TTL.
+//! the leader proposes a command that takes effect only in the current term. The command must not
+//! take effect in a later term, because the next leader resets every lease to its full TTL.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Determines the ID of a newly added member on its first start.
 //!
 //! The ID is derived from the URL passed to `member add`. The member's own flags may use a host
-//! name where that URL used an IP address, or vice versa, so the member asks the cluster for its
-//! ID. DNS is used only to match the member's address against the registered addresses, never to
-//! derive an ID.
+//! name where that URL used an IP address, or vice versa, and would then yield a different ID. The
+//! member therefore requests its ID from the cluster. DNS is used only to match the member's
+//! address against the registered addresses, never to derive an ID.
 
 use std::time::Duration;
 

@@ -168,8 +168,8 @@ async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
     Ok(ports)
 }
 
-/// Checks that the peer ports are available. The replica does not bind the ports until it has
-/// opened its data directory.
+/// Checks that the peer ports are available. This check detects a port conflict early, because the
+/// replica does not bind the ports until it has opened its data directory.
 fn check_peer_ports(config: &Config) -> Result<(), ServeError> {
     for address in &config.peer_addresses {
         listen(*address).map_err(|source| ServeError::Listen {
@@ -496,8 +496,8 @@ async fn serve_all(
         reason = broken => reason,
     };
     tracing::info!("stopping");
-    // Notify systemd only on a requested shutdown. After a failure, the member may repair itself,
-    // and systemd would kill a process that had reported that it was stopping.
+    // Notify systemd only on a requested shutdown. After a failure, the member may repair itself
+    // and keep running, but systemd would kill the process if it had reported that it was stopping.
     if *stopping.borrow() {
         notify(NotifyState::Stopping);
     }

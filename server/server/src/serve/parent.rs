@@ -4,10 +4,10 @@ use std::io;
 
 use little_raft::internals::Partition;
 
-/// Makes this process exit when its parent exits, which is detected by stdin being closed. The pipe
-/// is closed even if the parent is killed with SIGKILL. The exit is abrupt, but no acknowledged
-/// write is lost. The parent can also simulate a network partition of this replica by writing a
-/// line to stdin.
+/// Makes this process exit when its parent exits. The parent's exit is detected when the stdin pipe
+/// is closed, which happens even if the parent is killed with SIGKILL. This process then exits
+/// abruptly, but no acknowledged write is lost. The parent can also simulate a network partition of
+/// this replica by writing a line to stdin.
 pub fn watch_parent() -> Partition {
     // A suspended process cannot detect that the pipe was closed, so on Linux, also have the kernel
     // kill this process when the parent exits. Other systems rely on the pipe alone.

@@ -1,8 +1,9 @@
-//! The startup phase, in which the store is loaded or fetched. This can take minutes for a large
-//! store, so the server answers `/livez` and extends systemd's startup timeout. Otherwise, a
-//! supervisor could conclude that the server has hung and kill it.
+//! The startup phase, in which the store is loaded or fetched. This phase can take minutes for a
+//! large store, so a supervisor could conclude that the server has hung and kill it. To prevent
+//! that, the server answers `/livez` and extends systemd's startup timeout during this phase.
 //!
-//! gRPC connections are left pending, so that their clients use other members in the meantime.
+//! gRPC connections are left pending until startup completes, so that their clients use other
+//! members in the meantime.
 
 use std::time::Duration;
 

@@ -15,10 +15,9 @@ pub const LIMITS: Limits = Limits {
     keys: 10_000_000,
     bytes: 64 << 20,
 };
-/// A fixed number of keys charged per range, to cover the cost of scanning compacted tombstones. A
-/// scan still visits tombstones that have not been removed yet. They cannot be charged
-/// individually, because other members may already have removed them and would compute a different
-/// cost.
+/// A fixed number of keys charged per range, to cover the cost of scanning tombstones that have
+/// been compacted but not yet removed. These tombstones cannot be charged individually, because
+/// other members may already have removed them and would then compute a different cost.
 const RANGE_KEYS: u64 = 50_000;
 /// A fixed number of bytes charged per key, to cover the memory and CPU overhead of even a tiny
 /// key.
@@ -38,8 +37,9 @@ pub fn limits(kind: &Kind) -> Option<Limits> {
 /// The number of keys that a request may still visit, and the number of bytes that it may still
 /// read.
 ///
-/// Invariant: the cost of a command depends only on the log. State that differs between members is
-/// never charged, such as compacted versions that only some members have removed.
+/// Invariant: the cost of a command depends only on the log. A command is therefore never charged
+/// for state that differs between members, such as compacted versions that only some members have
+/// removed.
 pub struct Budget {
     /// The number of keys left; `None` without a limit.
     keys: Option<Cell<u64>>,

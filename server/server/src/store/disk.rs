@@ -226,7 +226,8 @@ impl Disk {
     }
 
     /// Checks that the file has no missing or extraneous records. redb's page checksums could also
-    /// detect such records, but verifying them would require reading the whole file a second time.
+    /// detect these problems, but verifying those checksums would require reading the whole file a
+    /// second time.
     ///
     /// # Errors
     ///
@@ -272,9 +273,9 @@ impl Disk {
         self.exchange.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Durably commits a write that replaces all records, together with `point`. The commit can be
-    /// slow, so it does not block readers, which see the old records until the returned guard is
-    /// dropped. Other writes wait until the guard is dropped.
+    /// Durably commits a write that replaces all records, together with `point`. Because the commit
+    /// can be slow, readers are not blocked. They continue to see the old records until the
+    /// returned guard is dropped. Other writes wait until the guard is dropped.
     ///
     /// # Errors
     ///
@@ -317,8 +318,8 @@ impl Disk {
             // Without two-phase commit, redb would mistake corruption in the latest commit for a
             // torn write and roll back that commit.
             transaction.set_two_phase_commit(true);
-            // Persist the free page list with each commit. Otherwise, redb would have to rebuild
-            // the list after a crash, which reads the whole file twice.
+            // Persist the free page list with each commit. Otherwise, redb would have to read the
+            // whole file twice to rebuild the list after a crash.
             transaction.set_quick_repair(true);
             let sum = sum_in(&transaction)?;
             Ok((transaction, sum))

@@ -179,8 +179,8 @@ impl StoreError {
             | redb::Error::TableIsMultimap(_)
             | redb::Error::TypeDefinitionChanged { .. }
             | redb::Error::UpgradeRequired(_) => error.to_string(),
-            // Unknown errors are not treated as corruption, because corruption makes the member
-            // discard its store.
+            // Unknown errors are not treated as corruption, because the member discards its store
+            // when corruption is reported.
             error => {
                 let source = Arc::new(error);
                 return Self::Io {

@@ -121,10 +121,10 @@ impl Reader {
         self.shared.newest.subscribe()
     }
 
-    /// Returns whether the next events are cheap enough to read inline, because there are few of
-    /// them or they are in memory. On a busy host, moving to a blocking thread takes far longer
-    /// than such a read, and a client with hundreds of watches would incur that overhead for every
-    /// watch.
+    /// Returns whether the next events are cheap enough to read inline, which is the case if there
+    /// are few events or they are in memory. On a busy host, moving to a blocking thread takes far
+    /// longer than such a read, and a client with hundreds of watches would incur that overhead for
+    /// every watch.
     pub fn is_short(&self, wanted: &EventFilter, from: i64) -> bool {
         let state = self.shared.read();
         let bytes = |found: &[Version]| {
@@ -237,7 +237,8 @@ impl Reader {
 /// keys.
 fn look_up(state: &State, wanted: &EventFilter, from: i64, count_max: i64) -> Option<Vec<Version>> {
     let upto = state.committed.revision;
-    // If only a few revisions were written, scanning them is faster.
+    // If only a few revisions were written, scanning those revisions is faster than an index
+    // lookup.
     let count_max = usize::try_from(count_max.min(upto - from + 2)).ok()?;
     state.index.written(wanted.range(), from, upto, count_max)
 }

@@ -319,8 +319,9 @@ impl Execution<'_> {
     }
 
     fn txn(&mut self, request: TxnRequest) -> Result<TxnResponse, Rejection> {
-        // The operation limit is a per-server setting that the proposer has already checked. The
-        // limit is not checked again here, because all members must apply the command identically.
+        // The operation limit is a per-server setting, and the member that proposed the command has
+        // already checked it. The limit is not checked again here, because all members must apply
+        // the command identically even if their settings differ.
         check::txn(&request, usize::MAX)?;
         let plan = self.request_view().plan(request)?;
         self.check_plan(&plan)?;

@@ -176,8 +176,9 @@ impl Index {
     }
 
     /// Returns the number of keys that a range scan visits, up to `count_max`. A deleted key is
-    /// counted only until its deletion is compacted. After that, some replicas may have removed the
-    /// key while others have not, so counting it would not be deterministic.
+    /// counted only until its deletion is compacted. After the compaction, some replicas may have
+    /// removed the key while others have not, so counting the key would give different results on
+    /// different replicas.
     pub fn count(&self, range: KeyRange<'_>, compacted: i64, count_max: u64) -> u64 {
         let counts = |versions: &Versions| {
             let newest = versions.back();

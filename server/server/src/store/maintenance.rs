@@ -28,9 +28,9 @@ const PAGES_PART: u64 = 4096;
 const SPACE_INTERVAL: Duration = Duration::from_millis(100);
 /// The polling interval while there is nothing to write.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of keys and versions visited per cleanup step. Readers are blocked during a step.
-/// Each version may be on a separate page, and redb copies that page and some of its ancestors when
-/// the version is removed.
+/// The number of keys and versions visited per cleanup step. Readers are blocked during a step. A
+/// step can be expensive, because each version may be on a separate page, and redb copies that page
+/// and some of its ancestors when the version is removed.
 const CLEAN_COUNT: usize = 1024;
 const CLEAN_BYTES: u64 = CLEAN_COUNT as u64 * 2 * 4096;
 
@@ -277,9 +277,10 @@ pub fn write_committed(shared: &Shared) -> Result<Option<Checkpoint>, StoreError
 
 /// Removes a batch of obsolete versions and returns whether more remain.
 ///
-/// A version is removed only after the compaction that made it obsolete is durable, so that cleanup
-/// resumes after a crash. All obsolete versions of a key are removed together, so that a tombstone
-/// is never removed before the versions that it hides.
+/// A version becomes obsolete through a compaction, and is removed only once that compaction is
+/// durable, so that cleanup can resume after a crash. All obsolete versions of a key are removed
+/// together, so that a tombstone is never removed while the older versions that it hides still
+/// exist.
 fn clean(shared: &Shared) -> Result<bool, StoreError> {
     let write = shared.disk.write()?;
     let mut dropped = Vec::new();

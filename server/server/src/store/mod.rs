@@ -3,11 +3,11 @@
 //!
 //! The Raft log serves as the store's journal. Applying a command changes only the in-memory index
 //! and recent records. A background thread later writes those records to the file in batches,
-//! together with a checkpoint ([`Checkpoint`]) that records their log position. After a crash, the
+//! together with a checkpoint ([`Checkpoint`]) that holds their log position. After a crash, the
 //! log is replayed from the checkpoint.
 //!
-//! Reads bypass the applier. They briefly hold a lock to select versions in the index and open a
-//! view of the file, and then read the values without the lock.
+//! Reads bypass the applier. A read briefly holds a lock while it selects versions in the index and
+//! opens a view of the file. It then releases the lock and reads the values.
 
 mod applied;
 mod auth_commands;

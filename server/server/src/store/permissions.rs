@@ -142,7 +142,7 @@ impl Permissions<'_> {
     /// Checks that the permissions, ignoring those of type `except`, together cover a range.
     fn covers(&self, except: Type, key: &Bytes, range_end: &Bytes) -> Result<(), Rejection> {
         // An empty range requires permission on its start key. Otherwise, any user could fill the
-        // log with such requests.
+        // log with requests for empty ranges.
         let wanted = Some(span(key, range_end)).filter(|range| !range.is_empty());
         self.check_coverage(except, wanted.unwrap_or_else(|| one_key(key)), |_| true)
     }
@@ -249,8 +249,8 @@ impl Permissions<'_> {
     }
 }
 
-/// Checks the permissions for a command. This runs at apply time, because permissions may have
-/// changed since the proposal.
+/// Checks the permissions for a command. The check runs when the command is applied, because
+/// permissions may have changed since the command was proposed.
 ///
 /// # Errors
 ///

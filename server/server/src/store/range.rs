@@ -172,9 +172,9 @@ impl Selection {
         self.request.sort_target == SortTarget::Value as i32
     }
 
-    /// Sorts the keys by value and applies the limit. Sorting reads all values, whose total size
-    /// may far exceed the size of the response, so no more than about twice the limit is kept in
-    /// memory at a time.
+    /// Sorts the keys by value and applies the limit. Sorting has to read all values, and their
+    /// total size may far exceed the size of the response. To bound memory use, the number of
+    /// entries held at any time is at most about twice the limit.
     fn sort_by_value_and_limit(&mut self, view: &DiskView) -> Result<(), StoreError> {
         let kept_max = limit(&self.request).saturating_mul(2);
         let all = std::mem::take(&mut self.found);

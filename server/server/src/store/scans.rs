@@ -1,6 +1,6 @@
 //! Throttles long index scans. A scan holds the store's read lock and therefore blocks writes. Long
-//! scans run one at a time and pause in between, so that writes can use the lock at least half of
-//! the time.
+//! scans run one at a time, with a pause between scans, so that the lock is available to writes at
+//! least half of the time.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,5 +1,5 @@
-//! Online defragmentation. redb reuses free pages, but it can truncate the file only after the last
-//! used page, which may be near the end of a mostly empty file.
+//! Online defragmentation. redb reuses free pages, but it can truncate only the part of the file
+//! that follows the last used page. That page may be near the end of a mostly empty file.
 //!
 //! Records are copied to a new file in batches while the old file continues to serve reads and
 //! writes. The new file then replaces the old file. At that point both files contain the same

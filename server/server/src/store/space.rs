@@ -34,7 +34,7 @@ pub struct Space {
     reserve: Option<Reserve>,
     /// Whether the last write lacked space, or part of the reserve has been released.
     full: AtomicBool,
-    /// Whether free space was below the minimum the last time that a request triggered a check.
+    /// Whether free space was below the minimum at the last check that a request triggered.
     /// `checked` holds the time of that check.
     scarce: AtomicBool,
     checked: Mutex<Option<Instant>>,
@@ -198,7 +198,8 @@ impl Reserve {
     }
 
     /// Restores the reserve to its target size. If allocation fails, the target is lowered to the
-    /// current size, because puts would otherwise be rejected forever.
+    /// current size, because puts are rejected while the reserve is below its target and would
+    /// otherwise be rejected forever.
     fn replenish(&self) {
         let held = self.held();
         if let Err(error) = allocate(&self.path, self.whole.load(Ordering::Relaxed)) {

@@ -5,8 +5,8 @@
 //!   arriving.redb  --complete and synced-->  received-INDEX-NUMBER.redb  --restored and committed-->  store.redb
 //! ```
 //!
-//! The library stores the `received-…` file name in place of the snapshot, and restores from that
-//! name again after a crash.
+//! The library persists the `received-…` file name instead of the snapshot data. After a crash, it
+//! uses that name to restore the snapshot again.
 
 use std::fs;
 use std::io::{self, ErrorKind, Read};
@@ -110,8 +110,8 @@ impl Staging {
 
 impl Stager for Staging {
     fn stage(&self, position: Position, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
-        // If a file from before the restart was needed, it was installed during startup. Any
-        // remaining files from before the restart only waste space.
+        // Remove the files that were received before the last restart. If one of those files was
+        // needed, it was installed during startup, so the remaining files only waste space.
         self.remove_if(|file| file.loaded.is_none());
         let arriving = self.dir.join(ARRIVING);
         remove(&arriving)?;

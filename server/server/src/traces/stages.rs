@@ -33,8 +33,8 @@ pub(crate) async fn propose<M: RawStateMachine>(
     applied
 }
 
-/// A traced write. Its spans are created when this value is dropped, because the client may
-/// disconnect before a very slow write completes.
+/// A traced write. Its spans are created when this value is dropped rather than when the write
+/// completes, because the client may disconnect before a very slow write completes.
 struct Write {
     call: CallSpan,
     /// The start time on both the wall clock and the monotonic clock. Both are needed because the

@@ -1,5 +1,5 @@
 //! Reads events from the store for watch streams. Concurrency and response memory are limited, so
-//! that watch streams cannot starve other reads, however many streams there are.
+//! that even a large number of watch streams cannot starve other reads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,9 +26,9 @@ const OTHERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// A rate-limited reader of events.
 pub struct Source {
     reader: Reader,
-    /// Permits for streams that lag far behind. Streams that are nearly up to date have separate
-    /// permits. Otherwise, once new events were flushed to disk, these streams would have to queue
-    /// behind thousands of lagging streams.
+    /// Permits for streams that lag far behind. Streams that are nearly up to date use separate
+    /// permits, so that they do not have to queue behind thousands of lagging streams when they
+    /// read recent events that have already been flushed to disk.
     far: Semaphore,
     near: Semaphore,
     large: Arc<Semaphore>,

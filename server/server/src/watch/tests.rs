@@ -138,8 +138,8 @@ async fn large_response_holds_a_memory_permit() {
     }
 }
 
-/// A batch of events may end at the last flushed revision at a time when the hub has dispatched
-/// later revisions but has not yet updated `seen`.
+/// The hub dispatches revisions before it updates `seen`. In that interval, a batch of events may
+/// end at the last flushed revision, and the watch must still read the later revisions.
 #[tokio::test]
 async fn watch_reads_events_dispatched_before_seen_is_updated() {
     let mut copy = Copy::with_puts(0);

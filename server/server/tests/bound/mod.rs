@@ -14,7 +14,7 @@ pub const BOUND: Duration = Duration::from_secs(150);
 pub fn block_on<T>(scenario: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
     let told = runtime.block_on(async { tokio::time::timeout(BOUND, scenario).await });
-    // Do not wait for the remaining tasks, because they may also be hung.
+    // Do not wait for the remaining tasks, because they may be hung if the test timed out.
     runtime.shutdown_background();
     told.unwrap_or_else(|_| panic!("test timed out after {BOUND:?}"))
 }

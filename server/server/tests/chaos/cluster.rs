@@ -1,5 +1,5 @@
-//! A cluster of five servers and the network between them. Each server occupies a slot, which is
-//! taken over by the new server when a server is replaced.
+//! A cluster of five servers and the network between them. Each server occupies a slot. When a
+//! server is replaced, the new server takes over its slot.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -99,8 +99,8 @@ impl Cluster {
         places.map(|place| self.client(place)).collect()
     }
 
-    /// Returns a client that can list the members. It is connected to the server in slot `place`,
-    /// or to another member if that server is a witness.
+    /// Returns a client that can list the members. The client connects to the server in slot
+    /// `place`, unless that server is a witness, in which case it connects to another member.
     fn speaker(&self, place: usize) -> Client {
         if self.members[place].is_witness {
             self.readers().swap_remove(0)
@@ -285,8 +285,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a request to each server other than the one in slot `place` in turn, until the request
-    /// succeeds.
+    /// Sends a request to each server in turn until the request succeeds, skipping the server in
+    /// slot `place`.
     async fn asked<T, Answer>(
         &self,
         place: usize,

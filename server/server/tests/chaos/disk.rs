@@ -7,7 +7,8 @@ use std::process::Command;
 
 use crate::common::skipped::skipped;
 
-/// Large enough for two full log segments and a store of a few hundred megabytes.
+/// The mount options. The disk is large enough for two full log segments and a store of a few
+/// hundred megabytes.
 const OPTIONS: &str = "size=512m";
 
 pub struct Disk(PathBuf);

@@ -12,7 +12,8 @@ use crate::disk::Disk;
 
 /// The timeout for a graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// Take frequent snapshots, so that a restarted server has to catch up from one.
+/// A flag that makes servers take snapshots frequently, so that a restarted server has to catch up
+/// from a snapshot.
 const SNAPSHOT_COUNT: &str = "--snapshot-count=300";
 
 /// The name and the ports of a server.
@@ -111,8 +112,8 @@ impl Member {
             self.address.name
         );
         let log = File::options().create(true).append(true).open(self.log());
-        // The shell ignores SIGXFSZ, so a write beyond the file size limit is an error and does not
-        // kill the server.
+        // Make the shell ignore SIGXFSZ, so that a write beyond the file size limit returns an
+        // error instead of killing the server.
         let mut command = Command::new("sh");
         command
             .args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""])

@@ -1,7 +1,8 @@
 //! The simulated network between the servers.
 //!
-//! A proxy in front of each peer port identifies the connecting server from the handshake, so that
-//! it can control each direction of each link separately without special privileges.
+//! A proxy runs in front of each peer port and identifies the connecting server from its handshake.
+//! The test can therefore control each direction of each link separately, without special
+//! privileges.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,8 +19,8 @@ use tokio::time::{Instant, sleep_until};
 use crate::link::{Flow, Link, LinkWatch, Links};
 use crate::random::Random;
 
-/// The maximum number of chunks in flight in one direction, which provides backpressure like a TCP
-/// window.
+/// The maximum number of chunks in flight in one direction. Like a TCP window, this limit provides
+/// backpressure.
 const CHUNKS_MAX: usize = 64;
 const CHUNK_BYTES_MAX: usize = 16 << 10;
 

@@ -77,9 +77,10 @@ impl Drop for TestDir {
 /// cannot assign it to an outgoing connection while the server is down. Each process starts
 /// searching at a different port.
 ///
-/// To test a port, this function binds a socket without listening on it, because a process spawned
-/// concurrently by another test briefly inherits the socket. An inherited listening socket would
-/// accept the test's connections and prevent the server from binding to the port.
+/// To check whether a port is free, this function binds a socket but does not listen on it. If
+/// another test spawns a process at the same time, that process briefly inherits the socket. If the
+/// socket were listening, it would accept this test's connections and prevent the server from
+/// binding to the port.
 pub fn free_port() -> u16 {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 10_000;

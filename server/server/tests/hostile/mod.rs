@@ -133,7 +133,7 @@ pub fn framed(message: &impl Message) -> Bytes {
         .into()
 }
 
-/// Returns a message of almost 2 MB without its last byte.
+/// Returns an incomplete message: almost 2 MB long, with the last byte missing.
 pub fn unfinished() -> Bytes {
     let whole = framed(&PutRequest {
         value: vec![0; 2_000_000].into(),

@@ -74,7 +74,7 @@ fn p57_paused_leader_is_replaced_and_becomes_follower() {
         // even if the other replicas recover sooner.
         tokio::time::sleep_until((at + Duration::from_secs(3)).into()).await;
         three.replicas.resume(paused);
-        // The resumed replica is still in the leader state, but must not serve stale data.
+        // The resumed replica still considers itself the leader, but it must not serve stale data.
         let found = three
             .until("the old leader to respond", async |three| {
                 let answer = three.clients[paused].get(&key, Duration::from_secs(5));
@@ -92,8 +92,8 @@ fn p57_paused_leader_is_replaced_and_becomes_follower() {
     });
 }
 
-/// The entry is in the isolated leader's log and may still be committed, so the outcome is unknown.
-/// The client must still get a timely response.
+/// A write to an isolated leader is appended to that leader's log and may still be committed later,
+/// so its outcome is unknown. The client must nevertheless get a timely response.
 #[test]
 fn write_without_quorum_times_out_with_unknown_outcome() {
     block_on(async {

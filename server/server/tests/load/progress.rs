@@ -89,8 +89,8 @@ async fn listen(mut watches: Watches, client: Client) -> Duration {
     longest
 }
 
-/// Progress must be reported even though there is never a moment at which all of the client's
-/// watches are caught up.
+/// The server must report progress even if the client's watches are never all caught up at the same
+/// time.
 #[test]
 fn progress_is_reported_while_all_watches_are_busy() {
     let server = Server::ours();

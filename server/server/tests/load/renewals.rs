@@ -26,8 +26,8 @@ async fn keep_alive(lease: &mut LeaseClient<Channel>) {
     }
 }
 
-/// Renewals must not be written to the log. Otherwise a client with many leases cannot renew them
-/// in time, and an idle cluster writes continuously.
+/// Lease renewals must not be written to the log. If they were, a client with many leases could not
+/// renew them in time, and an idle cluster would write to disk continuously.
 #[test]
 fn p76_lease_renewals_write_no_log_entries() {
     block_on(async {

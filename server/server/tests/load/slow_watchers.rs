@@ -18,7 +18,8 @@ use crate::watches::{Watches, watch};
 const CONNECTIONS: usize = 20;
 const STREAMS: usize = 10_000;
 const VALUE_BYTES: usize = 10_000;
-/// The number of past writes that each watch requests. Across all watches, they amount to 10 GB.
+/// The number of past writes that each watch requests. Summed over all watches, the resulting
+/// events amount to 10 GB.
 const MISSED: usize = 100;
 /// The number of writes after the watches are created.
 const WRITES: usize = 50;

@@ -1,5 +1,5 @@
-//! Watches that resume on other members must not lose, repeat or reorder events, whichever member
-//! is killed.
+//! A watch that resumes on another member must not lose, repeat or reorder events, regardless of
+//! which member is killed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -132,8 +132,9 @@ async fn written(three: &mut TestCluster) -> ReceivedEvents {
     written
 }
 
-/// Asserts that every event up to the last write was received. A write that was still in flight
-/// when the writer stopped may be committed after the last write.
+/// Asserts that the watcher received every event up to the test's final write. Later revisions are
+/// ignored, because a write that was still in flight when the writer stopped may be committed after
+/// the final write.
 async fn assert_complete(received: &ReceivedEvents, three: &mut TestCluster) {
     let written = written(three).await;
     let revisions = 0..next(received);
@@ -190,7 +191,7 @@ fn watcher_switching_members_receives_each_revision_once() {
 }
 
 /// The leader has compacted the entries that a lagging member needs, so the member receives a
-/// snapshot while a watch on it is open.
+/// snapshot while a client has a watch open on that member.
 #[test]
 fn watch_across_snapshot_misses_nothing_or_is_canceled() {
     block_on(async {

@@ -337,9 +337,9 @@ fn rejection(first: &WatchResponse) -> &str {
     &first.cancel_reason
 }
 
-/// A client may keep one watch stream open for days, during which its permissions can change. The
-/// expected responses are those of etcd 3.7, because etcd 3.5 stops serving the first watch on a
-/// stream after it rejects another watch.
+/// A client may keep one watch stream open for days, and its permissions can change during that
+/// time. The test expects the responses of etcd 3.7 rather than 3.5, because etcd 3.5 stops serving
+/// the first watch on a stream after rejecting another watch.
 #[test]
 fn new_watch_on_old_stream_uses_current_permissions() {
     const DENIED: &str = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
@@ -403,8 +403,8 @@ fn new_watch_on_old_stream_uses_current_permissions() {
     });
 }
 
-/// With etcd, a client whose token expires while its stream is open has to authenticate again,
-/// which most clients do not do.
+/// With etcd, a client has to authenticate again if its token expires while its stream is open.
+/// Most clients do not handle this case, so Little Raft keeps the stream usable.
 #[test]
 fn stream_outlives_its_token() {
     let ttl = Duration::from_secs(1);

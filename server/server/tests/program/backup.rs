@@ -225,8 +225,8 @@ fn saved() -> (Server, TestDir, String) {
     (one, folder, file)
 }
 
-/// The files left by an interrupted restore are not accepted as a data directory, and retrying the
-/// restore succeeds.
+/// The server must reject a data directory left by an interrupted restore, and retrying the restore
+/// must succeed.
 #[test]
 fn p59_interrupted_restore_can_be_retried() {
     let (mut one, _folder, file) = saved();

@@ -286,8 +286,8 @@ fn a_log_that_fails_ends_the_replica(call: &str) {
         return skipped("strace is not installed");
     }
     let mut kept = SeededServer::killed();
-    // `strace` selects the log segment by its path. The segment file is created when the server
-    // restarts.
+    // `strace` selects the log segment by its path. The segment file is not created until the
+    // server restarts.
     let strace = Command::new("strace")
         .args(["-f", "-qq", "-o", "/dev/null"])
         .args(["-e", &format!("trace={call}")])

@@ -33,8 +33,8 @@ fn hex_flag_prints_keys_and_values_in_hexadecimal() {
     assert_eq!(shown, "1\n\\x6b\\x65\\x79\n\\xc3\\xbf\n");
 }
 
-/// If the leader is killed during a request, the client either gets no response or sees the
-/// connection close.
+/// If the leader is killed during a request, the client's request either times out or fails because
+/// the connection is closed.
 #[test]
 fn unanswered_membership_change_has_unknown_outcome() {
     for hangs_up in [false, true] {

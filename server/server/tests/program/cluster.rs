@@ -124,8 +124,8 @@ fn status_reports_commit_index_as_raft_index() {
     });
 }
 
-/// The writes are large enough to make the store flush its file and the log be compacted while one
-/// replica is down.
+/// While one replica is down, the test writes enough data to trigger a flush of the store's file
+/// and a compaction of the log.
 #[test]
 fn lagging_replica_catches_up_after_compaction() {
     block_on(async {

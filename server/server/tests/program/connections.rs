@@ -114,8 +114,8 @@ fn idle_connections_use_little_memory_and_block_nothing() {
     });
 }
 
-/// The log regularly needs a new file. Running out of file descriptors must not be reported as a
-/// full database.
+/// The server regularly creates a new log segment file. If that fails because the server has run
+/// out of file descriptors, the failure must not be reported as a full database.
 #[cfg(target_os = "linux")]
 #[test]
 fn open_file_exhaustion_is_reported_and_recoverable() {

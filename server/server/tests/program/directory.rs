@@ -13,8 +13,8 @@ use crate::common::free_port;
 use crate::ctl::{self, soon};
 use crate::kept::{FailedStart, PROGRAM, SeededServer};
 
-/// If a failed start left a data directory behind, that directory would record members that never
-/// existed.
+/// A failed start must not leave a data directory behind, because that directory would record
+/// members that never existed.
 #[test]
 fn port_in_use_leaves_no_directory_behind() {
     for flag in ["--listen-client-urls", "--listen-peer-urls"] {
@@ -85,8 +85,8 @@ fn low_open_file_limit_is_not_blamed_on_disk_or_port() {
     kept.is_intact();
 }
 
-/// Starting an empty cluster in an etcd data directory would make the existing data appear to be
-/// lost.
+/// The server must not start an empty cluster in an etcd data directory, because the existing data
+/// would then appear to be lost.
 #[test]
 fn etcd_data_directory_is_left_untouched() {
     let kept = SeededServer::killed();

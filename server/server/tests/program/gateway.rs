@@ -89,8 +89,8 @@ const SCRIPT: &[(&str, &str, usize)] = &[
         1,
     ),
     ("/v3beta/kv/put", r#"{"key":"Zm9w"}"#, 1),
-    // Field names and numbers each have two accepted spellings. Unknown fields and trailing input
-    // are ignored.
+    // The gateway accepts two spellings for field names and two formats for numbers. It ignores
+    // unknown fields and trailing input.
     ("/v3/kv/range", r#"{"key":"Zg==","rangeEnd":"Zw=="}"#, 1),
     (
         "/v3/kv/range",

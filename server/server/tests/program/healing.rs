@@ -80,8 +80,8 @@ fn corrupt_store_is_fetched_again() {
     soon(&three[2].client_url, &["put", "its vote", "counts"]);
 }
 
-/// Writes until the earliest entries have been compacted from the logs. Stopping a server persists
-/// its store.
+/// Writes keys until the earliest entries have been compacted from the logs. The servers are
+/// restarted after each round, because a server persists its store when it stops.
 fn shorten_logs(three: &mut [Server]) {
     for round in 0..2 {
         for number in 0..5 {
@@ -273,8 +273,9 @@ fn two_wiped_members_wait_but_three_bootstrap_again() {
     });
 }
 
-/// Only the replaced member has the newest entry. To be elected, it needs the vote of a member that
-/// was offline during the replacement and has no record of its new data directory.
+/// Only the replaced member has the newest entry. To be elected, it needs the vote of another
+/// member, which was offline during the replacement and therefore has no record of the replaced
+/// member's new data directory.
 #[test]
 fn replaced_member_gets_vote_from_member_that_was_offline() {
     let mut five = Server::group(&[&[][..]; 5]);

@@ -1,5 +1,5 @@
-//! A single client must not exhaust shared resources. These tests measure threads, memory, files
-//! and CPU time, while `floods` measures latency.
+//! A single client must not be able to exhaust shared resources. These tests measure threads,
+//! memory, open files and CPU time. Latency is measured by the `floods` test.
 
 #![cfg(target_os = "linux")]
 

@@ -127,8 +127,8 @@ async fn locks(channel: Channel) -> Vec<String> {
     transcript.record("lock again", lock.lock(request(1)).await);
     transcript.record("without a lease", lock.lock(request(77)).await);
 
-    // The second client waits for the first client to release the lock. It has joined the queue
-    // once its lock key exists.
+    // The second client waits for the first client to release the lock. Once the second client's
+    // lock key exists, that client is known to be in the queue.
     let mut second = tokio::spawn({
         let mut lock = lock.clone();
         async move { lock.lock(request(2)).await }

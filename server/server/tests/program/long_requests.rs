@@ -24,7 +24,8 @@ const PUTS: usize = 128;
 /// The number of concurrent reads, which exceeds the number of server threads that handle client
 /// requests.
 const READS: usize = 8;
-/// The put latency that is always tolerated, because other load on the host can cause it.
+/// A put latency below this threshold always passes, because unrelated load on the host can cause
+/// such a delay.
 const NOISE: Duration = Duration::from_millis(300);
 
 fn put(key: String) -> PutRequest {
@@ -52,8 +53,8 @@ async fn fill(server: &Server) {
     transactions.join_all().await;
 }
 
-/// Sorts all keys by value, both directly and in transactions. The response is small, so that the
-/// load falls on the server only.
+/// Reads all keys sorted by value, both with plain range requests and inside transactions. The
+/// responses are small, so that the work is done by the server rather than the client.
 async fn sort(server: &Server) {
     let mut reads = JoinSet::new();
     for number in 0..READS {

@@ -189,8 +189,8 @@ fn member_restarts_without_bootstrap_flags() {
     assert_eq!(members(&last.client_url), before);
 }
 
-/// The leader joined the cluster while the member was down, so the restarted member can obtain the
-/// leader's address only from the leader itself.
+/// The current leader joined the cluster while another member was down. When that member restarts,
+/// it can obtain the leader's address only from the leader itself.
 #[test]
 fn returning_member_follows_leader_added_in_its_absence() {
     let mut three = Server::three();
@@ -503,8 +503,8 @@ fn removal_that_would_lose_quorum_is_rejected() {
     assert_eq!(members(&three[0].client_url).len(), 1);
 }
 
-/// A new member's own membership is recorded only in the snapshot that it receives, and this test
-/// delays that snapshot.
+/// The configuration that includes a new member reaches that member only in a snapshot. This test
+/// delays the snapshot.
 #[test]
 fn member_awaiting_snapshot_does_not_log_add_hint() {
     if Command::new("strace").arg("-V").output().is_err() {
@@ -556,8 +556,8 @@ fn member_awaiting_snapshot_does_not_log_add_hint() {
     until("the log message", || {
         logged().contains("waiting for a snapshot from the leader")
     });
-    // A warning is acceptable until the leader first contacts the new member. Wait two seconds,
-    // which is when the first warning would be logged after startup.
+    // Warnings are acceptable until the leader first contacts the new member. The first warning
+    // would be logged two seconds after startup, so wait that long before checking the log.
     std::thread::sleep(std::time::Duration::from_secs(2));
     let all = logged();
     let (_, since) = all

@@ -14,7 +14,7 @@ use crate::common::{Server, free_port, http};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The metrics that etcd's dashboard and alerts use and that a single member exports.
+/// The metrics used by etcd's dashboard and alerts, limited to those that a single member exports.
 const NAMES: &[&str] = &[
     "etcd_disk_backend_commit_duration_seconds",
     "etcd_disk_wal_fsync_duration_seconds",

@@ -39,8 +39,8 @@ fn data_files_are_private_to_their_owner() {
     };
     run(&["put", "key", "x"]);
     run(&["defrag"]);
-    // Such a file could be left over from a failed backup, or created by an attacker in order to
-    // read the backup.
+    // A world-readable temporary file could be left over from a failed backup, or could have been
+    // created by an attacker who wants to read the backup.
     fs::write(path("backup.part"), "").expect("path should be writable");
     let for_all = Permissions::from_mode(0o666);
     fs::set_permissions(path("backup.part"), for_all).expect("permissions should be changed");

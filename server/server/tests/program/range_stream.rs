@@ -50,7 +50,7 @@ fn only_last_chunk_has_a_header() {
     });
 }
 
-/// As in etcd, a sort target without an order sorts in ascending order.
+/// As in etcd, a request with a sort target but no sort order is sorted in ascending order.
 #[test]
 fn sort_target_without_order_sorts_ascending() {
     let server = Server::ours();

@@ -175,8 +175,8 @@ fn deleting_keys_frees_a_full_disk() {
             number
         );
         delete_for_good(&mut kv, "key0").await;
-        // Log compaction also frees some space, but these puts only fit if the space of the deleted
-        // keys was freed too.
+        // Log compaction also frees some space, but not enough for these puts. They succeed only if
+        // the space used by the deleted keys has also been freed.
         for _ in 0..number / 2 {
             until_there_is_room(&mut kv).await;
         }

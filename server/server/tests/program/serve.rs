@@ -196,7 +196,8 @@ fn sigterm_stops_gracefully_and_keeps_data() {
     assert_eq!(value(&server, "key"), b"xxx");
 }
 
-/// Writing to standard error also fails if it is redirected to a file on a full disk.
+/// A failed write to standard error must not stop the server. Such writes fail, for example, if
+/// standard error is redirected to a file on a full disk.
 #[test]
 fn broken_stderr_does_not_stop_the_server() {
     let mut server = Server::ours();
@@ -332,8 +333,8 @@ fn quota_rejects_puts_but_allows_other_requests() {
 }
 
 /// Protobuf decoders limit the nesting depth, and a command in the log is nested one level deeper
-/// than the request that it contains. If the server accepted a request whose command cannot be
-/// decoded, every replica would crash on every start.
+/// than the request that it wraps. A request can therefore be decodable while its command is not.
+/// If the server accepted such a request, every replica would crash on every start.
 #[test]
 fn too_deeply_nested_transaction_is_rejected() {
     let server = Server::ours();
@@ -443,8 +444,8 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
     let mut answer = String::new();
     drop(stream.read_to_string(&mut answer));
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer:?}");
-    // Leave several incomplete requests open. One of them is continued one byte at a time, between
-    // the writes of a well-behaved client.
+    // Leave several incomplete requests open. The test then sends the rest of one request a byte at
+    // a time, interleaved with the writes of a well-behaved client.
     let half_sent = [
         &b"GET /hea"[..],
         &PREFACE[..20],

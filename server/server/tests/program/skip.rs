@@ -1,5 +1,5 @@
-//! Tests the `skip` command. Skipping an entry is covered by the library's tests instead, because
-//! no known request makes the store panic.
+//! Tests the `skip` command. These tests do not skip an entry in a real store, because no known
+//! request makes the store panic. The library's tests cover that case.
 
 use std::io::{self, Read};
 use std::path::Path;

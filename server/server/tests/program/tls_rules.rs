@@ -138,8 +138,8 @@ fn wait_for(site: &Site, client: &str, own: &Issued) {
 #[test]
 fn versions_and_cipher_suites_are_restricted_on_both_ports() {
     let site = Site::new();
-    // Little Raft does not support the second suite. The third suite is required by etcd, and is
-    // not the one in `AES`.
+    // Little Raft does not support the second suite in this list. The third suite is included
+    // because etcd requires it. It differs from the suite in the `AES` constant.
     let suites = "--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_RSA_WITH_AES_128_CBC_SHA,\
         TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     for (flag, expected) in [

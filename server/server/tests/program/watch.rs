@@ -325,8 +325,8 @@ fn idle_watch_gets_requested_progress_notifications() {
     }
 }
 
-/// On shutdown, etcd closes the connections instead of canceling the requests. Clients fail over in
-/// either case.
+/// On shutdown, Little Raft cancels long-running requests, whereas etcd closes their connections.
+/// Clients fail over in either case.
 #[test]
 fn shutdown_cancels_long_running_requests_immediately() {
     let mut server = Server::ours();

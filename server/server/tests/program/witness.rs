@@ -115,7 +115,8 @@ fn put_all(server: &Server, keys: impl IntoIterator<Item = String>, value: &str)
     });
 }
 
-/// Before the leader is killed, only the leader and the witness have the newest entries.
+/// The test kills the leader at a time when only the leader and the witness have the newest
+/// entries.
 #[test]
 fn witness_lets_either_full_replica_fail() {
     let mut three = Server::two_and_a_witness();
@@ -183,8 +184,8 @@ fn witness_identifies_itself_and_redirects_clients() {
     ] {
         rejected(witness, args, &why);
     }
-    // The client can safely retry even a write on another endpoint, because a witness never applies
-    // client requests.
+    // A request that a witness rejects is safe to retry on another endpoint, even if it is a write,
+    // because a witness never applies client requests.
     let both = format!("{witness},{full}");
     assert_eq!(soon(&both, &["put", "a", "b"]), "OK\n");
     assert_eq!(soon(&both, &["get", "a"]), "a\nb\n");
@@ -257,7 +258,8 @@ fn witness_joins_and_leaves() {
     assert_eq!(ended.code(), Some(0), "{}", witness.logged());
 }
 
-/// A full replica rejects a witness's data directory, and vice versa.
+/// A full replica rejects the data directory of a witness, and a witness rejects the data directory
+/// of a full replica.
 #[test]
 fn data_directory_cannot_switch_between_witness_and_full() {
     let mut three = Server::two_and_a_witness();

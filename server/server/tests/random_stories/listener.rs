@@ -1,8 +1,8 @@
 //! The watches that are created during a scenario.
 //!
-//! The two servers batch events and time their responses differently. A scenario therefore does not
-//! compare events after each step. Instead, it waits for all pending events at the points where
-//! they are needed.
+//! The two servers differ in how they batch events and when they send responses. A scenario
+//! therefore does not compare events after each step. Instead, whenever it needs to compare events,
+//! it first waits for all pending events to arrive.
 
 use std::time::Duration;
 
@@ -82,7 +82,7 @@ impl Listener {
 
     /// Cancels the watches that have not received any events. This avoids a race in etcd, where a
     /// compaction may or may not cancel such a watch, depending on whether the server has already
-    /// scanned the history for it.
+    /// scanned the history for that watch.
     pub async fn end_silent(&mut self) {
         let silent = self
             .received

@@ -14,9 +14,10 @@ pub struct KnownStates(Arc<Mutex<Seen>>);
 
 #[derive(Default)]
 struct Seen {
-    /// The hash of a store's contents, keyed by digest and compacted revision, because compaction
-    /// changes the hash but not the digest. The first store to reach a state records its hash, and
-    /// every other store that reaches the same state must have the same hash.
+    /// The hashes of the stores' contents, keyed by digest and compacted revision. The key includes
+    /// the compacted revision because compaction changes the hash but not the digest. The first
+    /// store to reach a state records its hash, and every other store that reaches the same state
+    /// must have the same hash.
     hashes: BTreeMap<(u64, i64), u32>,
     models: BTreeMap<u64, Arc<Model>>,
     /// The model of the most recently inspected store.

@@ -327,8 +327,8 @@ fn stores_on_faulty_disks_lose_nothing_and_agree() {
     }
     println!("{all:?}");
     assert!(all.applied > 100 * all.seeds, "{all:?}");
-    // Skip the coverage check if fewer seeds than the default were run, which is only done to
-    // reproduce a failure.
+    // Skip the coverage check if fewer than the default number of seeds were run, because such runs
+    // are only used to reproduce a failure.
     for situation in SITUATIONS.into_iter().filter(|_| all.seeds >= SEEDS) {
         let count = all.reached.get(situation);
         assert!(

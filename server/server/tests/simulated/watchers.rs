@@ -2,9 +2,9 @@
 //! must receive the events predicted by the model, exactly once and in order.
 //!
 //! A client that switches members or reconnects after a restart supplies only the next revision
-//! that it expects. To simulate such clients, new watchers are created at each start and
-//! periodically afterwards, with start revisions both lower and higher than the store's current
-//! revision.
+//! that it expects. To simulate such clients, the test creates new watchers whenever the replica
+//! starts and periodically afterwards. Their start revisions can be lower or higher than the
+//! store's current revision.
 
 use std::io;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use crate::known::KnownStates;
 use crate::model::Model;
 
-/// Each watcher's key range and the number of commits between its reads. Events for slow watchers
-/// have to be read from the store's file.
+/// For each watcher, the key range and the number of commits between two reads. A watcher that
+/// reads rarely forces the server to load events from the store's file.
 const WATCHERS: [(u8, u8, u64); 3] = [(b'a', b'z', 1), (b'c', b'e', 5), (b'a', b'p', 23)];
 /// The number of commits after which a watcher is replaced.
 const STAY: u64 = 71;

@@ -35,8 +35,8 @@ fn relative_links_resolve() {
     assert!(broken.is_empty(), "broken links: {broken:#?}");
 }
 
-/// Anchors are checked here because mdBook does not fail the build for a missing anchor. It renders
-/// an empty block instead.
+/// This test also checks anchors, because mdBook renders an empty block for a missing anchor
+/// instead of failing the build.
 #[test]
 fn included_files_and_anchors_exist() {
     let mut broken = Vec::new();

@@ -73,8 +73,9 @@ fn error_messages(source: &str, name: &str) -> Vec<String> {
         .collect()
 }
 
-/// Returns the phrase that identifies a message. This is the first sufficiently long literal text
-/// before the hint or, if there is none, the longest literal text.
+/// Returns the phrase that identifies a message. The phrase is the first sufficiently long run of
+/// literal text that precedes the message's hint. If no run is long enough, the longest run is
+/// used.
 fn key_phrase(message: &str) -> String {
     let without_hint = message.split(';').next().unwrap_or_default();
     let literals = without_hint

@@ -1,4 +1,5 @@
-//! Checks that every item that the code tour maps to Figure 2 of the Raft paper exists in the core.
+//! The code tour maps each rule in Figure 2 of the Raft paper to an item in the core. This module
+//! checks that all of those items exist.
 
 use crate::repository::read;
 

@@ -110,8 +110,8 @@ fn recover_cluster(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: Position
 }
 
 /// Opens the log, reads from it, appends to it and reopens it. If the first open succeeds, the
-/// second must succeed too, unless checksums were forged. In that case, the second open may detect
-/// corruption that the first did not check for.
+/// second open must succeed too, unless checksums were forged. With forged checksums, the second
+/// open may detect corruption that the first open did not check for.
 fn use_log(disk: &Arc<SimDisk>, is_forged: bool) {
     let open = || Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &bootstrap());
     let Ok((mut wal, recovered)) = open() else {

@@ -1,6 +1,6 @@
 //! Checks three guarantees for proposals, in addition to the correctness of their responses:
 //!
-//! - An outcome is unknown only for one of the three documented causes.
+//! - A proposal has an unknown outcome only if one of the three documented causes applies.
 //! - Every error reports its actual cause.
 //! - Commands submitted to the same replica are applied in submission order.
 

@@ -94,7 +94,8 @@ pub(super) struct Counts {
     /// Rejections caused by backpressure, a subset of `not_applied`.
     pub(super) busy: u64,
     pub(super) unknown: u64,
-    /// Unknown outcomes caused by a snapshot installation, a subset of `unknown`.
+    /// The number of commands whose outcome is unknown because a snapshot was installed. These
+    /// commands are also counted in `unknown`.
     pub(super) overtaken: u64,
     pub(super) reads: u64,
     pub(super) retries: u64,

@@ -43,8 +43,8 @@ impl Corruption {
         }
     }
 
-    /// Corrupts a non-empty part of the file, if there is one, and returns the offset of the
-    /// corruption.
+    /// Corrupts a part of the file that contains data, and returns the offset of the corruption.
+    /// Returns `None` if the file has no such part.
     pub(super) fn inject(self, disk: &SimDisk, path: &Path, random: &mut Random) -> Option<usize> {
         if self == Self::Gone {
             disk.lose(path);

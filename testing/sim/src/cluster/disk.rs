@@ -33,7 +33,8 @@ pub(super) enum Failure {
 #[derive(Default)]
 struct State {
     files: Vec<File>,
-    /// The directory entries that are currently visible, and those that survive a power failure.
+    /// The directory entries. `live` holds the entries that are currently visible, and `durable`
+    /// holds the entries that would survive a power failure.
     live: BTreeMap<PathBuf, usize>,
     durable: BTreeMap<PathBuf, usize>,
     locks: BTreeSet<PathBuf>,
@@ -213,8 +214,8 @@ impl SimDisk {
         state.revive();
     }
 
-    /// Returns whether an operation has failed since the last restart, in which case the replica is
-    /// allowed to stop.
+    /// Returns whether a disk operation has failed since the last restart. After such a failure,
+    /// the replica is allowed to stop.
     pub(super) fn has_failed_operation(&self) -> bool {
         self.state().has_failed_operation
     }
@@ -238,8 +239,8 @@ impl SimDisk {
 }
 
 impl File {
-    /// Simulates a power failure: a random subset of the dirty sectors, and possibly the new
-    /// length, reaches the disk.
+    /// Simulates a power failure. Only a random subset of the dirty sectors reaches the disk, and
+    /// any change to the file's length may be lost.
     fn tear(&mut self, random: &mut Random) {
         let length = random.pick(&[self.durable.len(), self.bytes.len()]);
         for sector in mem::take(&mut self.dirty) {

@@ -85,8 +85,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.begin_healing(id, disk);
     }
 
-    /// Restarts a member on a disk that has no log. The member does not bootstrap a cluster unless
-    /// all members listed in its member file take part.
+    /// Restarts a member on a disk that has no log. The member bootstraps a cluster only if all the
+    /// members that are listed in its member file take part in the bootstrap.
     pub(super) fn begin_healing(&mut self, id: u64, disk: SimDisk) {
         let members = self.checks.members().clone();
         self.give_new_directory(id, disk);
@@ -119,8 +119,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Returns whether this member is being repaired and the cluster does not depend on its new
-    /// disk yet, so that the new disk can safely be lost too.
+    /// Returns whether this member can safely lose its disk a second time. That is the case while
+    /// the member is being repaired and the cluster does not yet depend on its new disk.
     pub(super) fn may_lose_again(&self, id: u64) -> bool {
         let votes = |membership: &Membership| membership.is_voter(ReplicaId(id));
         let is_unbound = self.checks.is_lost(id) || !self.checks.memberships().iter().any(votes);
@@ -154,8 +154,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         true
     }
 
-    /// Starts the repair of a replica that has detected corruption. A replica with an intact log is
-    /// sometimes re-admitted anyway, as if its state had diverged.
+    /// Starts the repair of a replica that has detected corruption. A replica with an intact log
+    /// normally just fetches a snapshot. Occasionally it requests re-admission instead, as it would
+    /// if its state had diverged.
     pub(super) fn found_damage(&mut self, id: u64, has_log: bool, has_state: bool) {
         let fetches = has_log && !self.hosts[&id].setup.is_witness && self.random.chance(800);
         self.data_loss = Some(if fetches {

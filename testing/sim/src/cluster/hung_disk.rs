@@ -1,5 +1,5 @@
-//! Scenario: one replica's disk hangs indefinitely. The other replicas must make progress until the
-//! operator kills the affected replica.
+//! Scenario: one replica's disk hangs indefinitely. While the disk hangs, the other replicas must
+//! continue to make progress. The operator then kills the affected replica.
 
 use std::fmt::Debug;
 

@@ -46,8 +46,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(after, SimEvent::Fault);
     }
 
-    /// Kills or isolates a replica that is receiving a snapshot, or requests a leadership transfer
-    /// on all replicas.
+    /// Injects one of three faults while a replica is receiving a snapshot: kills the replica,
+    /// isolates it, or requests a leadership transfer on all replicas.
     pub(super) fn interrupt(&mut self, id: u64) {
         let kinds = [Fault::Kill, Fault::Isolated, Fault::Transfer];
         let fault = self.random.pick(&kinds);
@@ -172,8 +172,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         self.reach("forged message delivered");
         self.log_event(format!("{id} receives a forged {:?}", forged.body));
-        // The forged message may be the first message that the receiver sees from a new incarnation
-        // of the sender.
+        // Report the forged message to the checks, because it may be the first message that the
+        // receiver sees from a new incarnation of the sender.
         self.checks.arrives(self.now, &forged);
         self.give(id, EngineInput::message(forged));
     }
@@ -283,8 +283,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn repair_all(&mut self) {
         self.log_event("all faults are repaired".into());
         (self.environment, self.strand_until) = (self.environment.calm(), 0);
-        // Cancel scheduled repairs, because they would prematurely end faults that later scenarios
-        // inject. Cancel scheduled faults too, because each of them would schedule another repair.
+        // Cancel scheduled repairs, because they would prematurely end the faults that later
+        // scenarios inject. Cancel scheduled faults too, because each fault would schedule another
+        // repair.
         let is_off = |due: &SimEvent| {
             let breaks = matches!(
                 due,
@@ -296,8 +297,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let ids: Vec<u64> = self.hosts.keys().copied().collect();
         for id in ids {
             self.repair(id);
-            // Cancel any pending disk failure. An idle replica writes so rarely that the failure
-            // would be triggered much later.
+            // Cancel any pending disk failure. An idle replica rarely writes, so the failure might
+            // otherwise be triggered long after the fault phase has ended.
             self.hosts[&id].disk.cancel_failure();
             self.at(MILLI, SimEvent::Start(id));
         }
@@ -325,8 +326,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 _ => changes.push(Change::Remove(old)),
             }
         }
-        // Do not combine wrong addresses with address changes, because an offline member might then
-        // never find the other members again.
+        // Do not record a wrong address for a member if replicas can also move. If both faults were
+        // combined, an offline member might never find the other members again.
         let may_be_wrong = !self.faults.allows(Fault::Move);
         if may_be_wrong && !members.is_empty() && self.random.chance(200) {
             let moved = ReplicaId(self.random.pick(&members));

@@ -10,8 +10,9 @@ use super::world::{SimEvent, World};
 use crate::clock::{MICRO, MILLI, SECOND};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Delays messages to the leader and schedules the partition, so that replies that were sent
-    /// before the partition arrive after it has started.
+    /// Delays messages to the leader, and schedules a partition that isolates the leader. As a
+    /// result, replies that were sent just before the partition starts reach the leader during the
+    /// partition.
     pub(super) fn strand_leader(&mut self) {
         let Some(id) = self.leader() else {
             return;

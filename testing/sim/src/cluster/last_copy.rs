@@ -19,8 +19,8 @@ use crate::report::{Violation, ensure};
 /// The time allowed for the other replicas to elect a leader, or for the replica with the last copy
 /// of the data to detect the divergence.
 const PATIENCE: u64 = 20 * SECOND;
-/// A delay that exceeds the bootstrap timeout, during which an initial member without data waits
-/// for unreachable members.
+/// A delay that is longer than the bootstrap timeout. The bootstrap timeout is how long an initial
+/// member without data waits for unreachable members.
 const LATE: u64 = 12 * SECOND;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
@@ -129,8 +129,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let late = self.random.pick(&[0, SECOND, LATE]);
         self.pass(late)?;
         self.start(last);
-        // While bootstrapping, an initial member contacts only the other initial members, and waits
-        // for them only until a timeout expires.
+        // While an initial member is bootstrapping, it contacts only the other initial members, and
+        // it stops waiting for them when the bootstrap timeout expires.
         let is_initial_member = !self.hosts[&last].setup.bootstrap.initial_members.is_empty();
         let is_asked = is_initial_member && late < LATE;
         let until = self.now + LATE;

@@ -1,6 +1,6 @@
-//! Scenario: a leader steps down while reading uncommitted entries from its log. The entries are
-//! overwritten, and the replica is re-elected before the read completes. It must not send the stale
-//! entries.
+//! Scenario: a leader steps down while it is reading uncommitted entries from its log. A new leader
+//! overwrites those entries, and the original leader is then re-elected before its read completes.
+//! The re-elected leader must not send the stale entries that it has read.
 
 use std::fmt::Debug;
 
@@ -35,15 +35,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(())
     }
 
-    /// Makes the leader start reading entries from disk that no other replica has, and returns
-    /// `true` on success. The leader is restarted first, because uncommitted entries otherwise stay
-    /// in memory.
+    /// Makes the leader start a disk read of entries that no other replica has, and returns `true`
+    /// on success. The leader is restarted first, because it would otherwise still have the
+    /// uncommitted entries in memory and would not read them from disk.
     fn read_uncommitted(&mut self, leader: u64, others: &[u64]) -> Result<bool, Violation> {
         for id in others.iter().chain([&leader]) {
             self.break_down(*id, Fault::Isolated);
         }
-        // Use several writes, because startup always loads the entries of the last write into
-        // memory.
+        // Append the entries in several writes. At startup, the entries of the last write are
+        // always loaded into memory, so only the entries of earlier writes have to be read from
+        // disk.
         for _ in 0..3 {
             self.ask_for_command(leader);
             self.pass(self.election_nanos() / 6)?;

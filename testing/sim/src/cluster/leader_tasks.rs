@@ -39,8 +39,8 @@ pub trait LeaderTasks: Send {
 /// Creates a leader's background tasks from its state machine.
 pub(super) type TaskFactory<M> = Arc<dyn Fn(&M) -> Box<dyn LeaderTasks> + Send + Sync>;
 
-/// A leader's running tasks. They are dropped together with the replica, because they could
-/// otherwise write to the disk through their open files after the replica has restarted.
+/// A leader's running tasks. The tasks are dropped together with the replica. Otherwise, they could
+/// still write to the disk through their open files after the replica has restarted.
 pub(super) struct RunningTasks<M: RawStateMachine> {
     term: u64,
     found: Option<Pending<Box<dyn LeaderTasks>, ReadError>>,

@@ -47,7 +47,8 @@ pub(super) struct Applied {
 pub(super) struct Ledger {
     /// The simulated time, in nanoseconds.
     pub(super) now: u64,
-    /// For each log index, the time and the result of the first application of its command.
+    /// For each log index, the time at which its command was first applied by any replica, and the
+    /// result.
     applied: BTreeMap<LogIndex, (u64, Applied)>,
     places: BTreeMap<u64, LogIndex>,
     pub(super) upgrade: Observed,
@@ -91,8 +92,8 @@ impl Ledger {
         self.applied.insert(place, (self.now, new));
     }
 
-    /// Checks the digest of a state restored from a snapshot, just before the command at `next` is
-    /// applied.
+    /// Checks the digest of a state that was restored from a snapshot. `next` is the index of the
+    /// command that the replica is about to apply.
     pub(super) fn compare(&mut self, by: Incarnation, next: LogIndex, digest: Option<u64>) {
         let before = self.applied.range(..next).next_back();
         let Some((place, (_, known))) = before else {

@@ -27,7 +27,7 @@ const QUIET_NANOS: u64 = 2 * SECOND;
 /// The state of the replica that has lost data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DataLoss {
-    /// This file is corrupted. The replica may not have detected it yet.
+    /// This file is corrupted. The replica may not have detected the corruption yet.
     Corrupted(u64, PathBuf),
     /// The replica has detected corruption and is requesting re-admission. The flag is true if its
     /// state machine's files are intact.
@@ -66,7 +66,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let newest = self.checks.members();
         let knows_members = |member: &u64| match self.hosts.get(member).map(|seat| &seat.running) {
             Some(Some(running)) => {
-                // A membership that is not durable is lost in a crash.
+                // Require the membership to be durable, because it could otherwise be lost in a
+                // crash.
                 let raft = Some(running.raft()).filter(|raft| raft.durable() >= raft.committed());
                 raft.and_then(Raft::settled_membership) == Some(newest)
             }
@@ -123,8 +124,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         seat.is_gone = false;
     }
 
-    /// Corrupts a file immediately after a checkpoint. Corruption of data written after the
-    /// checkpoint could be indistinguishable from a torn write.
+    /// Corrupts a file immediately after a checkpoint. If more data were written between the
+    /// checkpoint and the corruption, corruption of that data could be indistinguishable from a
+    /// torn write.
     pub(super) fn rot(&mut self, id: u64) {
         if self.damage_during_repair(id) {
             return;
@@ -158,7 +160,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Restarts a corrupted replica. It must either detect the corruption or have lost nothing.
+    /// Restarts a replica that has a corrupted file. Either the replica must detect the corruption,
+    /// or the corruption must not have affected any of its data.
     pub(super) fn restart_corrupted(&mut self) {
         if let Some(DataLoss::Corrupted(id, _)) = self.data_loss {
             self.hosts
@@ -232,8 +235,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let seat = self.hosts.get_mut(&id).expect("replica should exist");
                 (seat.running, seat.is_gone) = (None, true);
                 let is_witness = seat.setup.is_witness;
-                // Do not reuse the ID if replicas can move. A replica is added at the original
-                // address of its ID, and another replica may have moved to that address.
+                // Do not reuse the ID if replicas can move. The new replica would be added at the
+                // address that was originally assigned to this ID, and another replica may have
+                // moved to that address in the meantime.
                 let new = if self.random.chance(500) && !self.faults.allows(Fault::Move) {
                     self.return_under_old_id(id)
                 } else {
@@ -307,8 +311,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 }
 
-/// Returns whether all members are bound to a data directory, and enough voters remain without
-/// `id`, including an eligible leader.
+/// Returns whether the cluster can tolerate the loss of `id`. All members must be bound to a data
+/// directory, and enough other voters must remain, at least one of which is eligible to become the
+/// leader.
 pub(super) fn survives(settled: &Membership, id: u64, members: &[u64]) -> bool {
     let member = |id: &u64| settled.member(ReplicaId(*id));
     let is_bound = |id: &u64| member(id).is_some_and(|member| member.directory_id.is_some());

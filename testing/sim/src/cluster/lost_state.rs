@@ -37,8 +37,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.down(id);
     }
 
-    /// Records that a replica has started. If the replica had lost its state, it can rebuild the
-    /// state from its log, which starts at the first entry.
+    /// Records that a replica has started. If the replica had lost its state and has started
+    /// without fetching a snapshot, its log still begins at the first entry, so it can rebuild the
+    /// state from the log.
     pub(super) fn has_state(&mut self, id: u64) {
         if self.data_loss == Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into())) {
             self.checks.regain(id);
@@ -95,8 +96,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let text = format!("replicas {id} and {from} committed different entries at {at}");
                 self.violate("state machine safety", text);
             }
-            // The snapshot predates the entry that bound the member's data directory. A real member
-            // would fetch the latest state, but the simulated member is re-admitted instead.
+            // The snapshot is older than the entry that recorded the member's data directory in the
+            // membership. A real member would fetch a newer snapshot, but the simulator has the
+            // member request re-admission instead.
             Err(SnapshotRejected::OtherCluster) => {
                 self.data_loss = Some(DataLoss::Corrupt(id, false));
             }

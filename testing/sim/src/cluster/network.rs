@@ -63,8 +63,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         seat.is_some_and(|seat| seat.running.is_some())
     }
 
-    /// Clears the connections and stored peer addresses of a restarted replica, and passes the
-    /// replica its current address.
+    /// Clears the connections and the stored peer addresses of a replica that has restarted, and
+    /// configures the replica with its current address.
     pub(super) fn reset_addresses(&mut self, id: u64) {
         if !self.has_addresses() {
             return;
@@ -77,9 +77,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.give(id, found);
     }
 
-    /// Returns whether `from` can reach `to`. The sender connects to all members, even if it has no
-    /// messages for them, because a new learner may be the only member that all other members can
-    /// reach.
+    /// Returns whether `from` can reach `to`. The sender connects to all members, even those for
+    /// which it has no messages. These connections are needed for address discovery, because a new
+    /// learner may be the only member that all the other members can reach.
     pub(super) fn finds(&mut self, from: u64, to: u64) -> bool {
         if !self.has_addresses() {
             return true;
@@ -214,8 +214,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         misplaced.map(|member| member.id.0)
     }
 
-    /// Returns whether a fault must be postponed until all address changes are recorded, because
-    /// the fault could remove the only member that all other members can reach.
+    /// Returns whether a fault must be postponed until all address changes are recorded in the
+    /// membership. Before then, the fault could remove the only member that all the other members
+    /// can still reach.
     pub(super) fn must_wait(&self, fault: Fault) -> bool {
         DESTRUCTIVE.contains(&fault) && self.may_lose_contact()
     }
@@ -360,7 +361,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .filter(|other| members.contains(other))
             .collect();
         if self.data_loss.is_some() || running.is_empty() || !self.injects_faults {
-            // The operator stops retrying. A member that never starts would be removed manually.
+            // The simulated operator stops retrying and starts the replica. If the replica had been
+            // added but was never started, a real operator would have to remove it manually.
             return self.at(MILLI, SimEvent::Start(id));
         }
         let asked = self.random.pick(&running);

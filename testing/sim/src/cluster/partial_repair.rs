@@ -84,8 +84,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Checks that a command is committed within ten maximum election timeouts, after allowing time
-    /// for earlier operations to finish and for logs to catch up.
+    /// Checks that a command is committed within ten times the maximum election timeout. Before
+    /// submitting the command, this method waits for earlier operations to finish and for lagging
+    /// replicas to catch up.
     pub(super) fn commit_again(&mut self, well: &[u64], when: &str) -> Result<(), Violation> {
         self.pass(3 * SECOND)?;
         if self.shortest_log(well) == 0 {

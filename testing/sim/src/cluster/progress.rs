@@ -12,8 +12,8 @@ pub(super) struct Progress {
     pub(super) last: u64,
     pub(super) durable: u64,
     pub(super) committed: u64,
-    /// The replica's last contact with the cluster on its monotonic clock, or zero if there was
-    /// none since startup.
+    /// The time of the replica's last contact with the cluster, measured on the replica's monotonic
+    /// clock. It is zero if there has been no contact since startup.
     pub(super) contact: u64,
 }
 

@@ -1,6 +1,7 @@
 //! Quorum-loss recovery. The operator recovers the cluster from the surviving replica with
-//! `recover_cluster`. That replica has all committed entries, so no data may be lost. Some of the
-//! lost replicas restart later and must not be able to rejoin.
+//! `recover_cluster`. The surviving replica has all committed entries, so the recovery must not
+//! lose any data. Some of the lost replicas restart later, and they must not be able to rejoin the
+//! cluster.
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -50,8 +51,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .leader()
             .filter(|id| !self.hosts[id].setup.is_witness)?;
         let progress = self.hosts[&leader].running.as_ref()?.progress();
-        // A replica may have reached a higher term and then crashed before the leader received a
-        // message from that term.
+        // Check that no member has a higher term than the leader. A member may have advanced to a
+        // higher term and then crashed before the leader received any message from that term.
         let is_newest = self
             .members_running()
             .all(|replica| replica.progress().term <= progress.term);

@@ -1,9 +1,9 @@
 //! Tests a replica with real threads, on a disk that loses unsynced data.
 //!
-//! The other simulations run all components of a replica on one thread, so writes never overlap.
-//! Here many commands are in flight, and new writes queue up while a sync is running. Then the
-//! power fails. Runs are not reproducible, but every acknowledged command must be present after the
-//! restart.
+//! The other simulations run all components of a replica on one thread, so writes never overlap. In
+//! this test, many commands are in flight when the power fails, and new writes queue up while a
+//! sync is running. Runs are not reproducible, but every acknowledged command must be present after
+//! the restart.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,7 +37,8 @@ fn start(disk: &SimDisk) -> Replica<Histogram> {
         .expect("replica should start after a power failure")
 }
 
-/// Proposes until the replica stops. Returns the highest count that it acknowledged.
+/// Proposes commands until the replica stops. Returns the highest count in any of the replica's
+/// responses.
 fn propose_until_it_stops(replica: &Replica<Histogram>) -> u64 {
     let mut under_way: VecDeque<Pending<u64, ProposeError>> = VecDeque::new();
     let mut acknowledged = 0;

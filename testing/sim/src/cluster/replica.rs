@@ -165,8 +165,9 @@ pub(super) struct StepOutput {
     pub(super) reached: Option<&'static str>,
     /// Whether the replica started to receive a snapshot.
     pub(super) begins_snapshot: bool,
-    /// The replica's leader, if the replica started a campaign even though it had been in contact
-    /// with that leader within the last election timeout.
+    /// The leader that the replica campaigned against. It is set only if the replica started a
+    /// campaign even though it had been in contact with that leader within the last election
+    /// timeout.
     pub(super) deserted: Option<ReplicaId>,
     /// A second coverage point.
     pub(super) noted: Option<&'static str>,
@@ -274,8 +275,8 @@ impl<M: RawStateMachine> Replica<M> {
         }
     }
 
-    /// Starts or stops delaying log reads. When the delay stops, the reads that the core is still
-    /// waiting for complete.
+    /// Starts or stops delaying log reads. When delaying stops, any delayed read is completed if
+    /// the core is still waiting for its result.
     pub(super) fn delay_reads(&mut self, are_delayed: bool) {
         self.delays_reads = are_delayed;
         let term = self.engine.raft().term();
@@ -521,7 +522,8 @@ impl<M: RawStateMachine> Replica<M> {
         Ok(())
     }
 
-    /// Reads a whole snapshot into memory. The engine requests its chunks later.
+    /// Reads a whole snapshot into memory, so that its chunks can be returned when the engine
+    /// requests them.
     fn open(&mut self, to: ReplicaId, mut source: Source<M::Snapshot>) -> io::Result<SnapshotRead> {
         let mut stream = Vec::new();
         source.write_from(0, &mut stream)?;

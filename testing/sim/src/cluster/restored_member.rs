@@ -1,6 +1,6 @@
 //! Scenario: a member is restored from an outdated backup, and the leader notifies the member that
-//! it has lost entries. The member must persist this information, because later leaders have no
-//! record of the loss.
+//! the member's log is missing entries. The member must persist this information, because later
+//! leaders have no record of the loss.
 
 use std::fmt::Debug;
 
@@ -19,8 +19,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     ///   third    restored from a backup, and notified of its loss before the restart
     /// ```
     ///
-    /// Runs the scenario. At its end, the second and third replicas form a majority, but neither
-    /// may become leader, because committed entries would be lost.
+    /// Runs the scenario. At the end of the scenario, the second and third replicas form a
+    /// majority. However, neither of them is allowed to become the leader, because both are missing
+    /// committed entries.
     pub(super) fn remember_a_loss(
         &mut self,
         [first, second, third]: [u64; 3],
@@ -70,8 +71,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(())
     }
 
-    /// Kills a replica and drops its in-flight messages, which would contain the entries that the
-    /// restored member lacks.
+    /// Kills a replica and drops its in-flight messages. Otherwise, those messages could deliver
+    /// the missing entries to the restored member.
     fn silence(&mut self, id: u64) {
         self.break_down(id, Fault::Kill);
         let is_its =

@@ -47,8 +47,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.check()
     }
 
-    /// Makes all wall clocks jump and transfers leadership. Entry timestamps must only adjust
-    /// gradually.
+    /// Makes all wall clocks jump, and then transfers leadership. Entry timestamps must follow the
+    /// new wall-clock time gradually instead of jumping.
     pub(super) fn check_clock_jumps(&mut self) -> Result<(), Violation> {
         let Some(leader) = self
             .leader()

@@ -14,9 +14,12 @@ use super::world::{SimEvent, World};
 use crate::clock::MILLI;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Returns the leader with the highest term, unless a member of its cluster has a higher term.
-    /// The terms of non-members are ignored, because a forged message may have raised them, and
-    /// because a replica is not notified if the change that added it was lost.
+    /// Returns the leader with the highest term, or `None` if a member of that leader's cluster has
+    /// a higher term.
+    ///
+    /// The terms of non-members are ignored for two reasons. A forged message may have raised their
+    /// terms. In addition, a new replica is not notified if the membership change that added it is
+    /// lost, so it may keep running as a non-member.
     pub(super) fn leader(&self) -> Option<u64> {
         let running = self
             .hosts
@@ -75,8 +78,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         hosts.filter_map(|(_, seat)| seat.running.as_ref())
     }
 
-    /// Stops replicas that are not members, as an operator would. They do not stop by themselves,
-    /// because a replica is not notified if the change that added it was lost.
+    /// Stops replicas that are not members, as an operator would. These replicas do not stop by
+    /// themselves, because a new replica is not notified if the membership change that added it is
+    /// lost.
     pub(super) fn stop_unknown_peers(&mut self) {
         let members = self.members();
         if members.is_empty() || !self.is_unchanging() {
@@ -89,8 +93,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 seat.running = None;
                 seat.is_gone = true;
             }
-            // The replica was added again before it processed its removal. Restart it, as the error
-            // message advises.
+            // The replica was removed and then added again, but it processed the removal only
+            // afterward and stopped. Restart the replica, as its error message advises.
             let was_removed = seat.last_error == StopReason::Removed.to_string();
             if members.contains(id) && seat.is_gone && was_removed {
                 seat.is_gone = false;

@@ -160,8 +160,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         }
     }
 
-    /// Shrinks a failed run while preserving its violation. Returns `None` if the report has no
-    /// violation.
+    /// Shrinks a failed run to a simpler run that causes the same violation. Returns `None` if the
+    /// report has no violation.
     pub fn shrink(&mut self, report: &Report) -> Option<Failed> {
         let violation = report.violation.clone()?;
         let before = self.options.clone();

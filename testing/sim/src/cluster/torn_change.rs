@@ -80,8 +80,8 @@ fn side_of(leader: u64, members: &Membership, random: &mut Random) -> BTreeSet<u
         .iter()
         .filter(|member| member.id.0 != leader);
     let mut others: Vec<&Member> = others.filter(belongs).collect();
-    // Prefer replicas that vote in only one of the two configurations, so that the other side of
-    // the partition keeps a majority of the other configuration.
+    // Prefer replicas that vote in only one of the two configurations (old or new). The replicas on
+    // the other side of the partition then still form a majority of the remaining configuration.
     others.sort_by_key(|member| votes(member) && will_vote(member));
     let majority = others.len().div_ceil(2);
     let count = random.pick(&[0, majority]);

@@ -53,8 +53,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Sends a re-admission request from the clone. The cluster grants the request only if the
-    /// original replica has been unreachable for a long time, and promotes the original again once
-    /// it is reachable.
+    /// original replica has been unreachable for a long time. In that case, the original replica is
+    /// demoted, and it is promoted again once it is reachable.
     fn let_copy_ask(&mut self, id: u64) {
         if let Some(by) = self.other_member(id) {
             self.reach("clone requested re-admission");

@@ -99,7 +99,8 @@ pub(super) enum SimEvent {
     Twin,
     /// The cluster is partitioned during this leader's membership change.
     TearChange(u64),
-    /// The partition ends. Contains the leader and its commit index at the start of the partition.
+    /// The partition that was injected during a membership change ends. The fields hold the leader
+    /// and its commit index from the time at which the partition started.
     EndOfTear {
         leader: u64,
         committed: u64,
@@ -471,9 +472,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 timeout: Duration::from_secs(2),
                 // Room for 10 to 300 empty entries.
                 held_bytes_max: random.between(10, 300) * Entry::OVERHEAD_BYTES as u64,
-                // Followers receive the commit index with the next heartbeat, so the digest
-                // interval must span several heartbeats for them to catch up between two
-                // comparisons.
+                // The digest interval must span several heartbeats, so that followers can catch up
+                // between two digest comparisons. Followers learn the commit index only from the
+                // next heartbeat.
                 digest_interval: self.timing.heartbeat * random.pick(&[10, 50, 1_000]),
                 tail_entries: random.pick(&[0, 10, 100]),
                 tail_bytes: sizes.pick(&[1 << 10, 64 << 20]),
@@ -759,7 +760,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             self.environment.without_loss()
         };
         let is_cut = self.cut.contains(&(from, to));
-        // The sender cannot tell which direction of a link has failed.
+        // The sender cannot detect which direction of a link has failed, so a failure in either
+        // direction may cause the peer to be reported as unreachable.
         let is_doubted = is_cut || self.cut.contains(&(to, from));
         if is_doubted && self.random.chance(300) {
             let after = self.random.below(50 * MILLI);

@@ -40,8 +40,8 @@ pub(crate) struct Report {
 pub struct Versions {
     /// `None` while the log contains only no-ops.
     cluster: Option<u32>,
-    /// All members except witnesses. They are stored here because the initial membership is not
-    /// available during a replay.
+    /// All members except witnesses. The members are stored here because the initial membership is
+    /// not available while the log is being replayed.
     members: BTreeMap<ReplicaId, Support>,
     /// The index at which the current round of confirmations started.
     round: u64,

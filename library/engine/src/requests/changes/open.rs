@@ -1,8 +1,8 @@
 //! The state machine of one membership change.
 //!
-//! A change only succeeds once its own entry is committed. A matching membership is not enough,
-//! because another request may have produced it. The request may then wait until the leader has
-//! promoted the new voters.
+//! A change only succeeds once its own log entry is committed. It is not enough that the membership
+//! matches the request, because another request may have produced that membership. After the entry
+//! is committed, the request can optionally wait until the leader has promoted the new voters.
 
 use std::time::Duration;
 
@@ -42,8 +42,8 @@ enum Step {
 enum StepState {
     /// The step will be proposed at or after this time.
     Waiting(Option<u64>),
-    /// The step was sent with this number to the leader of `term`, when the local commit index was
-    /// `committed`.
+    /// The step was sent to the leader of `term` as the proposal with this number. `committed` is
+    /// the local commit index at the time of sending.
     Sent {
         number: u64,
         term: u64,
@@ -249,8 +249,8 @@ fn is_transient(error: &ChangeError) -> bool {
     matches!(error, Lagging(..) | NoQuorum(_) | NoEligibleLeader)
 }
 
-/// Returns the membership without this replica. A removed replica never receives that membership
-/// from the leader, so it is derived from the previous membership.
+/// Returns the membership without this replica. The result is derived from the previous membership,
+/// because the leader never sends the new membership to a replica that it has removed.
 fn membership_without_self(raft: &Raft) -> Membership {
     let mut members = raft.membership().leave_joint();
     let us = raft.config().id;
@@ -271,7 +271,7 @@ enum StepOutcome {
 
 impl StepState {
     /// Returns the outcome of the step. Terms never decrease along the log, so once an entry of a
-    /// later term is committed, the step is lost unless its entry precedes that entry.
+    /// later term is committed, the step is lost unless the step's own entry is at a lower index.
     fn step_outcome(&self, raft: &Raft) -> StepOutcome {
         match *self {
             Self::Waiting(_) | Self::Committed => StepOutcome::Open,

@@ -119,7 +119,8 @@ fn blocked_change_times_out_as_under_way() {
     assert_eq!(alone.raft.membership().version, 1);
 }
 
-/// A retry scheduled without a leader would make the replica busy-loop until a leader is elected.
+/// If a retry were scheduled while there is no leader, the replica would busy-loop until a leader
+/// is elected.
 #[test]
 fn no_retry_is_scheduled_without_a_leader() {
     let mut alone = SingleReplica::new();

@@ -128,8 +128,8 @@ impl FileWorker {
         let is_of = |receiving: &Receiving| receiving.is_of(from, chunk);
         if !self.receiving.as_ref().is_some_and(is_of) {
             if chunk.offset > 0 && self.receiving.is_some() {
-                // This may be a delayed chunk. If its sender is still active, it restarts from
-                // offset 0.
+                // This chunk may be a delayed message from an earlier transfer. If its sender is
+                // still sending that snapshot, this reply makes the sender restart from offset 0.
                 return Ok(SnapshotOutcome::Stored(0));
             }
             self.receiving = None;

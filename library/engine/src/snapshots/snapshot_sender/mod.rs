@@ -45,7 +45,8 @@ struct Recipient {
     /// The last time at which the follower needed a snapshot.
     needed_at: u64,
     snapshot: Option<Snapshot>,
-    /// The position of the previous snapshot, if that was unreadable or rejected.
+    /// The position of the previous snapshot, if that snapshot was unreadable or the follower
+    /// rejected it.
     except: Option<Position>,
     /// The time of the next step, or `None` while a read is in progress.
     due: Option<u64>,
@@ -259,8 +260,8 @@ impl Recipient {
         timeout: u64,
         last_number: &mut u64,
     ) -> Option<SenderAction> {
-        // A snapshot before `index_min` is unusable, because the entries that follow it have been
-        // compacted.
+        // A snapshot that ends before `index_min` is unusable, because the entries that follow the
+        // snapshot have been compacted.
         let is_old = |snapshot: &mut Snapshot| snapshot.position().index < index_min;
         self.snapshot.take_if(is_old);
         self.due = None;

@@ -205,7 +205,7 @@ fn p45_receiver_loses_its_chunks() {
     assert_eq!(leader.reply(Stored(4)), "chunk at 4");
 }
 
-/// After the restart, the leader first probes the follower's log again.
+/// When the follower restarts during a transfer, the leader first probes the follower's log again.
 #[test]
 fn p45_receiver_restarts_in_the_middle() {
     let mut leader = Leader::sending();
@@ -269,7 +269,7 @@ fn unreadable_snapshot_is_retried_after_backoff() {
     assert_eq!(leader.run_after(1), "find 9");
 }
 
-/// After installing an outdated snapshot, the follower would immediately need another snapshot.
+/// If the follower installed an outdated snapshot, it would immediately need another snapshot.
 #[test]
 fn transfer_of_outdated_snapshot_is_abandoned() {
     let mut leader = Leader::sending();

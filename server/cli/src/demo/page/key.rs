@@ -156,8 +156,8 @@ async fn watch_at(
     let requests = stream::iter([request]).chain(stream::pending());
     let answers = WatchClient::new(client.channel()).watch(requests).await?;
     let mut answers = answers.into_inner();
-    // The watch is active once the first response arrives. Reading the key only after that point
-    // ensures that no change is missed.
+    // The watch is active once its first response arrives. Wait for that response before reading
+    // the key, so that no change is missed between the read and the start of the watch.
     let begun = answers
         .message()
         .await?

@@ -85,7 +85,8 @@ fn endpoints(stage: &DemoState) -> Vec<String> {
         .collect()
 }
 
-/// Adds the process states and user actions to `frame`, since the replicas cannot report them.
+/// Adds the process states and user actions to `frame`, because the replicas' own reports do not
+/// include this information.
 fn show_processes(stage: &DemoState, frame: &mut Frame) {
     frame.events.append(&mut lock(&stage.user_events));
     let mut replicas = stage.replicas();

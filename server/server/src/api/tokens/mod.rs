@@ -74,8 +74,8 @@ impl Api {
         }
     }
 
-    /// Issues a token for an authenticated user. A member that has just started may have to publish
-    /// its key first.
+    /// Issues a token for an authenticated user. If this member has just started, it may first have
+    /// to publish the public key that verifies its tokens.
     pub(super) async fn token(&self, auth: &Auth, user: &str) -> Result<String, Status> {
         let own = self.own_attributes();
         let public = own.token_key.as_ref().map(|key| key.public.clone());

@@ -96,7 +96,8 @@ impl RawStateMachine for DeletionTracker {
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<()> {
         let before = self.store.revision();
-        // A rejected command deletes nothing, and a store failure is reported by the next commit.
+        // The result can be ignored, because a rejected command deletes nothing and a store failure
+        // is reported by the next commit.
         drop(self.store.apply(command.clone(), context)?);
         let (keys, time) = (
             self.store.deleted_after(before),

@@ -12,8 +12,8 @@ const DEPTH_MAX: usize = 48;
 
 /// An iterator over the entries of a bucket. Iteration stops after the first error.
 ///
-/// Keys must be strictly increasing and child pages must not be empty, so a cycle in the tree
-/// results in an error.
+/// The iterator checks that keys are strictly increasing and that child pages are not empty, so a
+/// cycle in the tree results in an error rather than an infinite loop.
 #[derive(Debug)]
 pub struct Entries<'a> {
     pages: &'a Pages,

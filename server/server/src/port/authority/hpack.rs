@@ -1,8 +1,9 @@
 //! Finds the `:authority` field in an HPACK header block (RFC 7541).
 //!
-//! Both sides keep a dynamic table of previously sent fields, which the client references by index.
-//! The server's table stores the overwritten value, so later references to the entry need no
-//! special handling. If the entry is evicted from the table, the client sends the value again.
+//! The client and the server each keep a dynamic table of previously sent fields, and the client
+//! refers to those fields by index. After an invalid authority has been overwritten, the server's
+//! table stores the replacement value, so later references to that entry need no special handling.
+//! If the entry is evicted from the table, the client sends the value again.
 
 use std::borrow::Cow;
 
@@ -44,9 +45,9 @@ pub(super) fn overwrite_rejected_name(fields: &mut [u8]) {
         return;
     };
     let length = name.bytes.len();
-    // The client computes the size of its dynamic table from the decoded length. A longer
-    // replacement value would make the server's table evict fields that the client still
-    // references.
+    // The client computes the size of its dynamic table from the decoded length of the authority.
+    // The replacement must not exceed that length, because the server's table would otherwise evict
+    // fields that the client still references.
     if Authority::try_from(&*text).is_err() && length <= text.len() {
         let value = at + name.length_bytes;
         fields[at] &= !COMPRESSED;

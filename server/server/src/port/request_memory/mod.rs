@@ -176,8 +176,9 @@ impl RequestBudget {
         Ok(waiting.len())
     }
 
-    /// Enforces the global limit by rejecting the requests with the oldest buffered data. A
-    /// well-behaved client completes a message long before that message becomes the oldest.
+    /// Enforces the global limit by rejecting the requests with the oldest buffered data. This does
+    /// not affect a well-behaved client, because such a client completes a message long before that
+    /// message becomes the oldest.
     fn reject_oldest_calls(&self) {
         loop {
             let mut all = lock(&self.all);

@@ -85,8 +85,8 @@ impl Collector for Metric {
         for source in &self.sources {
             let file = source.file.as_ref().map(|path| path.to_string_lossy());
             for expiry in expiries(source) {
-                // A generated certificate has a new serial number on every scrape, which would
-                // create a new series each time.
+                // Omit the serial number of a generated certificate. It changes on every scrape, so
+                // including it would create a new series each time.
                 let (file, serial) = file
                     .as_ref()
                     .map_or(("", ""), |path| (path, &expiry.serial));

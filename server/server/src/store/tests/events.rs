@@ -65,8 +65,8 @@ fn narrow_watch_matches_filtered_full_watch() {
 }
 
 /// Regression test: a snapshot may replace the state after a flush has written its records but
-/// before the flush updates the checkpoint. The stale checkpoint used to hide the snapshot's latest
-/// events from all watches.
+/// before the flush updates the checkpoint. The flush then used to set a stale checkpoint, which
+/// hid the snapshot's latest events from all watches.
 #[test]
 fn snapshot_installed_during_flush_loses_no_events() {
     let mut source = TestStore::in_memory();

@@ -386,8 +386,8 @@ fn p50_log_replay_restores_state_after_any_crash() {
     }
 }
 
-/// A caller that waits for the second compaction to be cleaned up must not have to wait for another
-/// write to trigger the cleanup.
+/// Cleanup of the second compaction must start without another write to trigger it, because a
+/// caller may be waiting for that cleanup.
 #[test]
 fn compaction_during_cleanup_is_also_cleaned_up() {
     let mut driven = TestStore::in_memory();
@@ -622,7 +622,7 @@ fn p58_unknown_command_stops_the_replica() {
     assert!(error.to_string().contains("1@1"), "{error}");
 }
 
-/// A write has to wait for all index scans in progress.
+/// Long scans must not overlap, because a write has to wait for all index scans in progress.
 #[test]
 fn long_scans_run_one_at_a_time() {
     let mut driven = TestStore::in_memory();

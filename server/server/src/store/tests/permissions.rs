@@ -150,8 +150,8 @@ fn permissions_are_checked_at_apply_time() {
     assert_eq!(driven.reader().revision(), 2);
 }
 
-/// Writing with a lease requires permission on all keys of that lease. Checking the keys one by one
-/// would be slow enough to block all other writes.
+/// Writing with a lease requires permission on all keys of that lease. The check must not visit the
+/// keys one by one, because all other writes would be blocked in the meantime.
 #[test]
 fn write_to_a_lease_with_many_keys_is_fast() {
     const KEYS: u32 = 20_000;

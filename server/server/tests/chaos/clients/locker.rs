@@ -29,7 +29,7 @@ const WRITES: u64 = 10;
 #[derive(Clone, Copy)]
 enum End {
     Unlock,
-    /// Simulates a crash, so that the lock is released when the lease expires.
+    /// Simulates a client crash, after which the lock is released only when the lease expires.
     Die,
     /// Sleeps long enough for another client to acquire the lock, and then tries to write again.
     Sleep,
@@ -100,7 +100,7 @@ async fn lock(server: &Client, lease: i64) -> Result<LockResponse, Status> {
 async fn unlock(failover_client: &mut FailoverClient, key: Bytes) {
     let mut locks = LockClient::new(failover_client.server().channel());
     let unlocked = timed(REQUEST_TIMEOUT, locks.unlock(UnlockRequest { key })).await;
-    // If this fails, the lock is released when the lease expires.
+    // If the unlock request fails, the lock is released when the lease expires.
     drop(failover_client.check_response(unlocked));
 }
 

@@ -1,5 +1,5 @@
-//! Clients that use watches, locks and leases during faults. Their observations are checked by the
-//! [rules](crate::rules).
+//! Clients that use watches, locks and leases while faults are injected. The [rules](crate::rules)
+//! check what these clients observe.
 
 mod beat;
 mod failover;

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 /// The time allowed for a leader to revoke an expired lease.
 const DELAY: Duration = Duration::from_secs(2);
-/// A lease may expire early by its TTL divided by this value. A new leader's clock may lag by one
-/// message delay, and runs 10% faster until it has caught up.
+/// The tolerance for early expiry: a lease may expire early by its TTL divided by this value. The
+/// tolerance is needed because a new leader's clock may lag by one message delay, and then runs 10%
+/// faster until it has caught up.
 const FASTER: u32 = 10;
 /// The maximum gap between two responses that still counts as continuous availability.
 const STEADY: Duration = Duration::from_secs(1);
@@ -23,9 +24,10 @@ pub struct Lease {
     /// Whether a renewal request received no response. Such a renewal may still take effect at any
     /// time.
     pub has_unknown_renewals: bool,
-    /// The request time of the last read that found the key.
+    /// The time at which the client sent the last read that found the key.
     pub there: Option<Duration>,
-    /// The time of the response that showed that the key or lease no longer exists.
+    /// The time at which the client received a response showing that the key or lease no longer
+    /// exists.
     pub gone: Option<Duration>,
 }
 

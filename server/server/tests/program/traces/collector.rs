@@ -59,8 +59,9 @@ impl Collector {
         self.0.lock().expect("lock should not be poisoned").clone()
     }
 
-    /// Waits for the request span in `trace`, and returns that span with its child spans. The child
-    /// spans end first, so they have already arrived by then.
+    /// Waits for the request span in `trace`, and returns that span with its child spans. Child
+    /// spans end before their parent, so they have all arrived by the time the request span
+    /// arrives.
     pub async fn call(&self, trace: u128) -> (Span, Vec<Span>) {
         loop {
             let mut spans = self.spans();

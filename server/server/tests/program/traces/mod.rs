@@ -101,8 +101,8 @@ async fn slow_stage(collector: &Collector, trace: u128, expected: &[&str]) -> Op
     (time(&longest) > PAUSE / 2).then_some(longest.name)
 }
 
-/// On a busy disk, another stage can take longer than the injected pause, so the test retries until
-/// the trace shows the pause or the test times out.
+/// On a busy disk, another stage can take longer than the injected pause. The test therefore
+/// repeats the put until the trace shows the pause or the test times out.
 #[test]
 fn trace_of_slow_put_shows_the_slow_stage() {
     block_on(async {

@@ -6,10 +6,10 @@ use super::quorum::has_quorum;
 use super::{Checks, ReplicaModel};
 
 impl Checks {
-    /// Returns whether the healthy replicas are sufficient to commit entries. They must form a
-    /// majority of every membership that may be in effect. They must also include an eligible
-    /// leader that either has all committed entries or can fetch the missing entries from a
-    /// witness.
+    /// Returns whether the healthy replicas are sufficient to commit entries. The healthy replicas
+    /// must form a majority of every membership that may be in effect. They must also include a
+    /// replica that is eligible to become the leader, and that either has all committed entries or
+    /// can fetch the missing entries from a witness.
     pub(in crate::cluster) fn are_enough(&self, is_well: impl Fn(u64) -> bool) -> bool {
         let is_well = |id: ReplicaId| is_well(id.0) && self.replicas.contains_key(&id);
         let mut memberships = self.memberships().into_iter();

@@ -139,7 +139,8 @@ fn check_directories(
     };
     let mut renewed = before.members.iter().filter(has_another);
     let voter = renewed.find(|member| is_voter(before, member.id) || is_voter(now, member.id));
-    // A replica may append several memberships before the first of them is known to be committed.
+    // Compare only consecutive versions, because a replica may append several memberships before
+    // the first of them is known to be committed.
     let is_next = now.version == before.version + 1;
     ensure(
         voter.is_none() || !is_next,

@@ -67,8 +67,7 @@ impl Committed {
         Ok(())
     }
 
-    /// Returns the positions of the entries that this replica has committed before any other
-    /// replica.
+    /// Returns the positions of the entries that this replica is the first to commit.
     pub(super) fn advanced(
         &mut self,
         step: &Step<'_>,

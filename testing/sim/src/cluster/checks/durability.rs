@@ -42,8 +42,9 @@ fn is_electable(replicas: &Replicas, id: ReplicaId) -> bool {
     let log = replicas[&id].durable.look();
     let (members, last) = (log.membership().clone(), log.last());
     drop(log);
-    // Several data directories may have used the same replica ID. A member refers to the directory
-    // that it is bound to or, if it is unbound, to the first directory that used the ID.
+    // Several data directories may have used the same replica ID. If the member is bound to a
+    // directory, only that directory counts as the member. Otherwise, the first directory that used
+    // the ID counts.
     let is_meant = |id| {
         let known: Option<&ReplicaModel> = replicas.get(&id);
         match members.member(id).and_then(|member| member.directory_id) {

@@ -173,7 +173,8 @@ impl Durable {
         *self.kept() = ExpectedContent::default();
     }
 
-    /// Returns the first difference between the stored data and the data found at startup, if any.
+    /// Compares the data that the replica found at startup with the data that it had stored, and
+    /// returns the first difference, if any.
     pub(in crate::cluster) fn take_difference(&self) -> Option<String> {
         let log = self.look();
         self.kept().take_difference(&log)

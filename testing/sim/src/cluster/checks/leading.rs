@@ -121,7 +121,8 @@ impl Leading {
 }
 
 impl Leadership {
-    /// Updates the member list. A new member counts as having just replied.
+    /// Updates the member list. A newly added member is treated as if it had just replied to the
+    /// leader.
     fn know(&mut self, now: u64, membership: &Membership) {
         let ids = membership.members.iter().map(|member| member.id);
         if ids.clone().eq(self.peers.iter().map(|peer| peer.id)) {
@@ -164,8 +165,9 @@ impl Leadership {
         })
     }
 
-    /// Checks that a quorum has replied recently. The leader itself measures contact from the time
-    /// at which it sent each request, which is earlier than the arrival of the reply.
+    /// Checks that a quorum has recently replied to the leader. This check uses the arrival time of
+    /// each reply. The leader is stricter, because it uses the time at which it sent the
+    /// corresponding request.
     fn has_contact(&self, step: &Step<'_>, known: &ReplicaModel) -> Result<(), Violation> {
         let now = step.now;
         let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI;

@@ -153,8 +153,8 @@ impl Checks {
         }
     }
 
-    /// Records that all replicas except this one are lost. If they restart later, they are not part
-    /// of this replica's cluster.
+    /// Records that all replicas except this one are lost. If the lost replicas restart later, they
+    /// are no longer part of this replica's cluster.
     pub(super) fn recovered(&mut self, id: u64) {
         self.replicas.retain(|other, _| other.0 == id);
         self.changes.recovered();
@@ -236,7 +236,8 @@ impl Checks {
             return Ok(());
         };
         let disk = known.durable.look();
-        // The leader of a later term may have overwritten the entries in the same sync.
+        // Skip the check if the term on disk has advanced, because entries from the leader of the
+        // later term may have overwritten the acknowledged entries in the same sync.
         if sends.iter().all(|reply| reply.term < disk.hard.term) {
             Ok(())
         } else {

@@ -54,8 +54,8 @@ impl ExpectedContent {
 
     /// Describes the data that was lost, if any. `log` is the disk's content after startup.
     ///
-    /// Startup may reset the log to a snapshot, but only if the snapshot covers an entry that the
-    /// log lacks.
+    /// A starting replica may reset its log to a snapshot, but only if the snapshot covers an entry
+    /// that is missing from the log.
     pub(super) fn take_difference(&mut self, log: &LogImage) -> Option<String> {
         let (found, base) = (&self.found, log.base.position);
         let is_dropped = found.term_at(base.index) == Some(base.term) && !log.continues(found);

@@ -1,5 +1,6 @@
-//! Checks that a witness drops an entry only if every majority includes a full replica that has
-//! durably stored the entry, or if all full replicas have stored it.
+//! Checks when a witness drops entries. A witness may drop an entry only if every possible majority
+//! includes a full replica that has durably stored the entry, or if all full replicas have stored
+//! the entry.
 
 use little_raft_core::{Member, Membership, Role};
 
@@ -37,7 +38,8 @@ impl Checks {
 }
 
 /// Returns the number of full replicas that must have an entry before a witness may drop it. For a
-/// joint membership, this is the smaller of the numbers for the old and the new configuration.
+/// joint membership, the number is computed separately for the old and the new configuration, and
+/// the smaller result is returned.
 fn enough(membership: &Membership) -> usize {
     let count = |role: fn(&Member) -> Option<Role>| {
         let members = membership.members.iter();
