@@ -137,6 +137,6 @@ impl RestoreOptions {
                 )
             }
         }
-        println!("Start it with `serve` and the same --id, --members and --data-dir.");
+        println!("Start this replica with `serve` and the same --id, --members and --data-dir.");
     }
 }

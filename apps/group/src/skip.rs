@@ -26,8 +26,8 @@ impl SkipOptions {
         skip_entry(&self.data_dir, self.entry)?;
         println!("marked entry {} to be skipped on this replica", self.entry);
         println!(
-            "Repeat this on the other replicas that stopped at the entry, then start them. They \
-             resume once a majority has marked it."
+            "Repeat this on the other replicas that stopped at the entry, then start them. The \
+             cluster resumes once a majority of the replicas has marked the entry."
         );
         Ok(())
     }

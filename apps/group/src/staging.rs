@@ -27,8 +27,8 @@ pub struct StagingDir {
 pub fn reject_incomplete(data_dir: &Path) -> Result<(), String> {
     if data_dir.join(DIR_NAME).exists() {
         Err(format!(
-            "the restore into {} is incomplete; if it is no longer running, empty the directory \
-             and restore again",
+            "the restore into {} is incomplete; if the restore is no longer running, empty the \
+             directory and restore again",
             data_dir.display()
         ))
     } else {
@@ -92,7 +92,8 @@ impl StagingDir {
         let shown = self.data_dir.display();
         let failed = |error| {
             format!(
-                "cannot move the restored files into {shown}: {error}; empty it and restore again"
+                "cannot move the restored files into {shown}: {error}; empty the directory and \
+                 restore again"
             )
         };
         let parts = [self.machine_parent(), self.log_dir()];

@@ -127,7 +127,9 @@ impl RawStateMachine for Machine {
         // Fail instead of skipping a command that cannot be decoded. A replica with a newer version
         // may be able to apply the command, so skipping it would make the replicas diverge.
         let push: Push = postcard::from_bytes(&command).map_err(|error| {
-            let text = format!("cannot decode the command, so an upgrade is needed: {error}");
+            let text = format!(
+                "cannot decode the command: {error}; upgrade this replica to a newer version"
+            );
             io::Error::new(io::ErrorKind::Unsupported, text)
         })?;
         let size = self.logs.size();

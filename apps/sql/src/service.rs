@@ -154,7 +154,8 @@ impl Service {
     pub fn acquire_write_permit(&self, file: &OpenFile) -> Result<WritePermit, Failure> {
         let turn = self.runtime.block_on(Arc::clone(&file.turns).wait())?;
         if !file.make_room_in_wal()? {
-            let reason = "the write-ahead log is full until a long-running read ends";
+            let reason = "the write-ahead log is full and cannot be truncated until a long-running \
+                 read ends";
             return Err(Failure::busy(reason));
         }
         Ok(turn)

@@ -74,7 +74,8 @@ pub enum ArchiveError {
     },
     /// A restore cannot create the timeline of the new cluster.
     #[error(
-        "the archive is not writable: {0}; a restore records the new cluster in the archive, unless you pass --read-only"
+        "the archive is not writable: {0}; a restore must write to the archive, so grant write \
+         access or pass --read-only"
     )]
     NotWritable(Box<Self>),
     /// The state machine failed to load a snapshot.
@@ -114,8 +115,9 @@ pub enum ArchiveError {
     /// The final state of this revision is unknown, because the archive is missing entries between
     /// this revision and the next.
     #[error(
-        "the archive may lack the last changes of revision {revision}, for example to permissions; \
-         for its last archived state, use --from-timeline {timeline} --at-cluster-time {} ({cause})",
+        "the archive may lack the last changes made at revision {revision}, such as permission \
+         changes; to restore the last archived state of that revision, use --from-timeline \
+         {timeline} --at-cluster-time {} ({cause})",
         // Rounding this time could drop the last entry, or move it into the gap.
         humantime::format_rfc3339_nanos(*cluster_time)
     )]

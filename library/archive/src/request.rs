@@ -124,7 +124,8 @@ impl Attempt {
         let mut request = pin!(ATTEMPT.scope(self.clone(), request.catch_unwind()));
         while Instant::now() < self.deadline(idle) {
             if let Ok(result) = timeout_at(self.deadline(idle), &mut request).await {
-                let panicked = "the client panicked; check the endpoint and the credentials";
+                let panicked =
+                    "the object store client panicked; check the endpoint and the credentials";
                 return result
                     .map_err(|_| panicked)?
                     .map_err(|error| explain(&error));

@@ -146,8 +146,9 @@ pub struct Leases {
     /// timeout. After startup, a replica waits this long before it votes, because it may have made
     /// such a promise before it restarted.
     pub longest: Duration,
-    /// The maximum drift between the clocks of two replicas over the duration `longest`. The leader
-    /// subtracts the drift from the duration of each lease promise.
+    /// The maximum amount by which the clocks of two replicas can drift apart during a lease of the
+    /// maximum length, [`Leases::longest`]. The leader shortens its lease by this amount, so that
+    /// the lease expires before the followers that granted it can vote for another replica.
     pub drift: Duration,
 }
 

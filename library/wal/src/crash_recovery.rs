@@ -173,7 +173,7 @@ pub(crate) fn check_length(
     recorded: u64,
 ) -> Result<(), Corruption> {
     if length < recorded {
-        let what = format!("the file was truncated from {recorded} bytes");
+        let what = format!("the file was truncated; expected at least {recorded} bytes");
         return Err(Corruption::new(&segment.path, length, what));
     }
     Ok(())
@@ -196,7 +196,10 @@ fn check_synced(
         } else {
             0
         };
-        let what = format!("the file was synced up to byte {}", synced.offset);
+        let what = format!(
+            "valid data ends here, but the file was synced up to byte {}",
+            synced.offset
+        );
         return Err(Corruption::new(
             segment_path(dir, synced.segment),
             offset,
@@ -480,7 +483,10 @@ impl Scan {
             } => {
                 runs.iter_mut().for_each(|run| place.locate(run));
                 if !self.log.can_append_after(base.as_ref(), &entries) {
-                    return Err("the entries do not follow the log");
+                    return Err(
+                        "the entries in this record are not contiguous with the preceding log \
+                         entries",
+                    );
                 }
                 self.log.apply(hard_state, base.as_ref(), &entries, &runs);
             }

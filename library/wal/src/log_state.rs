@@ -140,7 +140,7 @@ impl LogState {
         };
         assert!(
             self.can_append(entries),
-            "entries from {first} do not follow a log from {} to {}",
+            "cannot append entries starting at {first} to a log with base {} and last index {}",
             self.base.position,
             self.last
         );

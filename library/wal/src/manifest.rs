@@ -95,7 +95,9 @@ impl Manifest {
                 .max_by_key(|slot| slot.0);
         }
         let Some((generation, listed)) = newest else {
-            return Err(Corruption::new(path, 0, "neither of its two slots is valid").into());
+            return Err(
+                Corruption::new(path, 0, "neither of the manifest's two slots is valid").into(),
+            );
         };
         let file = disk
             .open(&path)

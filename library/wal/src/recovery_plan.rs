@@ -90,8 +90,8 @@ impl Plan {
         match Self::load(disk, dir, owner)? {
             None => Ok(()),
             Some(_) => {
-                let what = "a recovery plan exists, but the identity shows that the replica was never \
-                     started";
+                let what = "a quorum-loss recovery plan exists, but the identity file shows that the \
+                     replica was never started";
                 Err(Corruption::new(dir.join(NAME), 0, what).into())
             }
         }
@@ -157,7 +157,8 @@ impl Plan {
         }
         let (base, entries) = (self.write.base.as_deref(), &self.write.entries);
         if !wal.with_log(|log| log.can_append_after(base, entries)) {
-            let what = "the log has lost the entries that precede the recovery";
+            let what = "cannot finish the quorum-loss recovery: the log is missing entries that must \
+                 precede the entries in this recovery plan";
             return Err(Corruption::new(wal.dir().join(NAME), 0, what).into());
         }
         wal.append(&[&self.write]).map_err(open_error)?;

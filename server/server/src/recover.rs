@@ -50,7 +50,7 @@ pub enum RecoverError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The archive cannot be used.
-    #[error("{0}; nothing was changed, and `recover` also works without an archive")]
+    #[error("{0}; nothing was changed; to recover without the archive, omit --archive-url")]
     Archive(#[from] ArchiveError),
     /// The output cannot be written.
     #[error("cannot write output: {0}")]

@@ -31,8 +31,8 @@ pub fn run(args: &SkipArgs) -> io::Result<()> {
     skip_entry(log_dir(&args.data_dir), entry).map_err(io::Error::other)?;
     writeln!(
         io::stdout(),
-        "this member agrees to skip entry {entry}\n\
-         Repeat this for the other members that stopped at it, then start them. The cluster resumes once a majority has agreed."
+        "this member agrees to skip entry {entry}\nRepeat this for the other members that stopped \
+         at this entry, then start them. The cluster resumes once a majority has agreed."
     )
 }
 

@@ -21,7 +21,7 @@ const TOTAL_BYTES_MAX: u64 = 2 * TENANT_BYTES_MAX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(
     "maximum active stream limit exceeded: stream labels may use {} MiB per tenant and {} MiB in \
-     total; lines of new streams were rejected, so reduce the number of labels or label values",
+     total, so lines of new streams were rejected; reduce the number of labels or label values",
     TENANT_BYTES_MAX >> 20,
     TOTAL_BYTES_MAX >> 20
 )]

@@ -30,7 +30,7 @@ pub enum SelectError {
     #[error(transparent)]
     File(#[from] io::Error),
     /// The result exceeds the response size limit.
-    #[error("result too large (limit: {ANSWER_BYTES_MAX} bytes); use a smaller limit")]
+    #[error("result too large (limit: {ANSWER_BYTES_MAX} bytes); reduce the `limit` parameter")]
     TooLarge,
     /// The client has disconnected.
     #[error("client disconnected")]

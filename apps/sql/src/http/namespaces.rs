@@ -226,8 +226,8 @@ fn settings(api: &Api, config: Config) -> Result<NewSettings, Failure> {
 
 fn check_token(api: &Api, token: &str) -> Result<(), Failure> {
     if api.options.token.is_none() {
-        let text =
-            "database tokens require --token-file, because without it anyone could change them";
+        let text = "database tokens require --token-file, because without an operator token anyone could \
+             change them";
         return Err(Failure::invalid(text));
     }
     if api.options.token.as_deref().map(access::hash) == Some(access::hash(token)) {

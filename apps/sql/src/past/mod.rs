@@ -123,7 +123,9 @@ fn view(machine: &Machine, name: &str, record: &Record) -> Result<View, PagesErr
     if view.stamp == record.stamp {
         Ok(view)
     } else {
-        Err(PagesError::corrupt("the file is ahead of the catalog"))
+        Err(PagesError::corrupt(
+            "the database file contains changes that the catalog does not record",
+        ))
     }
 }
 

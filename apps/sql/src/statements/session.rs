@@ -172,7 +172,7 @@ impl Session {
         }
         // A corrupt or replaced file receives no further changes.
         if !Arc::ptr_eq(&self.database.open()?, &self.file) {
-            let text = "the database was repaired in the meantime; open a new stream";
+            let text = "the database was repaired after this stream was opened; open a new stream";
             return Err(Failure::new("STREAM_EXPIRED", text));
         }
         if self.has_written && !self.writes() {
@@ -344,7 +344,8 @@ impl Session {
 
     fn begin_write(&mut self, connection: &Connection) -> Result<Writes, Failure> {
         if self.freshness == Freshness::Stale {
-            let text = "cannot write in a request for stale reads";
+            let text =
+                "cannot write in a request for stale reads; omit the x-little-raft-reads header";
             return Err(Failure::new("SQLITE_READONLY", text));
         }
         let turn = self.service.acquire_write_permit(&self.file)?;

@@ -186,15 +186,15 @@ impl Archive {
         } else if time > last {
             let now = (self.wall)();
             let cause = if time > now {
-                "that time is in the future, and a time without a zone is in UTC"
+                "the requested time is in the future, and a time without a zone is in UTC"
             } else if all.iter().any(|candidate| now < candidate.overdue_at()) {
                 "if the cluster is still running, try again after its --archive-max-lag has passed"
             } else {
                 "the cluster has archived nothing since then"
             };
             format!(
-                "'{shown}' is after the newest restorable time, '{newest}', which is the default \
-                 without --at; {cause}"
+                "'{shown}' is after the newest restorable time, '{newest}' (omit --at to restore \
+                 to that time); {cause}"
             )
         } else {
             format!("'{shown}' is between two timelines")

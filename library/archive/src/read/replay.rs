@@ -81,8 +81,8 @@ impl Archive {
                 (replay, snapshot, _) = pass(&last)?;
             }
             if read(replay.machine()) != wanted {
-                let why = "a single entry increased the revision past it, or it has not been \
-                     archived yet";
+                let why = "the requested revision has not been archived yet, or a single log entry \
+                     advanced the state past that revision";
                 return Err(ArchiveError::TargetNotFound(why.into()));
             }
         }

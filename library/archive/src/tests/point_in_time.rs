@@ -92,7 +92,7 @@ fn target_outside_archive_is_rejected() {
     );
     member.write(DOUBLE);
     member.flush();
-    assert!(rejection(RecoveryTarget::Revision(2, List::revision)).contains("past it"));
+    assert!(rejection(RecoveryTarget::Revision(2, List::revision)).contains("past that"));
     assert!(
         rejection(RecoveryTarget::Revision(4, List::revision))
             .contains("no timeline contains this revision")

@@ -125,7 +125,8 @@ impl<M: RawStateMachine> Monitor<M> {
         advanced.map_err(unreadable)?;
         Err(match self.replica.status().leader {
             Some(leader) => format!(
-                "the leader, replica {leader}, has a different --archive-url or none, or its uploads are failing"
+                "the leader, replica {leader}, has a different --archive-url or none, or its \
+                 uploads are failing; check the leader's flags and log"
             ),
             None => "there is no leader".into(),
         })

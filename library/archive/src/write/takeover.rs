@@ -130,7 +130,7 @@ impl<M: RawStateMachine> Job<M> {
             .collect();
         if ids.is_empty() {
             Err(ArchiveError::Interrupted(
-                "no member is bound to a data directory yet",
+                "the membership does not record the data directory of any member yet",
             ))
         } else {
             Ok(ids)

@@ -192,8 +192,8 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
             .job
             .mark_gap(&self.timeline, self.end.next(), self.clock.latest)?;
         tracing::warn!(
-            "the archive has a gap after {since}, because those entries have been compacted; \
-             resuming with a snapshot"
+            "the archive has a gap after {since}, because the next log entries were compacted \
+             before they were archived; resuming with a snapshot"
         );
         self.snapshots = Snapshots::default();
         Ok(())

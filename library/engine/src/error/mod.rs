@@ -89,7 +89,10 @@ pub enum ReadError {
     #[error("the replica is repairing corrupt data; try again later, or use another replica")]
     Repairing,
     /// The log no longer contains the entry.
-    #[error("entry {index} is no longer in the log; read the state and resume after its index")]
+    #[error(
+        "entry {index} is no longer in the log; read the current state, then resume after the \
+         applied index of that read"
+    )]
     Compacted {
         /// The index that was requested.
         index: u64,
@@ -231,8 +234,8 @@ pub enum MembersError {
     /// once they have caught up. Until then, the members that they are replacing, if any, remain
     /// voters.
     #[error(
-        "{} joined, but did not catch up in time ({}); it becomes a voter once it has caught up; \
-         remove it if it cannot catch up",
+        "{} joined, but did not catch up in time ({}); a new member becomes a voter once it has \
+         caught up; remove any member that cannot catch up",
         list(.members),
         describe(.why)
     )]
@@ -284,8 +287,8 @@ fn describe(error: &ChangeError) -> String {
             )
         }
         ChangeError::NoEligibleLeader => {
-            "too few full replicas would have all entries, because witnesses discard them; wait \
-             until another full replica has caught up"
+            "too few full replicas have caught up, and witnesses do not keep all log entries; \
+             wait until another full replica has caught up"
                 .into()
         }
         ChangeError::NoVoters => {
@@ -294,7 +297,10 @@ fn describe(error: &ChangeError) -> String {
                 .into()
         }
         ChangeError::Lagging(id, Some(entries)) => {
-            format!("replica {id} is {entries} entries behind, and can vote once it has caught up")
+            format!(
+                "replica {id} is {entries} entries behind; wait until it has caught up before \
+                 making it a voter"
+            )
         }
         ChangeError::Lagging(id, None) => {
             format!(
@@ -383,7 +389,10 @@ pub enum StopReason {
     #[error("shutdown was requested")]
     Requested,
     /// The replica was removed from the cluster.
-    #[error("this replica was removed from the cluster; if it is still a member, restart it")]
+    #[error(
+        "this replica was removed from the cluster; if the cluster's current membership still \
+         lists this replica, restart it"
+    )]
     Removed,
     /// The replica is a witness in the membership but was started with a state machine, or vice
     /// versa.

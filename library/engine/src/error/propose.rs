@@ -127,7 +127,8 @@ pub enum ProposeError {
     /// A leader failure alone does not cause this error, because the replica can determine the
     /// outcome from the log once a new leader is elected.
     #[error(
-        "the outcome is unknown, because {0}: the command may have been applied, or may still be"
+        "the outcome is unknown, because {0}: the command may have been applied, or may be \
+         applied later"
     )]
     Unknown(UnknownCause),
 }
@@ -148,7 +149,9 @@ impl std::fmt::Display for UnknownCause {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Timeout => "the proposal timed out",
-            Self::Snapshot => "a snapshot replaced the entries",
+            Self::Snapshot => {
+                "this replica received a snapshot instead of the log entries that show the outcome"
+            }
             Self::Stopped => "the replica has stopped",
         })
     }

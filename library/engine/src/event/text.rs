@@ -181,9 +181,10 @@ fn vote_rejected(
         }
         VoteRejection::StaleTerm => f.write_str("the candidate's term is stale"),
         VoteRejection::Voted(other) => write!(f, "already voted for {other}"),
-        VoteRejection::MayNotVote => {
-            f.write_str("the membership may record a different data directory for this replica")
-        }
+        VoteRejection::MayNotVote => f.write_str(
+            "this replica cannot vote while its id may be registered with another data \
+                 directory",
+        ),
         other => write!(f, "{other:?}"),
     }
 }

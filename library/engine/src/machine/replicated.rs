@@ -232,7 +232,7 @@ impl<M: RawStateMachine> Replicated<M> {
             return Err(StopReason::Storage(
                 format!(
                     "the command at {new} does not match its checksum; replace this replica's \
-                     data from its peers"
+                     data with a copy from its peers"
                 )
                 .into(),
             ));
@@ -407,7 +407,9 @@ fn needs_upgrade(error: io::Error) -> io::Error {
 
 fn no_codec() -> StopReason {
     StopReason::Machine(
-        "a session is used, but this state machine has no `RESPONSE_ENCODING`".into(),
+        "a command was proposed in a client session, but this state machine has no \
+         `RESPONSE_ENCODING`, which sessions require"
+            .into(),
     )
 }
 

@@ -102,7 +102,7 @@ pub(crate) enum Failure {
     #[error("the session has expired")]
     SessionExpired,
     /// The joining replica was not added, because it does not support this cluster version.
-    #[error("the cluster is at version {0}")]
+    #[error("this binary is too old to join: the cluster is at version {0}")]
     TooOld(u32),
 }
 

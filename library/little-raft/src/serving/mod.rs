@@ -161,7 +161,10 @@ fn chunk<M: RawStateMachine>(
             return Err("the requesting replica is not a member");
         }
         if status.applied < index_min {
-            return Err("the replica's state is too old");
+            return Err(
+                "the replica has not yet applied the index that the requested snapshot must \
+                 include",
+            );
         }
         // Request a snapshot at the applied index, because a saved snapshot may be older than the
         // entry that records the member's data directory in the membership.

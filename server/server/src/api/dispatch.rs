@@ -90,7 +90,7 @@ async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> 
     }
     if !dispatcher.allows_host(&request) {
         let text =
-            "the Host header was unrecognized: add that name to --host-whitelist, or use TLS\n";
+            "the Host header was unrecognized: add its host name to --host-whitelist, or use TLS\n";
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }
     if page.is_some_and(|page| !dispatcher.allows_page(page, &request)) {

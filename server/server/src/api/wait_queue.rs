@@ -148,7 +148,8 @@ impl Drop for QueueTicket {
             if let Err(status) = api.leave(&caller, &key, created).await {
                 tracing::debug!(
                     reason = status.message(),
-                    "cannot dequeue client; its key will expire with the lease"
+                    "cannot remove the client from the wait queue; its key will be deleted when \
+                     its lease expires"
                 );
             }
         });

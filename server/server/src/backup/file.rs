@@ -87,7 +87,7 @@ impl Backup {
             _ if args.skip_hash_check && is_etcd_format => {}
             true => check_hash(&mut file, bytes)?,
             false if is_etcd_format && bytes % BLOCK_BYTES == 0 => return Err(corrupt(NO_HASH)),
-            false => return Err(corrupt("not a backup, or truncated")),
+            false => return Err(corrupt("the file is not a backup, or is truncated")),
         }
         let (summary, format) = if is_etcd_format {
             let hash_bytes = if has_hash { HASH_BYTES } else { 0 };

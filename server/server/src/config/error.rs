@@ -143,7 +143,7 @@ pub enum ConfigError {
     /// All initial members are witnesses.
     #[error(
         "--initial-witnesses lists all of --initial-cluster, so no member could become leader; \
-         keep two full members"
+         leave at least two members out of --initial-witnesses"
     )]
     NoEligibleLeader,
     /// This member is in `--initial-witnesses` but was started without `--witness`.
@@ -154,8 +154,8 @@ pub enum ConfigError {
     },
     /// This member was started with `--witness` but is not in `--initial-witnesses`.
     #[error(
-        "--witness is set, but --initial-witnesses does not list {name:?}; add it on all initial \
-         members, or remove --witness"
+        "--witness is set, but --initial-witnesses does not list {name:?}; add this name to \
+         --initial-witnesses on all initial members, or remove --witness"
     )]
     NoWitness {
         /// This member's name.

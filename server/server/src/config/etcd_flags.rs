@@ -159,7 +159,7 @@ fn consequence(flag: &str) -> &'static str {
         }
         "peer-skip-client-san-verification" => {
             ": a member may connect from any host; use --peer-cert-allowed-hostname to restrict \
-             its certificate"
+             which certificates are accepted"
         }
         _ => "",
     }

@@ -47,7 +47,9 @@ pub(super) fn request_bytes_max(requested: u64) -> usize {
         requested => requested.min(REQUEST_BYTES_MAX),
     };
     if bytes != requested {
-        tracing::warn!("--max-request-bytes: using {bytes} instead of {requested}");
+        tracing::warn!(
+            "--max-request-bytes: using {bytes} instead of {requested}, which is out of range"
+        );
     }
     bytes as usize
 }
@@ -58,7 +60,9 @@ pub(super) fn auth_token_ttl(requested: u64) -> Duration {
         requested => requested.min(u32::MAX.into()),
     };
     if seconds != requested {
-        tracing::warn!("--auth-token-ttl: using {seconds} instead of {requested}");
+        tracing::warn!(
+            "--auth-token-ttl: using {seconds} instead of {requested}, which is out of range"
+        );
     }
     Duration::from_secs(seconds)
 }

@@ -112,7 +112,7 @@ async fn accept_all(
             has_warned = true;
             tracing::warn!(
                 "client connections have reached half of the open file limit, so new clients must \
-                 wait; raise the limit (`ulimit -n`), or check which clients open so many \
+                 wait; raise the limit (`ulimit -n`), or check for clients that open too many \
                  connections"
             );
         }

@@ -59,8 +59,8 @@ pub enum PlayError {
     Print(#[from] io::Error),
     /// The recordings contain no leader change to build a scenario from.
     #[error(
-        "the recordings contain no leader change after a crash or a slow fsync, and other faults \
-         cannot be inferred from them"
+        "cannot generate a test: the recordings contain no leader change after a crash or a slow \
+         fsync, which are the only faults that can be reproduced"
     )]
     SameLeader,
     /// The dashboard cannot be served.

@@ -25,8 +25,8 @@ const LEADERLESS: Duration = Duration::from_secs(5);
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// The message logged while a new member waits for the leader's snapshot, which is its only source
 /// of the cluster membership.
-const ARRIVING: &str =
-    "waiting for a snapshot from the leader; this member becomes active once it is installed";
+const ARRIVING: &str = "waiting for a snapshot from the leader; this member becomes active once the snapshot is \
+     installed";
 
 /// Publishes this member's attributes whenever they are missing from the store. Runs until the
 /// replica stops, because the cluster discards the attributes if the member is added again under

@@ -70,7 +70,7 @@ pub enum ServeError {
     Stopped(StopReason),
     /// The store panicked while applying a command.
     #[error(
-        "the replica stopped: {reason}\nIf no fixed version is available, skip this entry on each member that stops at it:\n  {skip}"
+        "the replica stopped: {reason}\nIf no release fixes this panic, skip this entry on each member that stops at it:\n  {skip}"
     )]
     Command {
         /// The entry and the panic message.

@@ -191,7 +191,8 @@ fn conclude(config: &Config, ended: Option<StopReason>) -> Result<(), ServeError
         Some(StopReason::Removed) => {
             tracing::warn!(
                 "this member was permanently removed from the cluster; if `member list` still \
-                 shows it, restart it; a new member needs a new --data-dir"
+                 shows this member, restart it; otherwise, add it as a new member with an empty \
+                 --data-dir"
             );
             Ok(())
         }

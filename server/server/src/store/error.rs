@@ -93,9 +93,9 @@ pub enum StoreError {
     /// The file is corrupt.
     #[error(
         "the store {path} is corrupt: {what}; if a majority of the other members is up, \
-         self-healing repairs it, or you can remove this member, move its data directory aside \
-         and add it again; otherwise, keep all data directories and recover the cluster or \
-         restore a backup"
+         self-healing repairs the store, or you can remove this member, move its data directory \
+         aside and add the member again; otherwise, keep all data directories and recover the \
+         cluster or restore a backup"
     )]
     Corrupt {
         /// The file.

@@ -92,7 +92,9 @@ impl Health {
         match catch_unwind(AssertUnwindSafe(work)) {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(error)) => Err(self.fail(StoreError::of(&self.path, action, error))),
-            Err(_) => Err(self.corrupt(format!("redb panicked while trying to {action} it"))),
+            Err(_) => {
+                Err(self.corrupt(format!("redb panicked while trying to {action} the store")))
+            }
         }
     }
 }

@@ -120,7 +120,9 @@ fn restore_undoes_accidental_deletion_of_all_keys() {
     let deletions = archive
         .look(&["deletions"])
         .expect("listing should succeed");
-    let the_one = format!(": 1 key \"key\"; the preceding state is --revision {good_revision}\n");
+    let the_one = format!(
+        ": 1 key \"key\"; to restore the preceding state, use --revision {good_revision}\n"
+    );
     assert!(
         deletions.ends_with(&the_one) && deletions.lines().count() == 2,
         "{deletions}"
@@ -241,7 +243,7 @@ fn deletions_include_keys_of_a_lease() {
 
     let deletions = archive.look(&["deletions"]).unwrap();
     let what = "2 keys with prefix \"/services/\" (lease expired or revoked)";
-    let line = format!("{what}; the preceding state is --revision {before}\n");
+    let line = format!("{what}; to restore the preceding state, use --revision {before}\n");
     assert!(deletions.ends_with(&line), "{deletions}");
 }
 

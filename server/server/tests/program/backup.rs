@@ -289,8 +289,8 @@ fn truncated_or_corrupt_backup_is_rejected() {
         }
         assert!(!Path::new(&data_dir).exists());
     };
-    rejected(b"", "not a backup, or truncated");
-    rejected(&sound[..sound.len() - 1], "not a backup, or truncated");
+    rejected(b"", "not a backup, or is truncated");
+    rejected(&sound[..sound.len() - 1], "not a backup, or is truncated");
     rejected(&sound[..544], "SHA-256 checksum mismatch");
     for at in (0..sound.len()).step_by(97) {
         let mut other = sound.clone();

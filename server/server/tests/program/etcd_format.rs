@@ -167,7 +167,7 @@ fn corrupt_etcd_snapshot_is_rejected() {
     args.skip_hash_check = false;
     file.set_len(length - 100)
         .expect("file should be truncated");
-    rejected(&args, "or truncated");
+    rejected(&args, "or is truncated");
     file.set_len(length).expect("file should be extended");
     let hash = [7; HASH_BYTES];
     file.write_all_at(&hash, length)

@@ -98,7 +98,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.violate(
                     invariant,
                     format!(
-                        "{} returned \"{error}\", but that cause does not apply",
+                        "{} returned \"{error}\", but the condition that this error reports did \
+                         not occur",
                         then.incarnation
                     ),
                 );

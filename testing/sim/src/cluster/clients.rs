@@ -381,7 +381,10 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         let Some(wanted) = wanted else { return };
         self.reached.push("conditional command applied");
         if at.term != wanted {
-            let text = format!("{} was restricted to term {wanted}", ledger.show(tag));
+            let text = format!(
+                "{} was restricted to term {wanted}, but was applied in another term",
+                ledger.show(tag)
+            );
             ledger.violate("conditions", text);
         }
     }

@@ -59,7 +59,10 @@ impl Ledger {
             self.violate("versions", text);
         }
         if version < NEW && self.upgrade.new_commands.contains(&tag) {
-            let text = format!("{by} applied a new command at index {index} and version {version}");
+            let text = format!(
+                "{by} applied a command that requires the new version at index {index}, but \
+                 the cluster version was {version}"
+            );
             self.violate("versions", text);
         }
     }

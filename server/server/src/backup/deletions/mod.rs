@@ -76,7 +76,7 @@ fn describe(burst: &Burst) -> String {
         what += " (lease expired or revoked)";
     }
     let before = burst.revision_before;
-    format!("  {time}: {what}; the preceding state is --revision {before}\n")
+    format!("  {time}: {what}; to restore the preceding state, use --revision {before}\n")
 }
 
 fn cause(command: Bytes) -> Cause {

@@ -39,7 +39,9 @@ impl Warnings {
         let (flag, subject, end) = (source.flag, &first.subject, end(first.at, now));
         let others = match soon.count() - 1 {
             0 => String::new(),
-            count => format!("; {count} more in this file have expired or expire within 30 days"),
+            count => format!(
+                "; {count} more certificates in this file have expired or expire within 30 days"
+            ),
         };
         let advice = advice(flag);
         Some(format!(
@@ -110,7 +112,7 @@ mod tests {
         let before = due(&file, day(40) - Duration::MINUTE);
         let begins = r#"--cert-file: the certificate of "CN=one" in one.pem expires at 1970-02-10 00:00 UTC"#;
         assert!(before.starts_with(begins), "{before}");
-        assert!(!before.contains("more in this file"), "{before}");
+        assert!(!before.contains("more certificates"), "{before}");
         let now = day(40) + Duration::MINUTE;
         assert!(due(&file, now).contains("expired at 1970-02-10"));
         let other = due(&[ending("CN=ca", day(50)), ending("CN=two", day(45))], now);

@@ -13,7 +13,10 @@ pub(super) fn check(sends: &[Message], disk: &LogImage) -> Result<(), Violation>
     let broken = sends.iter().find(|message| !is_kept(disk, message));
     ensure(broken.is_none(), "persist before reply", || {
         let (hard, last) = (disk.hard, disk.last());
-        format!("{broken:?} was sent while the disk had only {hard:?} and a log up to {last}")
+        format!(
+            "{broken:?} was sent before the state it depends on was durable: the disk had \
+             only {hard:?} and a log up to {last}"
+        )
     })
 }
 
