@@ -30,7 +30,7 @@ impl DemoOptions {
     /// killed. By default, the replicas serve clients on `port` and the next two ports.
     ///
     /// # Errors
-    /// If a process cannot be spawned.
+    /// Returns an error if a process cannot be spawned.
     pub fn run(&self, name: &str, port: u16) -> io::Result<()> {
         let port = self.port.unwrap_or(port);
         let default = || env::temp_dir().join(format!("little-raft-{name}"));

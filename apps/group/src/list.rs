@@ -23,7 +23,7 @@ impl ArchiveCommand {
     /// Prints the contents of the archive.
     ///
     /// # Errors
-    /// If the archive cannot be read.
+    /// Returns an error if the archive cannot be read.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
         crate::init_logging();
         let Self::List { archive_url, key } = self;

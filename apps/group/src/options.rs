@@ -65,7 +65,7 @@ impl ReplicaOptions {
     /// Binds the client address.
     ///
     /// # Errors
-    /// If the address cannot be bound. The message includes the address.
+    /// Returns an error if the address cannot be bound. The message includes the address.
     pub async fn bind(&self) -> Result<TcpListener, String> {
         let listener = TcpListener::bind(&self.listen).await;
         listener.map_err(|error| format!("cannot listen on {}: {error}", self.listen))
@@ -76,7 +76,7 @@ impl ReplicaOptions {
     /// afterwards.
     ///
     /// # Errors
-    /// If the replica cannot start.
+    /// Returns an error if the replica cannot start.
     pub fn start<M: RawStateMachine>(
         &self,
         name: &str,
@@ -107,8 +107,8 @@ impl ReplicaOptions {
     /// after each repair.
     ///
     /// # Errors
-    /// If the replica cannot start, or the data directory contains one of `old_files`, in which
-    /// earlier versions kept the state.
+    /// Returns an error if the replica cannot start, or the data directory contains one of
+    /// `old_files`, in which earlier versions kept the state.
     pub fn start_durable<M: DurableStateMachine>(
         &self,
         name: &str,

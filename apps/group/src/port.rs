@@ -40,7 +40,7 @@ impl Port {
     /// Wraps `listener` and raises the soft limit on open files to the hard limit.
     ///
     /// # Errors
-    /// If the listen backlog cannot be increased.
+    /// Returns an error if the listen backlog cannot be increased.
     pub fn new(listener: TcpListener) -> io::Result<Self> {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let current = Some(maximum.unwrap_or(FILES_MAX));

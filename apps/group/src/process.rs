@@ -28,7 +28,7 @@ pub fn is_stopping() -> bool {
 /// function.
 ///
 /// # Errors
-/// If the signal handler cannot be installed.
+/// Returns an error if the signal handler cannot be installed.
 pub fn exit_with_replica<M: RawStateMachine>(
     replica: &Replica<M>,
     archiving: &ArchiveHandle<M>,

@@ -20,7 +20,7 @@ pub struct NotReady(String);
 /// Retries `probe` until it succeeds, for at most two seconds.
 ///
 /// # Errors
-/// If no attempt succeeds in time.
+/// Returns an error if no attempt succeeds in time.
 pub async fn probe_readiness<T, E: Display, F: Future<Output = Result<T, E>>>(
     probe: impl Fn() -> F,
 ) -> Result<T, NotReady> {

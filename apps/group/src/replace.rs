@@ -31,7 +31,7 @@ impl ReplaceOptions {
     /// Replaces the lost replica and waits until the new one has caught up.
     ///
     /// # Errors
-    /// If no replica responds, or the cluster rejects the membership change.
+    /// Returns an error if no replica responds, or the cluster rejects the membership change.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
         let (old, (id, address)) = (self.old, &self.new);
         let client = Client::<Witness>::new([&self.at]).timeout(REQUEST_TIMEOUT);

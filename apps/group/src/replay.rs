@@ -26,7 +26,7 @@ pub trait Restorable: RawStateMachine + Sized {
     /// Creates an empty state machine that keeps all of its files in `dir`.
     ///
     /// # Errors
-    /// If a file operation fails.
+    /// Returns an error if a file operation fails.
     fn create(dir: &Path) -> io::Result<Self>;
 
     /// Checks a replayed state for corruption. A state machine needs to implement this method only
@@ -73,7 +73,8 @@ impl<M: Restorable> ReplayedState<M> {
     /// corruption, the replay is retried from the previous snapshot.
     ///
     /// # Errors
-    /// If the archive has no intact state for `moment`, or an object store or file operation fails.
+    /// Returns an error if the archive has no intact state for `moment`, or an object store or file
+    /// operation fails.
     pub fn new(
         archive: &Archive,
         moment: RecoveryTarget<M>,

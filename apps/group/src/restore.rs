@@ -53,8 +53,8 @@ impl RestoreOptions {
     /// Creates the data directory of one replica and prints the next steps.
     ///
     /// # Errors
-    /// If the point in time cannot be restored or the directory cannot be created. A replica
-    /// refuses to start from a partially restored directory.
+    /// Returns an error if the point in time cannot be restored or the directory cannot be created.
+    /// A replica refuses to start from a partially restored directory.
     pub fn run<M: Restorable>(&self) -> Result<(), Box<dyn Error>> {
         crate::init_logging();
         if let Some(data_dir) = self.data_dir.as_ref().filter(|_| !self.access.dry_run) {

@@ -21,7 +21,8 @@ impl SkipOptions {
     /// Marks the entry to be skipped on this replica.
     ///
     /// # Errors
-    /// If the replica did not stop at this entry, or its data directory cannot be written.
+    /// Returns an error if the replica did not stop at this entry, or its data directory cannot be
+    /// written.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
         skip_entry(&self.data_dir, self.entry)?;
         println!("marked entry {} to be skipped on this replica", self.entry);

@@ -46,7 +46,7 @@ struct Connection {
 /// Serves a client until it disconnects, then releases its reserved jobs.
 ///
 /// # Errors
-/// If the connection fails.
+/// Returns an error if the connection fails.
 pub async fn serve(service: Arc<Service>, stream: TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     #[cfg(target_os = "linux")]

@@ -85,7 +85,7 @@ impl Malformed {
 /// Reads the next request, or returns `None` if the client has closed the connection.
 ///
 /// # Errors
-/// If the connection fails, or the client sends HTTP or TLS.
+/// Returns an error if the connection fails, or the client sends HTTP or TLS.
 pub async fn read(
     input: &mut (impl AsyncBufRead + Unpin),
     job_bytes_max: usize,

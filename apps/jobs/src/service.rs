@@ -70,7 +70,7 @@ impl Service {
     /// Starts the replica and its background tasks.
     ///
     /// # Errors
-    /// If the replica cannot start.
+    /// Returns an error if the replica cannot start.
     pub fn start(
         options: &ReplicaOptions,
         job_bytes_max: usize,
@@ -118,7 +118,7 @@ impl Service {
     /// Proposes a command and returns its response.
     ///
     /// # Errors
-    /// If the proposal fails or its outcome is unknown.
+    /// Returns an error if the proposal fails or its outcome is unknown.
     pub async fn propose(&self, command: Command) -> Result<Option<u64>, Failure> {
         Ok(apps_group::propose(&self.replica, command, propose_options()).await?)
     }
@@ -126,7 +126,7 @@ impl Service {
     /// Performs a linearizable read of the jobs.
     ///
     /// # Errors
-    /// If the cluster is unavailable.
+    /// Returns an error if the cluster is unavailable.
     pub async fn read<T: Send + 'static>(
         &self,
         inspect: impl FnOnce(&Jobs) -> T + Send + 'static,

@@ -90,7 +90,7 @@ pub fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
 /// Lists the tubes that have jobs or are used by this replica's clients.
 ///
 /// # Errors
-/// If the cluster is unavailable.
+/// Returns an error if the cluster is unavailable.
 pub async fn tubes(service: &Service) -> Result<String, Failure> {
     let mut tubes = service.clients.tubes();
     tubes.extend(
@@ -108,7 +108,7 @@ pub async fn tubes(service: &Service) -> Result<String, Failure> {
 /// Returns whether [`tubes`] lists this tube.
 ///
 /// # Errors
-/// If the cluster is unavailable.
+/// Returns an error if the cluster is unavailable.
 pub async fn tube_exists(service: &Service, name: &str) -> Result<bool, Failure> {
     if service.clients.tubes().contains(name) {
         return Ok(true);
@@ -122,7 +122,7 @@ pub async fn tube_exists(service: &Service, name: &str) -> Result<bool, Failure>
 /// Returns the statistics of a job.
 ///
 /// # Errors
-/// If the cluster is unavailable.
+/// Returns an error if the cluster is unavailable.
 pub async fn job(service: &Service, id: u64) -> Result<Option<String>, Failure> {
     let Some(job) = service.read(move |jobs| jobs.get(id).cloned()).await? else {
         return Ok(None);
@@ -171,7 +171,7 @@ fn add_jobs(page: &mut Yaml, tubes: &[&Tube]) {
 /// Returns the statistics of a tube.
 ///
 /// # Errors
-/// If the cluster is unavailable.
+/// Returns an error if the cluster is unavailable.
 pub async fn tube(service: &Service, name: String) -> Result<Option<String>, Failure> {
     if !tube_exists(service, &name).await? {
         return Ok(None);
@@ -213,7 +213,7 @@ pub async fn tube(service: &Service, name: String) -> Result<Option<String>, Fai
 /// Returns the statistics of the cluster and of this replica.
 ///
 /// # Errors
-/// If the cluster is unavailable.
+/// Returns an error if the cluster is unavailable.
 pub async fn all(service: &Service) -> Result<String, Failure> {
     let names = service.clients.tubes();
     let page = move |jobs: &crate::jobs::Jobs| {

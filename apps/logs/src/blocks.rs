@@ -99,7 +99,8 @@ impl ChunkFile {
     /// Opens the file.
     ///
     /// # Errors
-    /// If it cannot be opened or has an unexpected length. The message includes the path.
+    /// Returns an error if it cannot be opened or has an unexpected length. The message includes
+    /// the path.
     pub fn open(self: &Arc<Self>) -> io::Result<OpenFile> {
         let opened = self.disk.open(&self.path);
         let opened = opened.and_then(|file| Ok((file.length()?, file)));
@@ -132,7 +133,7 @@ impl OpenFile {
     /// Reads the whole file.
     ///
     /// # Errors
-    /// If it cannot be read or is corrupt. The message includes the path.
+    /// Returns an error if it cannot be read or is corrupt. The message includes the path.
     pub fn all(&self) -> io::Result<Bytes> {
         self.part(0..self.length)
     }

@@ -20,7 +20,8 @@ pub const BODY_BYTES_MAX: usize = 8 << 20;
 /// removes the `Content-Encoding` header.
 ///
 /// # Errors
-/// If the body is too large, exceeds the memory budget, times out, or cannot be decompressed.
+/// Returns an error if the body is too large, exceeds the memory budget, times out, or cannot be
+/// decompressed.
 pub async fn read(
     headers: &mut HeaderMap,
     body: Body,
@@ -100,7 +101,7 @@ async fn receive(
 /// Decompresses a Snappy body.
 ///
 /// # Errors
-/// If the body is too large, exceeds the memory budget, or is not valid Snappy.
+/// Returns an error if the body is too large, exceeds the memory budget, or is not valid Snappy.
 pub fn decompress(body: &[u8], permit: &mut MemoryPermit) -> Result<Vec<u8>, HttpError> {
     let bytes = snap::raw::decompress_len(body).map_err(HttpError::bad)?;
     if bytes > BODY_BYTES_MAX {
@@ -114,7 +115,7 @@ pub fn decompress(body: &[u8], permit: &mut MemoryPermit) -> Result<Vec<u8>, Htt
 /// Returns the value of a header, or an empty string if it is missing.
 ///
 /// # Errors
-/// If the value is not visible ASCII.
+/// Returns an error if the value is not visible ASCII.
 pub fn header_value(headers: &HeaderMap, name: HeaderName) -> Result<&str, HttpError> {
     let value = headers.get(name).map(HeaderValue::to_str);
     value.unwrap_or(Ok("")).map_err(HttpError::bad)

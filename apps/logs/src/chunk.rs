@@ -72,7 +72,7 @@ impl Chunk {
     /// Returns the lines of the wanted streams in a time range.
     ///
     /// # Errors
-    /// If the file cannot be read or is corrupt.
+    /// Returns an error if the file cannot be read or is corrupt.
     pub fn read(
         &self,
         times: &Range<Time>,

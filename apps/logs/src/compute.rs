@@ -61,7 +61,7 @@ impl EvalTimes {
     /// Returns the evaluation times of a range query.
     ///
     /// # Errors
-    /// If the range contains no evaluation times, or too many.
+    /// Returns an error if the range contains no evaluation times, or too many.
     pub fn each(step: Time, first: Time, last: Time) -> Result<Self, LimitError> {
         let range = last.checked_sub(first).ok_or(LimitError::NoEvalTimes)?;
         let after_first = range.checked_div(step).ok_or(LimitError::NoEvalTimes)?;
@@ -151,7 +151,7 @@ impl<'a> Accumulator<'a> {
     /// Counts a line.
     ///
     /// # Errors
-    /// If there are too many series.
+    /// Returns an error if there are too many series.
     pub fn add(&mut self, line: &Line) -> Result<(), LimitError> {
         self.add_all(line, &[line.record.time])
     }
@@ -159,7 +159,7 @@ impl<'a> Accumulator<'a> {
     /// Counts copies of `line` with the given timestamps, which must be in ascending order.
     ///
     /// # Errors
-    /// If there are too many series.
+    /// Returns an error if there are too many series.
     pub fn add_all(&mut self, line: &Line, times: &[Time]) -> Result<(), LimitError> {
         let Self {
             eval_times, range, ..

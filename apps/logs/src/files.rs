@@ -65,7 +65,8 @@ impl ChunkStore {
     /// Opens a directory and returns the last saved state.
     ///
     /// # Errors
-    /// If the directory cannot be read, is corrupt, or is locked by another process.
+    /// Returns an error if the directory cannot be read, is corrupt, or is locked by another
+    /// process.
     pub fn open(disk: Arc<dyn Disk>, dir: PathBuf) -> io::Result<(Self, Option<State>)> {
         disk.create_dir(&dir)?;
         // A previous process may have been killed after renaming the state file but before syncing
@@ -155,7 +156,7 @@ impl ChunkStore {
     /// Writes a chunk file. It becomes durable with the next [`save`](Self::save).
     ///
     /// # Errors
-    /// If a file operation fails.
+    /// Returns an error if a file operation fails.
     pub fn write(&mut self, number: u64, bytes: &[u8]) -> io::Result<ChunkLocation> {
         let file = self.file(number, checksums(bytes));
         self.create(file.path(), bytes)?;
@@ -187,7 +188,7 @@ impl ChunkStore {
     /// Atomically replaces the state file. All chunks must be written to files before this call.
     ///
     /// # Errors
-    /// If a file operation fails.
+    /// Returns an error if a file operation fails.
     pub fn save(&mut self, position: (u64, u64), library: &[u8], logs: &Logs) -> io::Result<()> {
         let is_needed = |number: &u64| logs.has_chunk(*number);
         let chunks = self.chunks.iter().filter(|(number, _)| is_needed(number));

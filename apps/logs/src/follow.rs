@@ -34,7 +34,7 @@ struct Stream {
 /// replica if the connection is lost.
 ///
 /// # Errors
-/// If the first connection attempt fails.
+/// Returns an error if the first connection attempt fails.
 pub async fn follow(
     addresses: &[String],
     query: &str,

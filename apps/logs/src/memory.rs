@@ -45,7 +45,7 @@ impl MemoryPermit {
     /// that each hold part of the budget could otherwise deadlock.
     ///
     /// # Errors
-    /// If the budget is exhausted.
+    /// Returns an error if the budget is exhausted.
     pub fn grow(&mut self, more: usize) -> Result<(), Full> {
         let needed = counted(self.bytes + more) - counted(self.bytes);
         let needed = needed.try_into().map_err(|_| Full)?;

@@ -46,7 +46,7 @@ pub type Times = (Arc<Labels>, Vec<Time>);
 /// Encodes rows, which must be sorted by stream and then by time.
 ///
 /// # Errors
-/// If the Parquet writer fails.
+/// Returns an error if the Parquet writer fails.
 pub fn write(rows: &[Row]) -> Result<Vec<u8>> {
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
@@ -106,7 +106,7 @@ fn column<T: DataType>(
 /// Returns the lines in the given row ranges and time range, in file order.
 ///
 /// # Errors
-/// If the file is not a valid chunk file.
+/// Returns an error if the file is not a valid chunk file.
 pub fn read(
     file: impl ChunkReader + 'static,
     times: &Range<Time>,
@@ -144,7 +144,7 @@ pub fn read(
 /// Returns the timestamps in each row range that fall within a time range.
 ///
 /// # Errors
-/// If the file is not a valid chunk file.
+/// Returns an error if the file is not a valid chunk file.
 pub fn read_times(
     file: impl ChunkReader + 'static,
     times: &Range<Time>,

@@ -45,7 +45,7 @@ impl Server {
     /// Accepts clients for the lifetime of the process.
     ///
     /// # Errors
-    /// If the listener cannot be configured.
+    /// Returns an error if the listener cannot be configured.
     pub async fn run(self, listener: TcpListener) -> io::Result<()> {
         let mut port = Port::new(listener)?;
         loop {

@@ -74,7 +74,7 @@ impl Service {
     /// Starts the replica.
     ///
     /// # Errors
-    /// If the replica cannot start.
+    /// Returns an error if the replica cannot start.
     pub fn start(options: &ReplicaOptions, keep: Retention) -> Result<Arc<Self>, Box<dyn Error>> {
         let local = LocalState {
             disk: DiskSpace::monitor(&options.data_dir)?,
@@ -150,7 +150,7 @@ impl Service {
     /// time, because decoding can increase their size a hundredfold.
     ///
     /// # Errors
-    /// If `decode` fails.
+    /// Returns an error if `decode` fails.
     pub async fn decode<T: Send + 'static>(
         &self,
         bytes: usize,
@@ -171,7 +171,8 @@ impl Service {
     /// Proposes a [`command`](Self::command), and returns once its lines are committed.
     ///
     /// # Errors
-    /// If the proposal fails or its outcome is unknown. The same command can then be retried.
+    /// Returns an error if the proposal fails or its outcome is unknown. The same command can then
+    /// be retried.
     pub async fn push(&self, command: Vec<u8>) -> Result<PushResult, ProposeError> {
         let proposed = self.replica.propose_with(command.into(), propose_options());
         Ok(proposed.await?.response)
@@ -180,7 +181,7 @@ impl Service {
     /// Returns this replica's lines, which may be stale.
     ///
     /// # Errors
-    /// If the replica has stopped.
+    /// Returns an error if the replica has stopped.
     pub async fn local_logs(&self) -> Result<Logs, ReadError> {
         let logs = self.replica.read_stale(|machine| machine.logs.clone());
         Ok(logs.await?.value)
@@ -189,7 +190,7 @@ impl Service {
     /// Performs a linearizable read of all lines.
     ///
     /// # Errors
-    /// If the cluster is unavailable.
+    /// Returns an error if the cluster is unavailable.
     async fn logs(&self) -> Result<Logs, ReadError> {
         self.replica.read(|machine| machine.logs.clone()).await
     }
@@ -198,7 +199,7 @@ impl Service {
     /// may read millions of lines from files. It should return early if the client disconnects.
     ///
     /// # Errors
-    /// If the cluster is unavailable, or `inspect` fails.
+    /// Returns an error if the cluster is unavailable, or `inspect` fails.
     pub async fn read<T: Send + 'static>(
         &self,
         tenants: Tenants,

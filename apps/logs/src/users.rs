@@ -27,8 +27,8 @@ impl Users {
     /// Reads a file with one `NAME:PASSWORD` per line.
     ///
     /// # Errors
-    /// If the file cannot be read, has an invalid line, or lists no users. The message includes the
-    /// path.
+    /// Returns an error if the file cannot be read, has an invalid line, or lists no users. The
+    /// message includes the path.
     pub fn read(path: &Path) -> Result<Self, Box<dyn Error>> {
         let text = fs::read_to_string(path);
         let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
@@ -39,7 +39,7 @@ impl Users {
     /// Parses the contents of a user file.
     ///
     /// # Errors
-    /// If a line is invalid, or there are no users.
+    /// Returns an error if a line is invalid, or there are no users.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut users = Self::default();
         for (line, number) in text.lines().map(str::trim).zip(1..) {

@@ -66,7 +66,7 @@ impl Service {
     /// Starts the replica.
     ///
     /// # Errors
-    /// If the replica cannot start.
+    /// Returns an error if the replica cannot start.
     pub fn start(options: &ReplicaOptions) -> Result<Arc<Self>, Box<dyn Error>> {
         let disk = DiskSpace::monitor(&options.data_dir)?;
         let local = Arc::new(LocalState {
@@ -119,7 +119,7 @@ impl Service {
     /// Returns the catalog record of a database.
     ///
     /// # Errors
-    /// If the database was deleted, or a repair has closed it.
+    /// Returns an error if the database was deleted, or a repair has closed it.
     pub fn record(&self, database: &Database) -> Result<Record, Failure> {
         let record = lock(&self.state().catalog).get(&database.name, database.id);
         database.check_current()?;
@@ -130,7 +130,7 @@ impl Service {
     /// Callers that arrive while a read barrier is in progress share the next read barrier.
     ///
     /// # Errors
-    /// If the cluster is unavailable.
+    /// Returns an error if the cluster is unavailable.
     pub async fn barrier(&self) -> Result<(), Failure> {
         let (reader, passed) = oneshot::channel();
         self.readers.send(reader).map_err(Failure::no_leader)?;
@@ -141,7 +141,7 @@ impl Service {
     /// A blocking version of [`barrier`](Self::barrier).
     ///
     /// # Errors
-    /// If the cluster is unavailable.
+    /// Returns an error if the cluster is unavailable.
     pub fn catch_up(&self) -> Result<(), Failure> {
         let caught_up = self.replica.read(|_| ()).wait();
         caught_up.map_err(Failure::no_leader)
@@ -150,7 +150,8 @@ impl Service {
     /// Blocks until the caller acquires the write permit of a database.
     ///
     /// # Errors
-    /// If the wait times out, or a reader keeps an oversized WAL from being truncated.
+    /// Returns an error if the wait times out, or a reader keeps an oversized WAL from being
+    /// truncated.
     pub fn acquire_write_permit(&self, file: &OpenFile) -> Result<WritePermit, Failure> {
         let turn = self.runtime.block_on(Arc::clone(&file.turns).wait())?;
         if !file.make_room_in_wal()? {
@@ -165,7 +166,7 @@ impl Service {
     /// append the changes to the log.
     ///
     /// # Errors
-    /// If another transaction was committed first, or the outcome is unknown.
+    /// Returns an error if another transaction was committed first, or the outcome is unknown.
     pub fn commit(
         &self,
         database: &Database,
@@ -228,7 +229,7 @@ impl Service {
     /// Replicates and applies a command. If `term` is set, only that term's leader may append it.
     ///
     /// # Errors
-    /// If the command is rejected, or the outcome is unknown.
+    /// Returns an error if the command is rejected, or the outcome is unknown.
     pub fn dispatch(&self, command: Command, term: Option<u64>) -> Result<(), Failure> {
         if matches!(command.action, Action::Create(..) | Action::Fork(..)) {
             self.disk.admit()?;

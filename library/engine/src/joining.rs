@@ -30,7 +30,7 @@ pub fn check_expected(members: &[Member], newcomer: &Member) -> Option<Result<()
     let is_elsewhere = canonical_address(&member.address) != canonical_address(&newcomer.address);
     Some(if member.directory_id.is_some() && is_elsewhere {
         Err(format!(
-            "id {id} belongs to a member with another data directory; use an id that has never \
+            "id {id} belongs to a member with a different data directory; use an id that has never \
              been used, or remove that member first"
         ))
     } else if member.witness != newcomer.witness {

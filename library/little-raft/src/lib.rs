@@ -77,7 +77,7 @@
 //!
 //! The Raft algorithm is in `littleraft-core`. `littleraft-engine` tracks pending requests and
 //! drives the state machine. This crate adds the public API and the threads: start with
-//! `replica.rs` and `builder.rs`, and then read `runtime/mod.rs`.
+//! `replica.rs` and `builder/mod.rs`, and then read `runtime/mod.rs`.
 
 pub mod cluster;
 pub mod config;

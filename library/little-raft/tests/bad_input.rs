@@ -70,7 +70,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         (
             "join with an id that is in use",
             &|| error(join(2, first)),
-            "id 2 belongs to a member with another data directory",
+            "id 2 belongs to a member with a different data directory",
         ),
         (
             "join with an address that is in use",

@@ -286,7 +286,7 @@ fn invalid_replacement_is_rejected_without_changes() {
         ),
         (
             soon().replace(1, 4, "four").expecting(version + 7),
-            "the membership is at version",
+            "membership version mismatch",
         ),
         (
             soon().replace(1, 4, "four").remove(1).remove(2).remove(3),

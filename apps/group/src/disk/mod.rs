@@ -59,7 +59,7 @@ impl DiskSpace {
     /// this before opening any files, because startup may need space from the reserve file.
     ///
     /// # Errors
-    /// If the monitoring thread cannot be started.
+    /// Returns an error if the monitoring thread cannot be started.
     pub fn monitor(data_dir: &Path) -> io::Result<Self> {
         let (space, reserve) = (Self::default(), Reserve::new(data_dir));
         space.0.update(&reserve);
@@ -92,7 +92,8 @@ impl DiskSpace {
     /// Checks whether a request that adds data may proceed.
     ///
     /// # Errors
-    /// If this replica's disk is full, or no majority of the replicas has free space.
+    /// Returns an error if this replica's disk is full, or no majority of the replicas has free
+    /// space.
     pub fn admit(&self) -> Result<(), DiskFull> {
         self.0.has_new_data.store(true, Relaxed);
         (!self.is_full()).then_some(()).ok_or(DiskFull)

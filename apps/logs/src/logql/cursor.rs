@@ -16,7 +16,7 @@ impl<'a> Cursor<'a> {
     /// Finishes parsing.
     ///
     /// # Errors
-    /// If input remains.
+    /// Returns an error if input remains.
     pub fn end(self) -> Result<(), QueryError> {
         match self.0 {
             "" => Ok(()),
@@ -47,7 +47,7 @@ impl<'a> Cursor<'a> {
     /// Consumes `text`.
     ///
     /// # Errors
-    /// If it does not come next.
+    /// Returns an error if it does not come next.
     pub fn expect(&mut self, text: &'static str) -> Result<(), QueryError> {
         if self.skip(text) {
             Ok(())

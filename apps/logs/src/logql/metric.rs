@@ -149,7 +149,7 @@ impl Metric {
     /// Parses a metric query.
     ///
     /// # Errors
-    /// If the query is invalid or uses unsupported LogQL features.
+    /// Returns an error if the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         let mut rest = Cursor::new(text);
         // Use a loop instead of recursion, because deeply nested input could overflow the stack.

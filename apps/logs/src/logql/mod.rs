@@ -58,7 +58,7 @@ impl Expr {
     /// Parses a query.
     ///
     /// # Errors
-    /// If the query is invalid or uses unsupported LogQL features.
+    /// Returns an error if the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         if text.trim_start().starts_with('{') {
             Query::parse(text).map(Self::Lines)
@@ -94,7 +94,7 @@ impl Query {
     /// Parses a query.
     ///
     /// # Errors
-    /// If the query is invalid or uses unsupported LogQL features.
+    /// Returns an error if the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         let mut rest = Cursor::new(text);
         let query = Self::take(&mut rest)?;
@@ -123,7 +123,7 @@ impl Query {
     /// Parses stream labels in selector syntax, such as `{app="mail"}`.
     ///
     /// # Errors
-    /// If `text` is not a list of `name="value"` pairs in braces.
+    /// Returns an error if `text` is not a list of `name="value"` pairs in braces.
     pub fn labels(text: &str) -> Result<Labels, QueryError> {
         // This does not use `parse`, which would compile regular expressions.
         let (mut rest, mut labels) = (Cursor::new(text), Vec::new());

@@ -91,7 +91,7 @@ impl Logs {
     /// pushing the batch.
     ///
     /// # Errors
-    /// If a stream was removed. The rest of the batch can still be pushed.
+    /// Returns an error if a stream was removed. The rest of the batch can still be pushed.
     pub fn admit(&self, batch: &mut Batch) -> Result<(), StreamLimit> {
         let (mut budget, mut admitted) = (self.budget.clone(), BTreeSet::new());
         let count = batch.streams.len();
@@ -321,7 +321,7 @@ impl Logs {
     /// Replaces the location of each chunk's lines.
     ///
     /// # Errors
-    /// If `content` fails.
+    /// Returns an error if `content` fails.
     pub fn set_contents(
         &mut self,
         mut content: impl FnMut(u64, &Chunk) -> io::Result<ChunkLocation>,

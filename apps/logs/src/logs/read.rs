@@ -227,7 +227,7 @@ impl ReadUnit<'_> {
     /// for which `is_needed` returns `true`.
     ///
     /// # Errors
-    /// If the chunk file cannot be read.
+    /// Returns an error if the chunk file cannot be read.
     pub fn read_times(
         &self,
         is_needed: impl Fn(&str) -> bool,
@@ -247,7 +247,7 @@ impl ReadUnit<'_> {
     /// Returns the wanted lines in unspecified order.
     ///
     /// # Errors
-    /// If the chunk file cannot be read.
+    /// Returns an error if the chunk file cannot be read.
     pub fn read(&self) -> io::Result<Vec<Line>> {
         let new = match self.source {
             Source::Chunk(chunk) => return chunk.read(&self.times, &self.wanted),

@@ -54,7 +54,7 @@ impl Budget {
 /// Returns the lines of a request. Lines without a timestamp get `now`.
 ///
 /// # Errors
-/// If the lines exceed the memory limit.
+/// Returns an error if the lines exceed the memory limit.
 pub fn streams(request: ExportRequest, now: Time) -> Result<Streams, HttpError> {
     let mut streams = BTreeMap::<Labels, Vec<Record>>::new();
     let budget = &mut Budget::default();

@@ -32,7 +32,7 @@ impl RunningCopy {
     /// Copies a database to a new file in the replica's directory.
     ///
     /// # Errors
-    /// If an I/O or SQLite operation fails.
+    /// Returns an error if an I/O or SQLite operation fails.
     pub fn new(source: Arc<OpenFile>, directory: &Path) -> Result<Self, PagesError> {
         let mut copy = Self {
             changed: source.watch_changes()?,
@@ -53,7 +53,7 @@ impl RunningCopy {
     /// The database must not be changed during this call.
     ///
     /// # Errors
-    /// If an I/O or SQLite operation fails.
+    /// Returns an error if an I/O or SQLite operation fails.
     pub fn finish(mut self) -> Result<NewFile, PagesError> {
         self.catch_up()?;
         Ok(self.file)

@@ -46,7 +46,7 @@ impl Reservation {
     /// view of the current state if it has not been forked.
     ///
     /// # Errors
-    /// If the database is corrupt or cannot be read.
+    /// Returns an error if the database is corrupt or cannot be read.
     pub fn into_view(self) -> Result<View, PagesError> {
         // The lock keeps a concurrent fork from completing until the view is open.
         let mut pinned = lock(&self.pinned);
@@ -127,7 +127,7 @@ impl Database {
     /// clients never read data that was corrupted at rest.
     ///
     /// # Errors
-    /// If the database is corrupt, or an I/O operation fails.
+    /// Returns an error if the database is corrupt, or an I/O operation fails.
     pub fn open_verified(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
         self.was_used.store(true, Ordering::Relaxed);
         let file = self.open()?;
@@ -142,7 +142,7 @@ impl Database {
     /// Opens the database, unless it is already open.
     ///
     /// # Errors
-    /// If the database is corrupt, or an I/O operation fails.
+    /// Returns an error if the database is corrupt, or an I/O operation fails.
     pub fn open(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
         let _permit = self.common.gate.enter()?;
         let mut open = lock(&self.open);
@@ -192,7 +192,7 @@ impl Database {
     /// Checks that the state machine that owns this database still exists.
     ///
     /// # Errors
-    /// If the state machine was dropped.
+    /// Returns an error if the state machine was dropped.
     pub fn check_current(&self) -> Result<(), PagesError> {
         self.common.gate.check()
     }
@@ -217,7 +217,7 @@ impl Database {
     /// If corruption is detected, the file is marked as corrupt and no error is returned.
     ///
     /// # Errors
-    /// If an I/O operation fails. The call can then be retried.
+    /// Returns an error if an I/O operation fails. The call can then be retried.
     pub fn change<I>(
         self: &Arc<Self>,
         pages: impl Fn() -> I,
@@ -255,8 +255,8 @@ impl Database {
     /// for a repair.
     ///
     /// # Errors
-    /// If the result is not the expected state, or an I/O operation fails. The old file is then
-    /// kept.
+    /// Returns an error if the result is not the expected state, or an I/O operation fails. The old
+    /// file is then kept.
     pub fn install(&self, new: NewFile) -> Result<(), PagesError> {
         let _permit = self.common.gate.enter()?;
         let mut missed = lock(&self.missed);
@@ -295,7 +295,7 @@ impl Database {
     /// runs.
     ///
     /// # Errors
-    /// If the database is corrupt, or an I/O operation fails.
+    /// Returns an error if the database is corrupt, or an I/O operation fails.
     pub fn with_copy<T>(self: &Arc<Self>, fork: impl FnOnce() -> T) -> Result<T, PagesError> {
         let _forking = lock(&self.forking);
         let copy = RunningCopy::new(self.open_verified()?, &self.common.directory)?;
@@ -334,7 +334,8 @@ impl Database {
     /// replica.
     ///
     /// # Errors
-    /// If an I/O operation fails. The call must then be retried before this database changes.
+    /// Returns an error if an I/O operation fails. The call must then be retried before this
+    /// database changes.
     pub fn fork(self: &Arc<Self>, target: &Arc<Self>) -> Result<(), PagesError> {
         let stamp = self.expected();
         if stamp.index > 0 {

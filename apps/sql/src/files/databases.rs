@@ -56,7 +56,7 @@ impl Databases {
     /// Lists the database files in a replica's directory without opening them.
     ///
     /// # Errors
-    /// If an I/O operation fails.
+    /// Returns an error if an I/O operation fails.
     pub fn find(directory: &Path) -> io::Result<Self> {
         let files_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let common = Arc::new(Env {
@@ -83,7 +83,7 @@ impl Databases {
     /// Starts the threads that close, shrink and verify files. They exit when `self` is dropped.
     ///
     /// # Errors
-    /// If a thread cannot be started.
+    /// Returns an error if a thread cannot be started.
     pub fn start_maintenance(self: &Arc<Self>) -> io::Result<()> {
         self.repeat("sql-close", CLOSING_INTERVAL, |databases| {
             databases.common.close_excess(databases.common.open_max);

@@ -28,7 +28,7 @@ pub fn aux_path(database: &Path, suffix: &str) -> PathBuf {
 /// directories.
 ///
 /// # Errors
-/// If an I/O operation fails.
+/// Returns an error if an I/O operation fails.
 pub fn prepare(directory: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(0o700);
@@ -48,7 +48,7 @@ pub fn prepare(directory: &Path) -> io::Result<()> {
 /// Returns the files in `folder` whose names have the given prefix.
 ///
 /// # Errors
-/// If the directory cannot be read.
+/// Returns an error if the directory cannot be read.
 pub fn files_with_prefix(folder: &Path, beginning: &str) -> io::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for file in fs::read_dir(folder)? {
@@ -63,7 +63,7 @@ pub fn files_with_prefix(folder: &Path, beginning: &str) -> io::Result<Vec<PathB
 /// Opens a file, creating it if it is missing.
 ///
 /// # Errors
-/// If an I/O operation fails.
+/// Returns an error if an I/O operation fails.
 pub fn create(path: &Path) -> io::Result<File> {
     let mut options = File::options();
     options.create(true).truncate(false).read(true).write(true);
@@ -73,7 +73,7 @@ pub fn create(path: &Path) -> io::Result<File> {
 /// Creates a temporary file that is removed on drop, or at the next startup.
 ///
 /// # Errors
-/// If an I/O operation fails.
+/// Returns an error if an I/O operation fails.
 pub fn create_temp_file(directory: &Path) -> io::Result<NamedTempFile> {
     NamedTempFile::with_prefix_in(TEMP_PREFIX, directory)
 }
@@ -81,7 +81,7 @@ pub fn create_temp_file(directory: &Path) -> io::Result<NamedTempFile> {
 /// Writes a file atomically and durably.
 ///
 /// # Errors
-/// If an I/O operation fails.
+/// Returns an error if an I/O operation fails.
 pub fn write_atomically(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let mut file = create_temp_file(directory)?;
     file.write_all(bytes)?;
@@ -93,7 +93,7 @@ pub fn write_atomically(directory: &Path, name: &str, bytes: &[u8]) -> io::Resul
 /// Syncs a directory's entries.
 ///
 /// # Errors
-/// If an I/O operation fails.
+/// Returns an error if an I/O operation fails.
 pub fn sync_dir(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
@@ -101,7 +101,8 @@ pub fn sync_dir(folder: &Path) -> io::Result<()> {
 /// Syncs the whole file system that contains `folder`.
 ///
 /// # Errors
-/// If a write has failed since `folder` was opened. Only Linux reports such errors.
+/// Returns an error if a write has failed since `folder` was opened. Only Linux reports such
+/// errors.
 pub fn flush_file_system(folder: &File) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::fs::syncfs(folder)?;
@@ -113,7 +114,7 @@ pub fn flush_file_system(folder: &File) -> io::Result<()> {
 /// Returns the free disk space in bytes.
 ///
 /// # Errors
-/// If the file system cannot be queried.
+/// Returns an error if the file system cannot be queried.
 pub fn free_bytes(directory: &Path) -> io::Result<u64> {
     let disk = rustix::fs::statvfs(directory)?;
     Ok(disk.f_bavail * disk.f_frsize)

@@ -29,7 +29,7 @@ impl Frames {
     /// database, and that connection must stay open.
     ///
     /// # Errors
-    /// If the index cannot be opened.
+    /// Returns an error if the index cannot be opened.
     pub fn open(database: &Path) -> io::Result<Self> {
         let index = File::open(aux_path(database, "-shm"))?;
         Ok(Self { index })
@@ -39,7 +39,7 @@ impl Frames {
     /// main database file.
     ///
     /// # Errors
-    /// If the index cannot be read.
+    /// Returns an error if the index cannot be read.
     pub fn all(&self) -> io::Result<Vec<u32>> {
         self.after(0)
     }
@@ -48,7 +48,7 @@ impl Frames {
     /// a block boundary, stale numbers from an earlier WAL may be included.
     ///
     /// # Errors
-    /// If the index cannot be read.
+    /// Returns an error if the index cannot be read.
     pub fn uncommitted(&self) -> io::Result<Vec<u32>> {
         let mut committed = [0; 4];
         self.index.read_exact_at(&mut committed, COMMITTED)?;

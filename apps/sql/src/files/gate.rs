@@ -28,7 +28,7 @@ impl Gate {
     /// Returns a permit.
     ///
     /// # Errors
-    /// If the gate is closed.
+    /// Returns an error if the gate is closed.
     pub fn enter(&self) -> Result<Permit, PagesError> {
         // The lock keeps `is_in_use` from running between the check and the clone.
         let permits = lock(&self.permits);
@@ -40,7 +40,7 @@ impl Gate {
     /// Checks that the gate is open.
     ///
     /// # Errors
-    /// If it is closed.
+    /// Returns an error if it is closed.
     pub fn check(&self) -> Result<(), PagesError> {
         if self.is_closed.load(Ordering::SeqCst) {
             Err(PagesError::Closed)

@@ -30,7 +30,7 @@ impl NewFile {
     /// Creates an empty database in a replica's directory.
     ///
     /// # Errors
-    /// If an I/O operation fails.
+    /// Returns an error if an I/O operation fails.
     pub fn create(directory: &Path) -> io::Result<Self> {
         let mut new = Self {
             file: create_temp_file(directory)?,
@@ -46,7 +46,7 @@ impl NewFile {
     /// written.
     ///
     /// # Errors
-    /// If the input is truncated or corrupt, or an I/O operation fails.
+    /// Returns an error if the input is truncated or corrupt, or an I/O operation fails.
     pub fn receive(directory: &Path, from: &mut dyn Read) -> io::Result<Self> {
         let mut new = Self::create(directory)?;
         new.stamp.index = u64::from_le_bytes(read(from)?);
@@ -70,7 +70,7 @@ impl NewFile {
     /// Writes one page.
     ///
     /// # Errors
-    /// If an I/O operation fails.
+    /// Returns an error if an I/O operation fails.
     pub fn write(&mut self, page: &Page) -> io::Result<()> {
         let offset = u64::from(page.number - 1) * PAGE_BYTES as u64;
         self.file.as_file().write_all_at(&page.content, offset)?;
@@ -81,7 +81,7 @@ impl NewFile {
     /// then share their blocks (reflink).
     ///
     /// # Errors
-    /// If an I/O operation fails.
+    /// Returns an error if an I/O operation fails.
     pub fn copy_from(&mut self, source: &Mutex<File>) -> io::Result<()> {
         let length = lock(source).metadata()?.len();
         for offset in (0..length).step_by(STEP_BYTES as usize) {
@@ -106,7 +106,7 @@ impl NewFile {
     /// Writes the stamp and durably moves the file to `path`.
     ///
     /// # Errors
-    /// If an I/O operation fails.
+    /// Returns an error if an I/O operation fails.
     pub fn finish(self, path: &Path) -> io::Result<()> {
         let file = self.file.as_file();
         file.set_len(u64::from(self.count) * PAGE_BYTES as u64)?;

@@ -72,7 +72,7 @@ impl OpenFile {
     /// Opens the file, reading only its first page.
     ///
     /// # Errors
-    /// If the file is missing, cannot be read, or has a corrupt header.
+    /// Returns an error if the file is missing, cannot be read, or has a corrupt header.
     pub fn open(stored: Arc<StoredFile>) -> Result<Self, PagesError> {
         let permit = stored.gate.enter()?;
         let plain = open_plain(&stored.path)?;
@@ -111,7 +111,7 @@ impl OpenFile {
     /// the next change, which the full WAL prevents.
     ///
     /// # Errors
-    /// If the size of the WAL cannot be read.
+    /// Returns an error if the size of the WAL cannot be read.
     pub fn make_room_in_wal(&self) -> io::Result<bool> {
         let (path, count) = (&self.stored.path, lock(&self.stored.hashes).len() as u32);
         if !wal::is_overfull(path, count)? {
@@ -124,7 +124,7 @@ impl OpenFile {
     /// Verifies all pages against the database checksum, without blocking changes.
     ///
     /// # Errors
-    /// If the file is corrupt, or a SQLite operation fails.
+    /// Returns an error if the file is corrupt, or a SQLite operation fails.
     pub fn verify(self: &Arc<Self>) -> Result<Instant, PagesError> {
         let view = View::open(Arc::clone(self))?;
         let mut found = Vec::new();
@@ -149,8 +149,8 @@ impl OpenFile {
     /// differs. The file must have been verified.
     ///
     /// # Errors
-    /// If the database has changed since `base`, an old page is corrupt, or a SQLite operation
-    /// fails.
+    /// Returns an error if the database has changed since `base`, an old page is corrupt, or a
+    /// SQLite operation fails.
     pub fn compare(&self, base: u64, written: Vec<Page>) -> Result<Option<Change>, PagesError> {
         let own = lock(&self.own);
         if own.stamp.index != base {
@@ -273,7 +273,7 @@ impl OpenFile {
     /// of the database. Later changes add their pages to this set.
     ///
     /// # Errors
-    /// If the WAL index cannot be read.
+    /// Returns an error if the WAL index cannot be read.
     pub fn watch_changes(&self) -> Result<Arc<ChangedPages>, PagesError> {
         let mut own = lock(&self.own);
         let changed = Arc::new(Mutex::new(BTreeSet::from_iter(self.frames.all()?)));

@@ -124,7 +124,7 @@ impl Page {
     /// Reads a page as this connection sees it, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// If a SQLite operation fails.
+    /// Returns an error if a SQLite operation fails.
     pub fn read(connection: &Connection, number: u32) -> rusqlite::Result<Option<Self>> {
         let page = read(connection, number)?;
         Ok(page.map(|content| Self::new(number, content)))
@@ -133,7 +133,7 @@ impl Page {
     /// Validates a page from a command.
     ///
     /// # Errors
-    /// If the page cannot be part of a replicated database.
+    /// Returns an error if the page cannot be part of a replicated database.
     pub fn check(&self) -> Result<(), &'static str> {
         if self.content.len() != PAGE_BYTES {
             return Err("invalid page length");
@@ -174,7 +174,7 @@ impl Stamp {
     /// Reads the stamp as this connection sees it.
     ///
     /// # Errors
-    /// If a SQLite operation fails.
+    /// Returns an error if a SQLite operation fails.
     pub fn read(connection: &Connection) -> rusqlite::Result<Self> {
         let Some(page) = read(connection, 1)? else {
             return Ok(Self::default());
@@ -191,7 +191,7 @@ impl Stamp {
 /// empty database instead.
 ///
 /// # Errors
-/// If a SQLite operation fails.
+/// Returns an error if a SQLite operation fails.
 pub fn connect(path: &Path) -> rusqlite::Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     Connection::open_with_flags(path, flags)
@@ -200,7 +200,7 @@ pub fn connect(path: &Path) -> rusqlite::Result<Connection> {
 /// Opens a database for page access. The connection works even if the schema is invalid.
 ///
 /// # Errors
-/// If a SQLite operation fails.
+/// Returns an error if a SQLite operation fails.
 pub fn open(path: &Path) -> rusqlite::Result<Connection> {
     let connection = connect(path)?;
     // Without this, SQLite rejects all statements if it cannot parse the schema.
@@ -211,7 +211,7 @@ pub fn open(path: &Path) -> rusqlite::Result<Connection> {
 /// Returns the page count as this connection sees it.
 ///
 /// # Errors
-/// If a SQLite operation fails.
+/// Returns an error if a SQLite operation fails.
 pub fn count(connection: &Connection) -> rusqlite::Result<u32> {
     connection.query_row("PRAGMA page_count", [], |row| row.get(0))
 }
@@ -224,7 +224,7 @@ pub fn numbers(pages: RangeInclusive<u32>) -> impl Iterator<Item = u32> {
 /// Returns the checksum that the database would have after writing `pages`.
 ///
 /// # Errors
-/// If a SQLite operation fails, or `pages` yields an error.
+/// Returns an error if a SQLite operation fails, or `pages` yields an error.
 pub fn checksum_with(
     connection: &Connection,
     pages: impl IntoIterator<Item = Result<Page, PagesError>>,
@@ -270,7 +270,7 @@ impl Schema {
 /// and after the write.
 ///
 /// # Errors
-/// If a SQLite operation fails, or `pages` yields an error.
+/// Returns an error if a SQLite operation fails, or `pages` yields an error.
 pub fn write(
     connection: &Connection,
     pages: impl IntoIterator<Item = Result<Page, PagesError>>,
@@ -298,7 +298,7 @@ pub fn write(
 /// Checks that this binary's SQLite supports page access.
 ///
 /// # Errors
-/// If SQLite was built without `sqlite_dbpage`.
+/// Returns an error if SQLite was built without `sqlite_dbpage`.
 pub fn check_build() -> io::Result<()> {
     let connection = Connection::open_in_memory().map_err(io::Error::other)?;
     let text = "SQLite was built without the flags in `apps/.cargo/config.toml`; build this binary \

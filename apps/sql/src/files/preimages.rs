@@ -66,7 +66,7 @@ impl Preimages {
     /// Returns the original content of a page, or `None` if it has not changed.
     ///
     /// # Errors
-    /// If the page cannot be read, or an earlier page could not be saved.
+    /// Returns an error if the page cannot be read, or an earlier page could not be saved.
     pub fn get(&self, number: u32) -> io::Result<Option<Page>> {
         if let Some(error) = &self.failure {
             let message = format!("cannot preserve a page for a consistent copy: {error}");

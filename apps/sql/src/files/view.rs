@@ -27,7 +27,7 @@ impl View {
     /// Opens a view of the file's latest state.
     ///
     /// # Errors
-    /// If a SQLite operation fails.
+    /// Returns an error if a SQLite operation fails.
     pub fn open(file: Arc<OpenFile>) -> Result<Self, PagesError> {
         let mut views = lock(&file.views);
         let opened = pages::open(&file.stored.path).and_then(|connection| {
@@ -65,7 +65,7 @@ impl View {
     /// Returns one page.
     ///
     /// # Errors
-    /// If the page is missing, or a SQLite operation fails.
+    /// Returns an error if the page is missing, or a SQLite operation fails.
     pub fn page(&self, number: u32) -> Result<Page, PagesError> {
         // A long download must not delay a repair.
         self.file.stored.gate.check()?;
@@ -83,7 +83,7 @@ impl View {
     /// another replica.
     ///
     /// # Errors
-    /// If reading a page or writing to `out` fails.
+    /// Returns an error if reading a page or writing to `out` fails.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&self.stamp.to_bytes())?;
         out.write_all(&self.count.to_le_bytes())?;
@@ -96,7 +96,7 @@ impl View {
     /// Writes the database as a plain SQLite file.
     ///
     /// # Errors
-    /// If reading a page or writing to `out` fails.
+    /// Returns an error if reading a page or writing to `out` fails.
     pub fn write_plain(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut pages = self.pages();
         pages.try_for_each(|page| out.write_all(&plain(page.map_err(io::Error::other)?)))

@@ -44,7 +44,7 @@ pub fn enforce_limit(database: &Path, page_count: u32, abort_readers: impl Fn(Du
 /// Returns whether the WAL exceeds twice its limit.
 ///
 /// # Errors
-/// If its size cannot be read.
+/// Returns an error if its size cannot be read.
 pub fn is_overfull(database: &Path, page_count: u32) -> io::Result<bool> {
     Ok(size(database)? > 2 * limit(page_count))
 }

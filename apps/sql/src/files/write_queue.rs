@@ -44,7 +44,7 @@ impl WriteQueue {
     /// Waits for a write permit. Permits are granted in FIFO order.
     ///
     /// # Errors
-    /// If the wait times out.
+    /// Returns an error if the wait times out.
     pub async fn wait(self: Arc<Self>) -> Result<WritePermit, Failure> {
         let permit = timeout(TIMEOUT, Arc::clone(&self.line).acquire_owned()).await;
         let permit = permit.map_err(|_| Failure::busy("timed out waiting for other writers"))?;
@@ -58,7 +58,7 @@ impl WriteQueue {
     /// the client's transaction is rolled back instead of being waited for.
     ///
     /// # Errors
-    /// If a SQLite operation fails.
+    /// Returns an error if a SQLite operation fails.
     pub fn take_over(&self, connection: &Connection) -> rusqlite::Result<()> {
         loop {
             // Release the lock before waiting for the writer, because the writer needs this lock in

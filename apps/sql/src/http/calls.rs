@@ -64,7 +64,7 @@ pub async fn cursor(
 /// Parses a JSON request body.
 ///
 /// # Errors
-/// If the body is not valid JSON for `T`.
+/// Returns an error if the body is not valid JSON for `T`.
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     let unreadable = |error| Failure::invalid(format!("invalid request body: {error}"));
     // `libsql_hrana` borrows base64 strings from the input, which fails if they contain escapes.

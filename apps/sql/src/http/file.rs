@@ -107,7 +107,7 @@ pub fn check_room(length: u64, limit: Option<u64>, directory: &Path) -> Result<(
 /// far.
 ///
 /// # Errors
-/// If the body is too large or stalls, or an I/O operation fails.
+/// Returns an error if the body is too large or stalls, or an I/O operation fails.
 pub async fn receive(
     body: Body,
     file: &NamedTempFile,

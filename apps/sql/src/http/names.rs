@@ -63,7 +63,7 @@ fn from_headers(headers: &HeaderMap, domain: Option<&str>) -> Result<String, Fai
 /// Validates a database name from a client.
 ///
 /// # Errors
-/// If the name is invalid.
+/// Returns an error if the name is invalid.
 pub fn check(name: &str) -> Result<(), Failure> {
     let text = "invalid database name; use 1 to 63 letters, digits, `-` and `_`";
     is_name(name)

@@ -81,7 +81,7 @@ impl Peers {
     /// Sends a request to another replica, keeping its path.
     ///
     /// # Errors
-    /// If no response headers arrive.
+    /// Returns an error if no response headers arrive.
     pub async fn send(
         &self,
         to: ReplicaId,
@@ -108,7 +108,7 @@ impl Peers {
     /// cluster ID, so that a replica of a different cluster never serves the request.
     ///
     /// # Errors
-    /// If the request fails or the response status does not indicate success.
+    /// Returns an error if the request fails or the response status does not indicate success.
     pub async fn get(&self, from: ReplicaId, path: &str) -> Result<Body, PeerError> {
         let path = format!(
             "/replica/{}/{path}",

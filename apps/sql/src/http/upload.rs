@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// Replaces a database with `file` on all replicas. Validation stops if the caller disconnects.
 ///
 /// # Errors
-/// If the file is corrupt or unusable, or the commit fails.
+/// Returns an error if the file is corrupt or unusable, or the commit fails.
 pub fn replace(
     service: &Service,
     database: &Arc<Database>,

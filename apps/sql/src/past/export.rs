@@ -25,7 +25,7 @@ impl ExportOptions {
     /// Writes the file atomically.
     ///
     /// # Errors
-    /// If the file exists, or [`ArchivedDatabase::fetch`] fails.
+    /// Returns an error if the file exists, or [`ArchivedDatabase::fetch`] fails.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
         let (path, name, shown) = (path::absolute(&self.file)?, &self.name, self.file.display());
         let folder = path.parent().filter(|_| !path.exists());

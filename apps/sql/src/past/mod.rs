@@ -43,8 +43,8 @@ impl ArchivedDatabase {
     /// `name` in `dir`.
     ///
     /// # Errors
-    /// If the archive has no intact copy of the database at `moment`, or an object store or file
-    /// operation fails.
+    /// Returns an error if the archive has no intact copy of the database at `moment`, or an object
+    /// store or file operation fails.
     pub fn fetch(
         archive: &Archive,
         name: &str,

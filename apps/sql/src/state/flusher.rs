@@ -44,7 +44,7 @@ impl Checkpoint {
     /// Reads the catalog file, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// If the file is corrupt, or an I/O operation fails.
+    /// Returns an error if the file is corrupt, or an I/O operation fails.
     pub fn read(directory: &Path) -> Result<Option<Self>, PagesError> {
         let bytes = match fs::read(directory.join(CATALOG)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -60,7 +60,7 @@ impl Checkpoint {
     /// Writes the catalog file durably.
     ///
     /// # Errors
-    /// If an I/O operation fails.
+    /// Returns an error if an I/O operation fails.
     pub fn write(&self, directory: &Path) -> io::Result<()> {
         let mut bytes = postcard::to_stdvec(self).map_err(io::Error::other)?;
         bytes.extend(xxh3_64(&bytes).to_le_bytes());
@@ -96,7 +96,7 @@ impl Flusher {
     /// Starts the thread. `flushed` must already be durable.
     ///
     /// # Errors
-    /// If the directory cannot be opened, or the thread cannot be started.
+    /// Returns an error if the directory cannot be opened, or the thread cannot be started.
     pub fn start(databases: Arc<Databases>, flushed: &Checkpoint) -> io::Result<Self> {
         let shared = Shared {
             next: None,

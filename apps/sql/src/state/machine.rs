@@ -83,7 +83,8 @@ impl Machine {
     /// Opens the state in `directory` without reading any database.
     ///
     /// # Errors
-    /// If the catalog cannot be read, is corrupt, or is missing although databases exist.
+    /// Returns an error if the catalog cannot be read, is corrupt, or is missing although databases
+    /// exist.
     pub fn open(directory: &Path) -> Result<Self, PagesError> {
         pages::check_build()?;
         directory::prepare(directory)?;

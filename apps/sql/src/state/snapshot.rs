@@ -49,7 +49,7 @@ impl SnapshotHeader {
     /// Reads a length-prefixed header.
     ///
     /// # Errors
-    /// If reading fails, or the header is invalid.
+    /// Returns an error if reading fails, or the header is invalid.
     pub fn read(from: &mut dyn Read) -> io::Result<Self> {
         let (mut length, mut bytes) = ([0; 8], Vec::new());
         from.read_exact(&mut length)?;

@@ -38,7 +38,7 @@ impl StagedPages {
     /// replayed from the log.
     ///
     /// # Errors
-    /// If the file cannot be opened.
+    /// Returns an error if the file cannot be opened.
     pub fn open(directory: &Path, progress: Progress) -> io::Result<Self> {
         let mut staged = Self {
             progress,
@@ -61,7 +61,7 @@ impl StagedPages {
     /// other staged change.
     ///
     /// # Errors
-    /// If the pages cannot be written.
+    /// Returns an error if the pages cannot be written.
     pub fn add(&mut self, progress: Progress, pages: &[Page]) -> io::Result<()> {
         if progress.pages == 0 {
             self.progress = progress;
@@ -98,7 +98,7 @@ impl StagedPages {
     /// Returns the files of earlier changes.
     ///
     /// # Errors
-    /// If the directory cannot be read.
+    /// Returns an error if the directory cannot be read.
     pub fn earlier_files(&self) -> io::Result<Vec<PathBuf>> {
         let mut paths = files_with_prefix(&self.directory, STAGED)?;
         paths.retain(|path| *path != self.path());
@@ -108,7 +108,7 @@ impl StagedPages {
     /// Writes all pages for [`receive`](Self::receive).
     ///
     /// # Errors
-    /// If reading a page or writing to `out` fails.
+    /// Returns an error if reading a page or writing to `out` fails.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         for page in self.pages() {
             out.write_all(&record(&page.map_err(io::Error::other)?))?;
@@ -119,7 +119,7 @@ impl StagedPages {
     /// Stores the pages that another replica had staged, so that [`open`](Self::open) finds them.
     ///
     /// # Errors
-    /// If reading from `from` or writing the file fails.
+    /// Returns an error if reading from `from` or writing the file fails.
     pub fn receive(directory: &Path, progress: Progress, from: &mut dyn Read) -> io::Result<()> {
         let mut staged = Self::open(directory, Progress::default())?;
         let mut next = Progress {

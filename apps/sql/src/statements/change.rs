@@ -13,7 +13,8 @@ use crate::files::pages::{Page, PagesError, Stamp, count, numbers};
 /// `count_max` pages. Returns the current page count, for [`take`].
 ///
 /// # Errors
-/// If a SQLite operation fails, including when the transaction's snapshot is outdated.
+/// Returns an error if a SQLite operation fails, including when the transaction's snapshot is
+/// outdated.
 pub fn begin(connection: &Connection, count_max: u32) -> rusqlite::Result<u32> {
     if connection.is_autocommit() {
         connection.prepare_cached("BEGIN IMMEDIATE")?.execute([])?;
@@ -27,12 +28,14 @@ fn limit(connection: &Connection, count_max: u32) -> rusqlite::Result<()> {
     connection.query_row(&limit, [], |_| Ok(()))
 }
 
-/// Rolls back a transaction. Returns the index of the preceding change and the pages that the
-/// transaction wrote, some of which may be unchanged.
+/// Captures the pages that the open transaction wrote, and then rolls the transaction back.
+///
+/// Returns the index of the change on which the transaction was based, together with the captured
+/// pages. A page is included even if the transaction wrote it without changing its contents.
 ///
 /// # Errors
-/// If a SQLite or file operation fails, or a foreign key is violated. The transaction is still
-/// rolled back.
+/// Returns an error if a SQLite or file operation fails, or a foreign key is violated. The
+/// transaction is still rolled back.
 pub fn take(
     connection: &Connection,
     frames: &Frames,

@@ -93,7 +93,7 @@ pub struct Prepared<'a> {
 /// write, because the state machine cannot preempt any other connection.
 ///
 /// # Errors
-/// If a SQLite operation fails.
+/// Returns an error if a SQLite operation fails.
 pub fn set_read_only(connection: &Connection, is_read_only: bool) -> rusqlite::Result<()> {
     connection.pragma_update(None, "query_only", is_read_only)
 }
@@ -182,7 +182,7 @@ impl Client {
     /// Opens a database whose schema is at `schema_version` or later.
     ///
     /// # Errors
-    /// If a SQLite operation fails.
+    /// Returns an error if a SQLite operation fails.
     pub fn open(path: &Path, schema_version: u64) -> rusqlite::Result<Self> {
         let mut connection = sandbox::open(path)?;
         // `TRUSTED_SCHEMA` stays on, because views need it for full-text search. The authorizer
@@ -282,7 +282,7 @@ impl HookState {
     /// Discards the connection's cached schema if it may be outdated. No statement may be running.
     ///
     /// # Errors
-    /// If a SQLite operation fails.
+    /// Returns an error if a SQLite operation fails.
     pub fn move_to(&self, connection: &Connection, schema_version: u64) -> rusqlite::Result<()> {
         if self.is_unmodified_at(schema_version) {
             return Ok(());
@@ -315,7 +315,7 @@ impl HookState {
     /// Prepares a single client statement, or takes it from the cache.
     ///
     /// # Errors
-    /// If the statement is denied, or a SQLite operation fails.
+    /// Returns an error if the statement is denied, or a SQLite operation fails.
     pub fn prepare<'a>(
         &self,
         connection: &'a Connection,
@@ -372,7 +372,7 @@ impl HookState {
     /// Prepares the next statement of a client's script.
     ///
     /// # Errors
-    /// If the statement is denied, or a SQLite operation fails.
+    /// Returns an error if the statement is denied, or a SQLite operation fails.
     pub fn prepare_next<'a>(
         &self,
         connection: &'a Connection,

@@ -29,7 +29,7 @@ impl Counters {
     /// Replaces `changes()` on a connection.
     ///
     /// # Errors
-    /// If SQLite cannot register the function.
+    /// Returns an error if SQLite cannot register the function.
     pub fn install(connection: &Connection) -> rusqlite::Result<Self> {
         let counters = Self::default();
         let shared = counters.clone();

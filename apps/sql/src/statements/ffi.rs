@@ -45,7 +45,7 @@ impl ChangeCounts {
 /// Makes the SQL function `changes()` return the result of `changes`.
 ///
 /// # Errors
-/// If SQLite cannot register the function.
+/// Returns an error if SQLite cannot register the function.
 pub fn replace_changes_function(
     connection: &Connection,
     changes: impl Fn(ChangeCounts) -> i64 + Send + 'static,

@@ -34,7 +34,7 @@ pub trait Statements {
     /// Executes one statement. `run` binds its arguments and collects its rows.
     ///
     /// # Errors
-    /// If the statement fails, or its changes cannot be committed.
+    /// Returns an error if the statement fails, or its changes cannot be committed.
     fn execute<T: Default>(&mut self, sql: &str, run: Run<'_, T>) -> Result<T, Failure>;
 
     /// Executes a script, stopping at the first statement that fails.
@@ -46,7 +46,7 @@ pub trait Statements {
     /// Inspects a statement without executing it.
     ///
     /// # Errors
-    /// If the statement cannot be prepared.
+    /// Returns an error if the statement cannot be prepared.
     fn describe<T>(&mut self, sql: &str, inspect: fn(&Statement<'_>) -> T) -> Result<T, Failure>;
 
     /// Returns whether the client has no open transaction.

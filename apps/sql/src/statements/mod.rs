@@ -88,7 +88,7 @@ impl ClientQueues {
     /// Returns a permit that the backup keeps until it ends.
     ///
     /// # Errors
-    /// If too many backups of this database are running.
+    /// Returns an error if too many backups of this database are running.
     pub fn start_backup(&self, is_operator: bool) -> Result<OwnedSemaphorePermit, Failure> {
         let backups = if is_operator {
             &self.operator_backups

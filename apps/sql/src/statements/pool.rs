@@ -40,7 +40,7 @@ impl Pool {
     /// Returns an idle connection with the latest schema, or opens a new one.
     ///
     /// # Errors
-    /// If a SQLite operation fails.
+    /// Returns an error if a SQLite operation fails.
     pub fn take(&self, file: &OpenFile, role: Role) -> rusqlite::Result<Client> {
         let version = file.schema_version();
         let is_fit =

@@ -80,7 +80,7 @@ const PRAGMAS_TO_READ: &[&str] = &["auto_vacuum", "journal_mode", "page_size", "
 /// Opens a connection on which no statement can directly write pages, the schema, or shadow tables.
 ///
 /// # Errors
-/// If a SQLite operation fails.
+/// Returns an error if a SQLite operation fails.
 pub fn open(path: &Path) -> rusqlite::Result<Connection> {
     let connection = pages::connect(path)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;

@@ -60,7 +60,7 @@ impl Session {
     /// Opens a session on a database.
     ///
     /// # Errors
-    /// If the database is deleted or corrupt, or a SQLite operation fails.
+    /// Returns an error if the database is deleted or corrupt, or a SQLite operation fails.
     pub fn new(
         service: Arc<Service>,
         database: Arc<Database>,
@@ -86,7 +86,7 @@ impl Session {
     /// Starts handling a request. The request's statements are interrupted if `caller` disconnects.
     ///
     /// # Errors
-    /// If the database has been deleted.
+    /// Returns an error if the database has been deleted.
     pub fn begin_call(&mut self, caller: Caller, origin: Origin) -> Result<(), Failure> {
         let time = self
             .service

@@ -69,7 +69,7 @@ impl Streams {
     /// Removes and returns the session for a baton. Each baton is valid once.
     ///
     /// # Errors
-    /// If the session has expired, or belongs to another replica or database.
+    /// Returns an error if the session has expired, or belongs to another replica or database.
     pub fn take(&self, baton: &str, database: u64) -> Result<Session, Failure> {
         let waiting = lock(&self.waiting).remove(baton);
         // The caller's token was checked for this database only.

@@ -11,8 +11,8 @@ use crate::failure::Failure;
 /// Binds a request's arguments to a statement.
 ///
 /// # Errors
-/// If there are too few or too many arguments. SQLite would bind NULL for a missing argument, which
-/// would hide mistakes.
+/// Returns an error if there are too few or too many arguments. SQLite would bind NULL for a
+/// missing argument, which would hide mistakes.
 pub fn bind(statement: &mut Statement<'_>, request: &Stmt) -> Result<(), Failure> {
     let (places, given) = (statement.parameter_count(), request.args.len());
     if given > places {

@@ -58,7 +58,7 @@ type Outcome = Result<Option<Bytes>, Failure>;
 /// effect and must be run in a session.
 ///
 /// # Errors
-/// If the transaction was not committed, or its outcome is unknown.
+/// Returns an error if the transaction was not committed, or its outcome is unknown.
 pub async fn write(service: &Arc<Service>, database: &Arc<Database>, call: Arc<Call>) -> Outcome {
     let (outcome, answered) = oneshot::channel();
     let waiting = QueuedCall {

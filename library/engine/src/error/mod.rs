@@ -210,8 +210,8 @@ pub enum MembersError {
     InProgress,
     /// The membership version differs from the expected one.
     #[error(
-        "the membership is at version {found}, expected {expected}; nothing was changed; read the \
-         membership again"
+        "membership version mismatch (expected {expected}, found {found}), so nothing was changed; \
+         reload the membership and retry"
     )]
     OtherVersion {
         /// The version that was expected.

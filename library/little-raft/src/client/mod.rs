@@ -1,5 +1,5 @@
 //! The client side of requests: [`Client`], and the blocking calls that it shares with joining and
-//! repair. The replica's side is in `serving.rs`.
+//! repair. The replica's side is in `serving/mod.rs`.
 
 mod blocking;
 #[cfg(feature = "wal")]

@@ -238,7 +238,7 @@ fn invalid_flags_report_the_reason() {
             &["--initial-witnesses", "default"],
             "no member could become leader",
         ),
-        (&["--witness"], "does not list \"default\"; add it"),
+        (&["--witness"], "does not list \"default\""),
         (
             &[
                 "--initial-cluster",
