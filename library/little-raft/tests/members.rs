@@ -187,7 +187,7 @@ fn invalid_changes_are_rejected_with_reason() {
         (soon().promote(8), "replica 8 is not a member"),
         (
             soon().remove(3).expecting(version + 7),
-            &format!("at version {version}, expected {}", version + 7),
+            &format!("expected {}, found {version}", version + 7),
         ),
         (soon().add(7, ""), "is the address of replica 1"),
     ];

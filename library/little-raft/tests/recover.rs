@@ -229,6 +229,10 @@ fn recovery_commits_uncommitted_entries() {
     let at = Dir::new("recover-uncommitted");
     let everybody = members(3);
     let mut test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    // The leader must not step down between losing its followers and appending the last entry.
+    let mut patient = timing();
+    patient.election = std::time::Duration::from_secs(5);
+    outcome(test_cluster[0].set_timing(patient)).expect("timing should be accepted");
     outcome(test_cluster[0].propose("sure".into())).expect("proposal should succeed");
     let leader = until("a leader", || {
         let is_leader = |replica: &Replica<Journal>| replica.status().state == State::Leader;

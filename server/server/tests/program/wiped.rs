@@ -7,7 +7,7 @@ use crate::common::Server;
 use crate::ctl::{members, soon, until};
 
 const OF_ANOTHER: &str =
-    "remove it from the cluster, move its directory aside and add it as a new member";
+    "remove the sender from the cluster, move its directory aside and add it as a new member";
 const OF_ITSELF: &str =
     "remove this replica from the cluster, move its directory aside and add it as a new member";
 
