@@ -61,7 +61,8 @@ impl Arguments {
     /// Returns the settings and bounds to explore, smallest first.
     pub(crate) fn clusters(&self) -> Vec<Cluster> {
         let settings = Setting::ALL.into_iter();
-        let settings = settings.filter(|setting| self.setting.is_none_or(|wanted| wanted == *setting));
+        let settings =
+            settings.filter(|setting| self.setting.is_none_or(|wanted| wanted == *setting));
         let all = settings.flat_map(|setting| {
             let all = self.bounds_of(setting).into_iter();
             all.map(move |bounds| Cluster {
@@ -74,10 +75,10 @@ impl Arguments {
 
     fn bounds_of(&self, setting: Setting) -> Vec<Bounds> {
         if self.quick {
-setting.small()
-} else {
-setting.large()
-}
+            setting.small()
+        } else {
+            setting.large()
+        }
     }
 
     fn narrowed(&self, bounds: Bounds) -> Bounds {

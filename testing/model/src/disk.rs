@@ -1,6 +1,8 @@
 //! The simulated disk of a replica: the state that survives a crash.
 
-use little_raft_core::{SnapshotMeta, Entry, EntryKind, HardState, Membership, Position, Restored, Write};
+use little_raft_core::{
+    Entry, EntryKind, HardState, Membership, Position, Restored, SnapshotMeta, Write,
+};
 
 /// The contents of the log on disk.
 #[derive(Clone, Debug, Hash)]
@@ -41,10 +43,10 @@ impl Disk {
     fn begin_at(&mut self, base: &SnapshotMeta) {
         let dropped = base.position.index - self.base.position.index;
         if self.holds(base.position) {
-drop(self.entries.drain(..dropped as usize))
-} else {
-self.entries.clear()
-}
+            drop(self.entries.drain(..dropped as usize))
+        } else {
+            self.entries.clear()
+        }
         self.base = base.clone();
     }
 

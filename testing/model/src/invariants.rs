@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use little_raft_core::{SnapshotMeta, Entry, EntryKind, Position, Raft, ReplicaId, State};
+use little_raft_core::{Entry, EntryKind, Position, Raft, ReplicaId, SnapshotMeta, State};
 
 use crate::disk::Disk;
 use crate::machine::Machine;
@@ -120,7 +120,9 @@ impl History {
         self.leads(replica)?;
         for position in self.commits(replica)? {
             is_durable(position, raft, all.clone())?;
-            let lacking = all.clone().filter(|replica| !replica.durable.holds(position));
+            let lacking = all
+                .clone()
+                .filter(|replica| !replica.durable.holds(position));
             for other in lacking {
                 let is_safe = !is_electable(&other.durable, other.id(), all.clone());
                 ensure(is_safe, Invariant::LeaderCompleteness)?;
@@ -147,7 +149,9 @@ impl History {
             .filter(|commit| commit.known_in < raft.term());
         let mut earlier = earlier.map(|commit| commit.entry.position);
         let begins_at = raft.base().index;
-        let has = |position: Position| position.index < begins_at || raft.term_at(position.index) == Some(position.term);
+        let has = |position: Position| {
+            position.index < begins_at || raft.term_at(position.index) == Some(position.term)
+        };
         ensure(earlier.all(has), Invariant::LeaderCompleteness)
     }
 
@@ -238,7 +242,10 @@ fn logs_match(one: &Disk, other: &Disk) -> Result<(), Invariant> {
         .iter()
         .rposition(|(one, other)| one.position == other.position);
     let mut before = both.iter().take(last_same.map_or(0, |last| last + 1));
-    ensure(before.all(|(one, other)| one == other), Invariant::LogMatching)
+    ensure(
+        before.all(|(one, other)| one == other),
+        Invariant::LogMatching,
+    )
 }
 
 /// Checks that the entry is on the disks of a majority of the voters, using the membership of the

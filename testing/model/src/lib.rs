@@ -7,8 +7,8 @@
 mod action;
 mod bounds;
 mod disk;
-mod invariants;
 mod envelope;
+mod invariants;
 mod machine;
 mod model;
 mod properties;

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
 use little_raft_core::message::{Content, InstallSnapshot};
-use little_raft_core::{SnapshotMeta, Entry, Membership};
+use little_raft_core::{Entry, Membership, SnapshotMeta};
 
 /// The state machine, which also serves as its own snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -50,7 +50,9 @@ impl Machine {
     }
 
     pub(crate) fn of(chunk: &InstallSnapshot) -> Self {
-        let digest = chunk.data[..].try_into().expect("chunk should contain a digest");
+        let digest = chunk.data[..]
+            .try_into()
+            .expect("chunk should contain a digest");
         Self {
             at: chunk.base.clone(),
             digest: u64::from_le_bytes(digest),

@@ -9,8 +9,8 @@ use stateright::{Model, Property};
 
 use crate::action::Action;
 use crate::bounds::{Bounds, Setting};
-use crate::invariants::{Invariant, History};
 use crate::envelope::Envelope;
+use crate::invariants::{History, Invariant};
 use crate::properties::properties;
 use crate::replica::{Effects, Replica};
 use crate::state::State;
@@ -87,7 +87,11 @@ impl Cluster {
             }
         }
         let [two, three] = [two, three].map(|id| &state.replica(id).raft);
-        assert_eq!(two.committed(), 2, "replica 2 should have committed its first entry");
+        assert_eq!(
+            two.committed(),
+            2,
+            "replica 2 should have committed its first entry"
+        );
         assert_eq!(two.last(), three.last(), "replica 3 should have that entry");
         state
     }
@@ -100,7 +104,8 @@ impl Cluster {
     }
 
     fn after(&self, state: &State, action: Action) -> State {
-        self.happens(state, &action).expect("action should change the state")
+        self.happens(state, &action)
+            .expect("action should change the state")
     }
 
     pub(crate) fn leaders_at_start(&self) -> usize {
@@ -164,7 +169,9 @@ impl Cluster {
                 state.left.slips = 0;
             }
             Action::Flush(id) => {
-                state.step(*id, |replica| replica.flush().expect("a write should be pending"));
+                state.step(*id, |replica| {
+                    replica.flush().expect("a write should be pending")
+                });
             }
             Action::Crash(id) => {
                 state.left.crashes -= 1;

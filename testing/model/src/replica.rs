@@ -55,7 +55,11 @@ pub(crate) struct Effects {
 }
 
 impl Replica {
-    pub(crate) fn new(id: ReplicaId, initial_members: Membership, shared_config: SharedConfig) -> Self {
+    pub(crate) fn new(
+        id: ReplicaId,
+        initial_members: Membership,
+        shared_config: SharedConfig,
+    ) -> Self {
         let disk = Disk::new(initial_members.clone());
         let machine = Machine::new(initial_members);
         Self {
@@ -124,7 +128,10 @@ impl Replica {
             inputs.push(Input::SnapshotStored(chunk.base));
         }
         if let Some(base) = outputs.install {
-            assert_eq!(base, self.saved.at, "the last stored snapshot should be installed");
+            assert_eq!(
+                base, self.saved.at,
+                "the last stored snapshot should be installed"
+            );
             self.machine = self.saved.clone();
             effects.installed = Some(self.saved.clone());
             let index = base.position.index;
@@ -169,7 +176,7 @@ impl Replica {
     /// Returns the time until the replica's deadline, in nanoseconds.
     pub(crate) fn wait(&self) -> u64 {
         let deadline = self.raft.deadline();
-deadline.map_or(u64::MAX, |at| at.saturating_sub(self.clock))
+        deadline.map_or(u64::MAX, |at| at.saturating_sub(self.clock))
     }
 
     /// Advances the clock and returns the new fingerprint.
@@ -207,7 +214,13 @@ deadline.map_or(u64::MAX, |at| at.saturating_sub(self.clock))
             timing: config.timing,
             leases: config.leases,
         };
-        self.raft = start(self.id(), self.incarnation, &self.durable, self.clock, shared_config);
+        self.raft = start(
+            self.id(),
+            self.incarnation,
+            &self.durable,
+            self.clock,
+            shared_config,
+        );
         let mut effects = Effects::default();
         let index = self.machine.at.position.index;
         self.step_into(Input::Applied(index), &mut effects);
@@ -237,7 +250,13 @@ fn at(clock: u64) -> Now {
     }
 }
 
-fn start(id: ReplicaId, incarnation: u64, disk: &Disk, clock: u64, shared_config: SharedConfig) -> Raft {
+fn start(
+    id: ReplicaId,
+    incarnation: u64,
+    disk: &Disk,
+    clock: u64,
+    shared_config: SharedConfig,
+) -> Raft {
     let identity = Identity {
         cluster: 1,
         replica: id,

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use little_raft_core::ReplicaId;
 
 use crate::bounds::Bounds;
-use crate::invariants::{Invariant, History};
 use crate::envelope::Envelope;
+use crate::invariants::{History, Invariant};
 use crate::replica::Replica;
 
 /// The state of all replicas and of the network. Two states are equal if their replicas behave
@@ -52,7 +52,8 @@ impl State {
             .letters
             .iter()
             .position(|other| other.link() == letter.link());
-        self.letters.remove(place.expect("message should be on its link"));
+        self.letters
+            .remove(place.expect("message should be on its link"));
     }
 
     /// Drops all messages from and to this replica.
