@@ -36,9 +36,11 @@ fn a_peer_that_moved_is_answered_where_it_says_it_is() {
     let one = start_member(one, hello(1), peers([(2, &second)]));
     one.tcp.send(ReplicaId(2), read(1, 2, 1));
     two.recorder.wait_messages(1);
-    one.recorder.wait("an answer", |record| {
+    // A failed dial of the old address drops the queued messages, so keep sending.
+    until("the reply arrives", || {
         two.tcp.send(ReplicaId(1), read(2, 1, 2));
-        record.messages.contains(&read(2, 1, 2)).then_some(())
+        one.recorder
+            .with(|record| record.messages.contains(&read(2, 1, 2)))
     });
 }
 
