@@ -11,11 +11,11 @@ pub use little_raft_engine::stopwatch::Stopwatch;
 pub use crate::builtin::WalStorage;
 #[cfg(feature = "net")]
 pub use crate::builtin::{TcpCluster, identify_peer};
+pub use crate::client::request::{About, Demotion};
 pub use crate::clock::now;
 pub use crate::export::ExportedSnapshot;
-#[cfg(feature = "wal")]
-pub use crate::heal::error::HealError;
-pub use crate::heal::{Damage, Healing, drop_from_page_cache};
+pub use crate::heal::{Corruption, HealError, Healing, MemberFile, MemberFileKeeper};
+pub use crate::heal::{Peers, RemotePeers, drop_from_page_cache};
 pub use crate::partition::Partition;
 pub use crate::random::random;
 #[cfg(feature = "recorder")]

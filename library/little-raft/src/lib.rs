@@ -98,6 +98,7 @@ mod clock;
 mod command;
 #[cfg(feature = "internals")]
 mod export;
+#[cfg_attr(not(feature = "wal"), allow(dead_code, unused_imports))]
 mod heal;
 mod leadership;
 mod lifecycle;

@@ -7,18 +7,19 @@ use std::os::unix::fs::{FileExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
 use common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, ReplicaId, Role};
 use little_raft::config::HealingOptions;
 use little_raft::error::{StartError, StopReason, StorageError};
-use little_raft::internals::{Damage, HealError, Healing, WalStorage};
+use little_raft::internals::{Corruption, HealError, Healing, RemotePeers, WalStorage};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::Event;
 use little_raft::storage::{Identity, Storage, Write};
 use little_raft::{Builder, Replica};
+use little_raft_core::ChangeError;
 use little_raft_tools::recover::inspect_cluster;
 
 /// The first command, whose text is used to locate it in the log.
@@ -177,6 +178,19 @@ fn flip_a_bit(path: &Path) {
     written.expect("write should succeed");
 }
 
+fn attempt_repair(healing: &Healing, corruption: &Corruption) -> Result<(), HealError> {
+    let now = UNIX_EPOCH.elapsed().expect("clock should be set");
+    healing.repair(&healing.inspect()?, corruption, &RemotePeers::tcp(), now)
+}
+
+/// Retries a repair until it succeeds or fails permanently.
+fn repair(healing: &Healing, corruption: &Corruption) -> Result<(), HealError> {
+    until("the end of the repair", || {
+        Some(attempt_repair(healing, corruption))
+            .filter(|outcome| !matches!(outcome, Err(HealError::Waiting(_))))
+    })
+}
+
 fn is_damage(started: Result<Replica<Journal>, StartError>) -> bool {
     matches!(started, Err(StartError::Storage(StorageError::Corrupt(_))))
 }
@@ -236,7 +250,7 @@ fn repairs_have_a_daily_limit() {
         }
     }
     assert!(is_damage(cluster.try_to_start(3)));
-    let rejected = cluster.healing(3).repair(&Damage::Log("a test".into()));
+    let rejected = repair(&cluster.healing(3), &Corruption::Log("a test".into()));
     assert!(
         matches!(rejected, Err(HealError::TooOften(1))),
         "{rejected:?}"
@@ -252,11 +266,13 @@ fn copy_of_running_member_is_not_readmitted() {
         cluster.dir.0.join("copy.member"),
     )
     .expect("copy should succeed");
-    let rejected = Healing::new(&copy).repair(&Damage::Log("a test".into()));
-    assert!(
-        matches!(rejected, Err(HealError::NotRenewed(_))),
-        "{rejected:?}"
-    );
+    let active = ChangeError::StillActive(ReplicaId(3)).to_string();
+    until("the leader rejects the demotion", || {
+        match attempt_repair(&Healing::new(&copy), &Corruption::Log("a test".into())) {
+            Err(HealError::Waiting(reason)) => reason.contains(&active).then_some(()),
+            other => panic!("{other:?}"),
+        }
+    });
     assert!(
         !copy.exists(),
         "a rejected repair should not create a directory"
@@ -294,17 +310,14 @@ fn scrub_detects_corrupt_log() {
 fn diverged_state_is_discarded_only_for_same_version() {
     let mut cluster = TestCluster::new("heal-differs");
     cluster.stop(3);
-    let differs = Damage::Differs("a test".into());
-    let rejected = cluster.healing(3).version("2").repair(&differs);
+    let differs = Corruption::Diverged("a test".into());
+    let rejected = repair(&cluster.healing(3).version("2"), &differs);
     assert!(
         matches!(rejected, Err(HealError::OtherVersion(_))),
         "{rejected:?}"
     );
-    cluster
-        .healing(3)
-        .version(Journal::VERSION.to_string())
-        .repair(&differs)
-        .expect("repair should succeed");
+    let healing = cluster.healing(3).version(Journal::VERSION.to_string());
+    repair(&healing, &differs).expect("repair should succeed");
     cluster.start(3);
     cluster.await_healthy(3);
     let repair = cluster
@@ -401,9 +414,9 @@ fn last_copy_is_not_discarded_for_second_cluster() {
     for _ in 0..10 {
         cluster.propose(1, "of the second group");
     }
-    let rejected = cluster.healing(3).repair(&Damage::Log("a test".into()));
+    let rejected = repair(&cluster.healing(3), &Corruption::Log("a test".into()));
     assert!(
-        matches!(rejected, Err(HealError::NotRenewed(_))),
+        matches!(rejected, Err(HealError::Rejected(_))),
         "{rejected:?}"
     );
     assert!(cluster.data(3).join("manifest").exists());
@@ -469,9 +482,9 @@ fn outdated_state_is_rejected_and_corrupt_data_is_kept() {
     cluster.start(1);
 
     let healing = cluster.healing(3).state(&state);
-    let rejected = healing.repair(&Damage::State("a test".into()));
+    let rejected = attempt_repair(&healing, &Corruption::State("a test".into()));
     assert!(
-        matches!(rejected, Err(HealError::NoState(_))),
+        matches!(rejected, Err(HealError::Waiting(_))),
         "{rejected:?}"
     );
     assert!(state.exists());
@@ -654,7 +667,7 @@ fn unreadable_member_file_is_not_treated_as_missing() {
     // Replace the member file with a directory, because reading a directory as a file fails for
     // every user, including root.
     fs::create_dir_all(dir.0.join("data.member")).expect("creates");
-    let found = Healing::new(dir.0.join("data")).former_member();
+    let found = Healing::new(dir.0.join("data")).member_file();
     assert!(
         matches!(found, Err(StartError::UnreadableMemberFile { .. })),
         "{found:?}"

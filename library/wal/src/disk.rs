@@ -26,7 +26,8 @@ pub trait Disk: Send + Sync + 'static {
     /// Returns any I/O error.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Renames a file within its directory, replacing any existing file with the new name.
+    /// Renames a file or a directory, replacing any existing file with the new name. A rename
+    /// across directories is durable once both are synced.
     ///
     /// # Errors
     ///
@@ -74,6 +75,55 @@ pub trait Disk: Send + Sync + 'static {
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
         let _ = dir;
         None
+    }
+
+    /// Returns the id of the file system that contains `path`, or `None` if `path` does not exist.
+    fn device(&self, path: &Path) -> Option<u64> {
+        let has_entries = || self.list(path).is_ok_and(|names| !names.is_empty());
+        (self.open(path).is_ok() || has_entries()).then_some(0)
+    }
+
+    /// Reads at most `limit` bytes of a file, which does not have to be writable.
+    ///
+    /// # Errors
+    ///
+    /// Returns any I/O error.
+    fn read_file(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
+        read_small(self, path, limit)
+    }
+
+    /// Replaces the contents of a file atomically and durably.
+    ///
+    /// # Errors
+    ///
+    /// Returns any I/O error.
+    fn replace_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        let mut temporary = path.as_os_str().to_owned();
+        temporary.push(".tmp");
+        let file = self.create(temporary.as_ref())?;
+        file.write_at(bytes, 0)?;
+        file.sync_data()?;
+        self.rename(temporary.as_ref(), path)?;
+        path.parent().map_or(Ok(()), |dir| self.sync_dir(dir))
+    }
+
+    /// Removes a directory and its contents, if it exists.
+    ///
+    /// # Errors
+    ///
+    /// Returns any I/O error.
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        let names = match self.list(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            names => names?,
+        };
+        for path in names.iter().map(|name| dir.join(name)) {
+            match self.open(&path) {
+                Ok(_) => self.remove(&path)?,
+                Err(_) => self.remove_dir(&path)?,
+            }
+        }
+        self.sync_dir(dir)
     }
 }
 
@@ -146,16 +196,15 @@ pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
 /// Atomically replaces the file `name` in `dir`: writes and syncs a temporary file, renames it, and
 /// syncs the directory.
 pub(crate) fn replace(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let temporary = dir.join(format!("{name}.tmp"));
-    let file = disk.create(&temporary)?;
-    file.write_at(bytes, 0)?;
-    file.sync_data()?;
-    disk.rename(&temporary, &dir.join(name))?;
-    disk.sync_dir(dir)
+    disk.replace_file(&dir.join(name), bytes)
 }
 
 /// Reads at most `limit` bytes of a file, so that a corrupt file cannot exhaust memory.
-pub(crate) fn read_small(disk: &dyn Disk, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
+pub(crate) fn read_small(
+    disk: &(impl Disk + ?Sized),
+    path: &Path,
+    limit: usize,
+) -> io::Result<Vec<u8>> {
     let file = disk.open(path)?;
     let length = file.length()?.min(limit as u64);
     let mut bytes = vec![0; length as usize];

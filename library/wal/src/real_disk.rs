@@ -1,7 +1,7 @@
 //! The file system implementation of `Disk`, based on `std::fs` and `flock`.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
@@ -91,6 +91,25 @@ impl Disk for RealDisk {
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
         let disk = statvfs(or_current_dir(dir)).ok()?;
         Some(disk.f_bavail * disk.f_frsize)
+    }
+
+    fn device(&self, path: &Path) -> Option<u64> {
+        Some(fs::metadata(path).ok()?.dev())
+    }
+
+    fn read_file(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        File::open(path)?
+            .take(limit as u64)
+            .read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        match fs::remove_dir_all(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
     }
 }
 

@@ -66,6 +66,11 @@ impl MissingState {
         })
     }
 
+    /// Returns the stored identity.
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
     /// Returns the minimum index that a snapshot must cover.
     pub fn index_min(&self) -> u64 {
         // The storage keeps the two newest snapshots even if they are corrupt, so a fetched

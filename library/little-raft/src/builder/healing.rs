@@ -1,15 +1,16 @@
 //! Starts a member that has lost some or all of its data.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use little_raft_core::Member;
 
 use super::Builder;
+use crate::builtin::Dialer;
 use crate::clock;
 #[cfg(feature = "wal")]
-use crate::heal::error::HealError;
-use crate::heal::mark::{Mark, now};
-use crate::heal::{Damage, Healing};
+use crate::heal::HealError;
+use crate::heal::{Corruption, Healing, MemberFile, RemotePeers, unix_time};
 use crate::options::HealingOptions;
 use crate::random::random;
 use little_raft_engine::StartingReplica;
@@ -22,7 +23,7 @@ use little_raft_engine::storage::{Identity, Storage};
 pub(super) const WAIT_FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// An open storage, the identity that it was opened with, and the updated member file.
-pub(super) type OpenedStorage = (StartingReplica, Identity, Option<Mark>);
+pub(super) type OpenedStorage = (StartingReplica, Identity, Option<MemberFile>);
 
 impl<M: RawStateMachine> Builder<M> {
     /// Changes how the replica repairs lost or corrupt data, in the same way as
@@ -59,6 +60,7 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Returns the paths and settings for repairs, which require the built-in storage.
+    #[cfg(feature = "wal")]
     pub(super) fn plan_healing(&self) -> Option<Healing> {
         if !self.healing_options.enabled || self.storage.is_some() {
             return None;
@@ -74,11 +76,18 @@ impl<M: RawStateMachine> Builder<M> {
             .log_dir(data_dir)
             .version(version)
             .options(self.healing_options.clone());
-        healing.interrupt = self.interrupt.clone();
-        healing.cluster = self.cluster.clone();
-        #[cfg(feature = "net")]
-        healing.tls.clone_from(&self.tls);
+        healing.peers = Some(self.peers());
         Some(healing)
+    }
+
+    /// Returns a client for the other members, whose requests fail once the replica is stopped.
+    pub(super) fn peers(&self) -> RemotePeers {
+        #[cfg(feature = "net")]
+        let dialer = Dialer::new(self.tls.clone());
+        #[cfg(not(feature = "net"))]
+        let dialer = Dialer::default();
+        let cluster = self.cluster.clone().unwrap_or_else(|| Arc::new(dialer));
+        RemotePeers(self.interrupt.wrap(cluster))
     }
 
     /// Opens the storage, and fetches the state if it is missing.
@@ -91,21 +100,24 @@ impl<M: RawStateMachine> Builder<M> {
 
     fn open(&mut self, machine: &mut M) -> Result<OpenedStorage, StartError> {
         let storage = self.take_storage()?;
-        let (bootstrap, mark) = self.identify(&*storage)?;
+        let (bootstrap, file) = self.identify(&*storage)?;
         let opening = StartingReplica::open(storage, &bootstrap, machine, clock::now())?;
-        Ok((opening, bootstrap, mark))
+        Ok((opening, bootstrap, file))
     }
 
     /// Returns the identity to open the storage with, and the updated member file.
-    fn identify(&mut self, storage: &dyn Storage) -> Result<(Identity, Option<Mark>), StartError> {
-        let mark = self.healing.as_ref().map(Healing::former_mark);
-        let mut mark = mark.transpose()?.flatten();
+    fn identify(
+        &mut self,
+        storage: &dyn Storage,
+    ) -> Result<(Identity, Option<MemberFile>), StartError> {
+        let file = self.healing.as_ref().map(Healing::member_file);
+        let mut file = file.transpose()?.flatten();
         // A wiped disk counts as a new identity. A former member whose data directory is empty may
         // bootstrap the cluster only if all the other members take part, because any of those
         // members may still have the data of the existing cluster.
-        self.bootstrap.wait_for_all |= mark.is_some();
-        let (cluster, initial_members) = match &mut mark {
-            Some(mark) => self.cluster_of_former_member(storage, mark)?,
+        self.bootstrap.wait_for_all |= file.is_some();
+        let (cluster, initial_members) = match &mut file {
+            Some(file) => self.cluster_of_former_member(storage, file)?,
             None => self.configured_cluster(storage)?,
         };
         let bootstrap = Identity {
@@ -115,53 +127,54 @@ impl<M: RawStateMachine> Builder<M> {
             initial_members,
             incarnation: 0,
         };
-        Ok((bootstrap, mark))
+        Ok((bootstrap, file))
     }
 
     /// Returns the cluster id and the initial members for a directory that has a member file.
     fn cluster_of_former_member(
         &self,
         storage: &dyn Storage,
-        mark: &mut Mark,
+        file: &mut MemberFile,
     ) -> Result<(u64, Vec<Member>), StartError> {
-        let (id, cluster) = (mark.identity.replica, mark.identity.cluster);
+        let (id, cluster) = (file.identity.replica, file.identity.cluster);
         let joins_again = Ok((cluster, Vec::new()));
         if let Some(recorded) = storage.identity()? {
             // If the replica rejoined the cluster after a repair during an earlier start, it
             // continues as a joined member, regardless of the settings.
-            let has_healed = !mark.repairs.is_empty() && recorded.initial_members.is_empty();
+            let has_healed = !file.repairs.is_empty() && recorded.initial_members.is_empty();
             return if has_healed && recorded.cluster == cluster {
                 joins_again
             } else {
                 self.configured_cluster(storage)
             };
         }
-        if !mark.is_healing() {
-            mark.begin_repair("its data directory was empty".into(), now(), None);
+        if !file.is_repairing() {
+            file.begin_repair("its data directory was empty".into(), unix_time(), None);
         }
         let healing = self
             .healing
             .as_ref()
             .expect("a member file implies that self-healing is enabled");
-        let is_group_up = || id == self.id && healing.is_group_up(mark);
+        let responds = |peer| file.about(&self.peers(), peer).is_ok();
+        let is_cluster_up = || id == self.id && file.others().any(responds);
         let is_described = |member: &Member| {
             self.members
                 .iter()
                 .any(|configured| configured.id == member.id)
         };
-        let waits_for_all_former = mark.members.members.iter().all(is_described);
+        let waits_for_all_former = file.members.members.iter().all(is_described);
         let former = || StartError::FormerMember {
             id,
             cluster,
-            member_file: healing.mark_path(),
+            member_file: healing.member_file_path(),
         };
         match self.configured_cluster(storage) {
-            Err(StartError::NoClusterToJoin(_)) if is_group_up() => joins_again,
+            Err(StartError::NoClusterToJoin(_)) if is_cluster_up() => joins_again,
             Err(StartError::NoClusterToJoin(_)) if id == self.id => Err(former()),
             // An operator may have added this replica to another cluster.
             described if self.joins => described,
             Ok(described) if waits_for_all_former && described.0 == cluster => Ok(described),
-            _ if is_group_up() => joins_again,
+            _ if is_cluster_up() => joins_again,
             _ => Err(former()),
         }
     }
@@ -176,30 +189,32 @@ impl<M: RawStateMachine> Builder<M> {
             return Ok(false);
         };
         let storage = self.take_storage()?;
-        let (bootstrap, Some(mark)) = self.identify(&*storage)? else {
+        let (bootstrap, Some(_)) = self.identify(&*storage)? else {
             return Ok(false);
         };
-        // If the directory has since been recovered or restored, the member file describes the old
-        // cluster.
-        if storage
-            .identity()?
-            .is_none_or(|stored| stored.cluster != mark.identity.cluster)
-        {
-            return Ok(false);
-        }
         let mut missing = little_raft_engine::MissingState::open(storage, &bootstrap)?;
         missing.snapshots = crate::runtime::staging::staged(missing.snapshots, machine);
-        let damage = Damage::State(text.clone());
-        Ok(self.has_healed(healing.fetch_state(mark, &missing, &damage)))
+        Ok(self.retry(|| healing.fetch_state(&missing, text, &self.peers(), unix_time())))
     }
 
     /// Moves the corrupt data aside, and returns `true` on success.
-    pub(super) fn repair(&self, damage: &Damage) -> bool {
-        let healing = self.healing.as_ref();
-        healing.is_some_and(|healing| self.has_healed(healing.repair(damage)))
+    pub(super) fn repair(&self, corruption: &Corruption) -> bool {
+        self.healing.as_ref().is_some_and(|healing| {
+            self.retry(|| {
+                healing.repair(&healing.inspect()?, corruption, &self.peers(), unix_time())
+            })
+        })
     }
 
-    fn has_healed(&self, outcome: Result<(), HealError>) -> bool {
+    fn retry(&self, mut attempt: impl FnMut() -> Result<(), HealError>) -> bool {
+        let end = std::time::Instant::now() + self.timing.election * 30;
+        let mut outcome = attempt();
+        while matches!(outcome, Err(HealError::Waiting(_)))
+            && std::time::Instant::now() < end
+            && !self.interrupt.wait(self.timing.heartbeat)
+        {
+            outcome = attempt();
+        }
         match &outcome {
             Ok(()) | Err(HealError::Alone) => {}
             Err(_) if self.interrupt.is_set() => {}
@@ -211,11 +226,15 @@ impl<M: RawStateMachine> Builder<M> {
 
 #[cfg(not(feature = "wal"))]
 impl<M: RawStateMachine> Builder<M> {
+    pub(super) fn plan_healing(&self) -> Option<Healing> {
+        None
+    }
+
     fn fetch_state(&self, _: &M, _: &StartError) -> Result<bool, StartError> {
         Ok(false)
     }
 
-    pub(super) fn repair(&self, _: &Damage) -> bool {
+    pub(super) fn repair(&self, _: &Corruption) -> bool {
         false
     }
 }

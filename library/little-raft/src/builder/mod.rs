@@ -24,8 +24,7 @@ use self::relay::Relay;
 use self::state_dir::Layout;
 use self::supervisor::{Started, Supervisor};
 use crate::clock;
-use crate::heal::keeper::MarkKeeper;
-use crate::heal::{Healing, Interrupt};
+use crate::heal::{Healing, Interrupt, MemberFileKeeper};
 use crate::options::{BootstrapOptions, HealingOptions, Options};
 #[cfg(feature = "internals")]
 use crate::partition::Partition;
@@ -77,6 +76,7 @@ pub struct Builder<M> {
     /// The release of the binary. If it is set, a diverged state is repaired only if a majority of
     /// the members run the same release. If it is not set, the versions of the members' state
     /// machines are compared instead.
+    #[cfg_attr(not(feature = "wal"), allow(dead_code))]
     release: Option<String>,
     before_repair: Option<Box<dyn FnMut() + Send>>,
     interrupt: Interrupt,
@@ -400,7 +400,7 @@ impl<M: RawStateMachine> Builder<M> {
         let member_file = self
             .healing
             .clone()
-            .map(|healing| MarkKeeper::new(healing, identity.clone(), member_file));
+            .map(|healing| MemberFileKeeper::new(healing, identity.clone(), member_file));
         let aux_writers = AuxWriters {
             record,
             notes,

@@ -14,7 +14,7 @@ use little_raft_engine::error::{StartError, StopReason, StorageError};
 use little_raft_engine::raw::RawStateMachine;
 
 use super::Builder;
-use crate::heal::Damage;
+use crate::heal::Corruption;
 use crate::lifecycle::Lifecycle;
 use crate::replica::{Replica, WeakReplica};
 use crate::runtime::{Runtime, panicked};
@@ -87,7 +87,7 @@ impl<M: RawStateMachine> Supervisor<M> {
     /// Repairs the corruption that stopped a runtime, and starts a new runtime. If this fails, the
     /// returned error becomes the replica's final stop reason.
     fn restart(&mut self, reason: StopReason) -> Result<Arc<Runtime<M>>, StopReason> {
-        if !Damage::of(&reason).is_some_and(|damage| self.repair(&damage)) {
+        if !Corruption::of(&reason).is_some_and(|corruption| self.repair(&corruption)) {
             return Err(reason);
         }
         match self.start_or_repair() {
@@ -95,7 +95,7 @@ impl<M: RawStateMachine> Supervisor<M> {
             Err(_) if self.settings.interrupt.is_set() => Err(reason),
             Err(error) => Err(StopReason::RestartFailed {
                 is_corrupt: matches!(error, StartError::Corrupt(_))
-                    || Damage::of_start(&error).is_some(),
+                    || Corruption::of_start(&error).is_some(),
                 error: error.to_string().into(),
             }),
         }
@@ -110,11 +110,12 @@ impl<M: RawStateMachine> Supervisor<M> {
                 Ok(started) => return Ok(started),
                 Err(error) => error,
             };
-            match Damage::of_start(&error) {
-                Some(damage)
-                    if !repaired.contains(&discriminant(&damage)) && self.repair(&damage) =>
+            match Corruption::of_start(&error) {
+                Some(corruption)
+                    if !repaired.contains(&discriminant(&corruption))
+                        && self.repair(&corruption) =>
                 {
-                    repaired.push(discriminant(&damage));
+                    repaired.push(discriminant(&corruption));
                 }
                 _ => return Err(error),
             }
@@ -125,7 +126,7 @@ impl<M: RawStateMachine> Supervisor<M> {
         // Check that the volume is mounted before calling the factory. Otherwise, the factory would
         // create its files in the empty mount point.
         if let Some(healing) = &self.settings.healing {
-            healing.former_mark()?;
+            healing.member_file()?;
         }
         let machine = (self.factory)(&self.settings.state_dir()).map_err(|error| match error {
             StorageError::Corrupt(text) => StartError::CorruptState(text.to_string()),
@@ -136,11 +137,11 @@ impl<M: RawStateMachine> Supervisor<M> {
 
     /// Moves the corrupt data aside, and returns `true` if the replica should restart. The state
     /// machine must already have been dropped.
-    fn repair(&mut self, damage: &Damage) -> bool {
+    fn repair(&mut self, corruption: &Corruption) -> bool {
         if let Some(hook) = &mut self.settings.before_repair {
             hook();
         }
         let is_stopping = || self.settings.interrupt.is_set();
-        !is_stopping() && self.settings.repair(damage) && !is_stopping()
+        !is_stopping() && self.settings.repair(corruption) && !is_stopping()
     }
 }

@@ -1,57 +1,46 @@
-//! The requests that a stopped member sends during a repair. Errors are human-readable text.
+//! The requests that a stopped member sends during a repair.
 
 use std::io::{self, Read};
 use std::time::Duration;
 
 use little_raft_core::message::InstallSnapshot;
-use little_raft_core::{Identity, Position, SnapshotMeta};
+use little_raft_core::{Codec, Identity, ReplicaId, SnapshotMeta};
 
 use super::blocking::{BlockingClient, after, read};
-use super::request::{About, Request};
+use super::request::{About, Demotion, Failure, Request};
 
 /// The time after which an unresponsive replica is considered down.
 const PROBE: Duration = Duration::from_secs(2);
 
 impl BlockingClient {
     /// Requests that the cluster demote this member to learner, and waits until that is committed.
-    pub(crate) fn renew(
-        &self,
-        member: &Identity,
-        directory_ids: Vec<u64>,
-        last: Position,
-        within: Duration,
-    ) -> Result<(), String> {
-        let (cluster, id) = (member.cluster, member.replica);
-        let request = Request::Renew {
-            cluster,
-            id,
-            directory_ids,
-            last,
-        };
-        let renewed = self.repeat(&request, after(within));
-        renewed.map(drop).map_err(|failure| failure.to_string())
+    pub(crate) fn demote(&self, demotion: &Demotion) -> Result<(), Failure> {
+        let request = Request::Demote(demotion.clone());
+        self.router.call(&request, after(Duration::MAX)).map(drop)
     }
 
     /// Fetches the description of one replica, without retrying.
-    pub(crate) fn about(&self) -> Option<About> {
-        read(self.router.call(&Request::About, after(PROBE)).ok()?).ok()
+    pub(crate) fn about(&self) -> Result<About, Failure> {
+        let reply = self.router.call(&Request::About, after(PROBE))?;
+        About::from_bytes(reply).map_err(|error| Failure::Transient(error.to_string()))
     }
 
     /// Returns whether the replica has applied every entry that was committed before this call.
     /// This is checked by requesting the membership, because the replica responds to that request
     /// only after a read barrier.
-    pub(crate) fn has_everything(&self) -> bool {
+    pub(crate) fn is_caught_up(&self) -> bool {
         let reply = self.router.call(&Request::Members, after(PROBE));
         reply.is_ok()
     }
 
     /// Starts downloading a snapshot from one replica. The snapshot must cover the log at least up
     /// to `index_min`.
-    pub(crate) fn download<'a>(
-        &'a self,
-        member: &'a Identity,
+    pub(crate) fn download(
+        self,
+        own: &Identity,
         index_min: u64,
-    ) -> io::Result<(SnapshotMeta, Download<'a>)> {
+    ) -> io::Result<(SnapshotMeta, Download)> {
+        let member = (own.cluster, own.replica);
         let chunk = self.chunk(member, Some(index_min))?;
         let base = chunk.base.clone();
         let download = Download {
@@ -62,10 +51,14 @@ impl BlockingClient {
         Ok((base, download))
     }
 
-    fn chunk(&self, member: &Identity, index_min: Option<u64>) -> io::Result<InstallSnapshot> {
+    fn chunk(
+        &self,
+        (cluster, id): (u64, ReplicaId),
+        index_min: Option<u64>,
+    ) -> io::Result<InstallSnapshot> {
         let request = Request::Chunk {
-            cluster: member.cluster,
-            id: member.replica,
+            cluster,
+            id,
             index_min,
         };
         let reply = self.router.call(&request, after(Duration::MAX));
@@ -74,14 +67,15 @@ impl BlockingClient {
 }
 
 /// A reader for a snapshot that is downloaded from another replica.
-pub(crate) struct Download<'a> {
-    client: &'a BlockingClient,
-    member: &'a Identity,
+pub(crate) struct Download {
+    client: BlockingClient,
+    /// The cluster id and the replica id of the downloading member.
+    member: (u64, ReplicaId),
     /// The unread part of the latest chunk.
     chunk: InstallSnapshot,
 }
 
-impl Read for Download<'_> {
+impl Read for Download {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.chunk.data.is_empty() && !self.chunk.done {
             let next = self.client.chunk(self.member, None)?;

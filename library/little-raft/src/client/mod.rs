@@ -2,7 +2,6 @@
 //! repair. The replica's side is in `serving/mod.rs`.
 
 mod blocking;
-#[cfg(feature = "wal")]
 mod healing;
 pub(crate) mod joining;
 mod members;
@@ -27,8 +26,6 @@ use little_raft_net::Tls;
 pub(crate) use self::blocking::BlockingClient;
 use self::blocking::{after, read};
 use self::pool::Pool;
-#[cfg(feature = "wal")]
-pub(crate) use self::request::About;
 use self::request::Request;
 #[cfg(feature = "net")]
 use crate::builtin::Dialer;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Change, Codec, Position, ReplicaId, codec_enum, codec_struct};
+use little_raft_core::{Change, Codec, Membership, Position, ReplicaId, codec_enum, codec_struct};
 use thiserror::Error;
 
 use little_raft_engine::session::Once;
@@ -26,16 +26,8 @@ pub(crate) enum Request {
     Members,
     /// Changes the membership, provided that its current version is `version`.
     Change { changes: Vec<Change>, version: u64 },
-    /// Demotes a member to learner, so that the member can discard its corrupt data. `last` is the
-    /// position of the member's last log entry.
-    Renew {
-        cluster: u64,
-        id: ReplicaId,
-        /// The ids of the member's data directories. One of these ids must match the directory id
-        /// that the membership records for this member.
-        directory_ids: Vec<u64>,
-        last: Position,
-    },
+    /// Demotes a member to learner, so that the member can discard its corrupt data.
+    Demote(Demotion),
     /// Returns an [`About`].
     About,
     /// Returns the next snapshot chunk for a member of this cluster. If `index_min` is set, the
@@ -68,18 +60,52 @@ pub(crate) struct Newcomer {
     pub(crate) version: u32,
 }
 
+/// A stopped member's request to be demoted to learner.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Demotion {
+    /// The id of the member's cluster.
+    pub cluster: u64,
+    /// The id of the member.
+    pub id: ReplicaId,
+    /// The ids of the member's current and previous data directories.
+    pub directory_ids: Vec<u64>,
+    /// The position of the member's last intact log entry.
+    pub last: Position,
+}
+
+impl Demotion {
+    /// Checks that the committed membership binds the member to one of its data directories.
+    ///
+    /// # Errors
+    /// Any other directory is rejected, because it may be an old copy or may hold the only
+    /// remaining data of a former cluster.
+    pub fn check_directory(&self, members: &Membership) -> Result<(), String> {
+        let id = self.id;
+        match members.member(id).and_then(|member| member.directory_id) {
+            Some(bound) if self.directory_ids.contains(&bound) => Ok(()),
+            _ => Err(format!(
+                "the cluster has no replica {id} with this data directory"
+            )),
+        }
+    }
+}
+
 /// A replica's description of itself, used during the repair of another member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct About {
-    pub(crate) cluster: u64,
+pub struct About {
+    /// The id of its cluster.
+    pub cluster: u64,
     /// The version of its state machine.
-    pub(crate) version: String,
-    pub(crate) has_leader: bool,
-    pub(crate) applied: u64,
+    pub version: String,
+    /// Whether it currently has a leader.
+    pub has_leader: bool,
+    /// The index of the last entry that it has applied.
+    pub applied: u64,
 }
 
 codec_struct! {
     About { cluster, version, has_leader, applied }
+    Demotion { cluster, id, directory_ids, last }
     Newcomer { cluster, id, address, witness, version }
 }
 
@@ -116,7 +142,7 @@ impl Failure {
 codec_enum! {
     Request as "request" {
         Addresses = 0, Register = 1, Propose { once, command } = 2, Query(query) = 3, Members = 4,
-        Change { changes, version } = 5, Renew { cluster, id, directory_ids, last } = 6, About = 7,
+        Change { changes, version } = 5, Demote(demotion) = 6, About = 7,
         Chunk { cluster, id, index_min } = 8, Join(newcomer) = 9,
     }
     Failure as "failure" {

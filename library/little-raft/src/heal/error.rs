@@ -1,4 +1,4 @@
-//! The reasons why a member doesn't heal.
+//! The reasons why an attempt at a repair did not complete.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,17 +6,21 @@ use std::path::PathBuf;
 use little_raft_engine::error::{StartError, StorageError};
 use thiserror::Error;
 
-/// Why a member has not healed. No data was moved, unless the disk failed on the way.
+/// The reason why a repair did not complete. All variants except `Waiting` are permanent. No data
+/// was moved, unless the disk failed during the move.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum HealError {
-    /// No other member is known that could have the data.
+    /// A later attempt may succeed.
+    #[error("waiting for peers: {0}")]
+    Waiting(String),
+    /// The member file is missing, lists no peers or describes another cluster.
     #[error("no other member is known that has the data")]
     Alone,
-    /// The limit of repairs is reached.
+    /// The daily limit of repairs has been reached.
     #[error("it was repaired {0} times within a day already; check its disk and memory")]
     TooOften(u32),
-    /// The others have lost entries that this replica has.
+    /// The other members have lost entries that this member has.
     #[error("it may have the only complete copy of the data")]
     LastCopy,
     /// Too few members run the same version.
@@ -24,27 +28,21 @@ pub enum HealError {
         "no majority of the members runs version {0:?}, and another version may compute another state"
     )]
     OtherVersion(String),
-    /// The group has not committed that it goes on without this member's data.
-    #[error("its group has not agreed to go on without its data: {0}")]
-    NotRenewed(String),
-    /// No other member has given a state from which this member's log continues.
-    #[error("no other member gives it the state: {0}")]
-    NoState(String),
-    /// The data directory can't be used.
+    /// The cluster does not recognize this data directory, or the transport cannot send requests.
+    #[error("its request was rejected: {0}")]
+    Rejected(String),
+    /// The data directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The member file cannot be used.
     #[error(transparent)]
     MemberFile(#[from] StartError),
-    /// The replica was asked to stop.
-    #[error("the repair was interrupted")]
-    Interrupted,
-    /// A file can't be moved aside.
+    /// A file cannot be moved aside.
     #[error("{} can't be moved aside: {source}", path.display())]
     NotMoved {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The I/O error.
         source: io::Error,
     },
 }

@@ -1,60 +1,38 @@
-//! The repair of a member whose state is damaged, while its log and its vote are whole. It needs no majority.
+//! Fetches the state of a member whose log and vote are intact. This does not require a majority.
 
-use little_raft_core::Member;
+use std::time::Duration;
 
-use super::keeper::DAMAGED;
-use super::mark::{Mark, now};
-
-use super::error::HealError;
-use super::{Damage, Healing};
 use little_raft_engine::{MissingState, SnapshotRejected};
 
+use super::{DAMAGED, HealError, Healing, Peers};
+
 impl Healing {
-    /// Fetches a snapshot from any other member. The next start continues from it.
-    pub(crate) fn fetch_state(
+    /// Makes one attempt to store a snapshot from any other member, from which the next start
+    /// continues. `now` is the time since the Unix epoch.
+    ///
+    /// # Errors
+    /// Returns [`HealError::Waiting`] if no member currently provides a suitable snapshot.
+    pub fn fetch_state(
         &self,
-        mut mark: Mark,
         missing: &MissingState,
-        damage: &Damage,
+        cause: &str,
+        peers: &dyn Peers,
+        now: Duration,
     ) -> Result<(), HealError> {
-        let (began, id) = (now(), mark.identity.replica);
-        if mark.full_others().next().is_none() {
-            return Err(HealError::Alone);
-        }
-        tracing::warn!(%id, "{damage}; this member fetches the state from another one");
-        // A longer wait changes nothing about a last copy.
-        self.patiently(&mark, || match self.fetch_from_any(&mark, missing) {
-            Err(no_state @ HealError::NoState(_)) => Err(no_state),
-            outcome => Ok(outcome),
-        })??;
-        if !mark.is_healing() {
-            mark.begin_repair(damage.to_string(), began, None);
-            self.write_mark_or_warn(&mark);
+        let mut file = self.member_file_for(Some(missing.identity()))?;
+        file.try_each(peers, file.full_others(), |peer, _| {
+            self.make_room(&file, &self.log_dir.join(DAMAGED), peers)?;
+            let download = peers.download(peer, &file.identity, missing.index_min());
+            let download = download.map_err(SnapshotRejected::from);
+            match download.and_then(|(meta, mut stream)| missing.store(&meta, &mut stream)) {
+                Ok(()) => Ok(()),
+                Err(SnapshotRejected::ConflictingLog(_)) => Err(HealError::LastCopy),
+                Err(why) => Err(HealError::Waiting(why.to_string())),
+            }
+        })?;
+        if !file.is_repairing() {
+            self.record_repair(&mut file, cause, now, None);
         }
         Ok(())
-    }
-
-    fn fetch_from_any(&self, mark: &Mark, missing: &MissingState) -> Result<(), HealError> {
-        self.make_room(mark, &self.log_dir.join(DAMAGED))?;
-        let mut reasons = Vec::new();
-        for member in mark.full_others() {
-            match self.fetch_from(mark, member, missing) {
-                Ok(()) => return Ok(()),
-                Err(SnapshotRejected::ConflictingLog(_)) => return Err(HealError::LastCopy),
-                Err(why) => reasons.push(format!("member {}: {why}", member.id)),
-            }
-        }
-        Err(HealError::NoState(reasons.join(", ")))
-    }
-
-    fn fetch_from(
-        &self,
-        mark: &Mark,
-        member: &Member,
-        missing: &MissingState,
-    ) -> Result<(), SnapshotRejected> {
-        let client = self.client([member]);
-        let (base, mut stream) = client.download(&mark.identity, missing.index_min())?;
-        missing.store(&base, &mut stream)
     }
 }

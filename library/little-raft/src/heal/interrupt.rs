@@ -29,7 +29,7 @@ impl Interrupt {
     }
 
     /// Waits at most `timeout` for the flag, and returns whether it is set.
-    pub(super) fn wait(&self, timeout: Duration) -> bool {
+    pub(crate) fn wait(&self, timeout: Duration) -> bool {
         let waited = self.0.1.wait_timeout_while(self.lock(), timeout, |it| !*it);
         *waited.unwrap_or_else(PoisonError::into_inner).0
     }

@@ -2,73 +2,91 @@
 //!
 //! - An **empty** member requests re-admission from the leader (`core/src/standing/renewal.rs`).
 //!   The member file next to its data directory shows that it is not a new member, so it never
-//!   bootstraps a cluster without the others (`heal/mark.rs`).
+//!   bootstraps a cluster without the others (`heal/member_file.rs`).
 //! - A member with **a corrupt log** requests that the cluster stop counting on its data. Once that
 //!   is committed, it moves the data aside and starts empty (`heal/repair.rs`).
 //! - A member with **a corrupt state or snapshot** keeps its log and its vote. It fetches a
 //!   snapshot from any other member, which does not require a majority (`heal/fetch.rs`).
 //!
 //! `builder/supervisor.rs` runs these repairs, both at startup and when a running replica detects
-//! corruption. `runtime/scrub.rs` scans for corruption once a week.
+//! corruption. It also retries them, because the code here never sleeps: it receives the disk, the
+//! peers and the time from its caller, which may be the simulator. `runtime/scrub.rs` scans for
+//! corruption once a week.
 
-mod damage;
-#[cfg(feature = "wal")]
-pub(crate) mod error;
+mod corruption;
+mod error;
 #[cfg(feature = "wal")]
 mod fetch;
 mod interrupt;
-pub(crate) mod keeper;
-pub(crate) mod mark;
-#[cfg(feature = "wal")]
+mod keeper;
+mod member_file;
 mod peers;
 #[cfg(feature = "wal")]
 mod repair;
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-#[cfg(feature = "net")]
-use little_raft_net::Tls;
+#[cfg(feature = "wal")]
+use little_raft_wal::Disk;
 
-use little_raft_engine::event::Repair;
-
-pub use self::damage::Damage;
+pub use self::corruption::Corruption;
+pub use self::error::HealError;
 pub(crate) use self::interrupt::Interrupt;
+pub use self::keeper::MemberFileKeeper;
+pub use self::member_file::MemberFile;
+pub use self::peers::{Peers, RemotePeers};
 use crate::options::HealingOptions;
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// The subdirectory of the log directory that holds the old data until a repair completes.
+const DAMAGED: &str = "damaged";
+
+/// Self-healing requires the built-in storage. Without it, this trait has no implementation, so a
+/// [`Healing`] cannot be created.
+#[cfg(not(feature = "wal"))]
+trait Disk: Send + Sync {
+    fn device(&self, path: &Path) -> Option<u64>;
+    fn read_file(&self, path: &Path, limit: usize) -> std::io::Result<Vec<u8>>;
+    fn replace_file(&self, path: &Path, bytes: &[u8]) -> std::io::Result<()>;
+    fn rename(&self, from: &Path, to: &Path) -> std::io::Result<()>;
+    fn remove(&self, path: &Path) -> std::io::Result<()>;
+    fn remove_dir(&self, dir: &Path) -> std::io::Result<()>;
+}
 
 /// The paths and settings for repairing a member.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 #[must_use]
 pub struct Healing {
+    disk: Arc<dyn Disk>,
     dir: PathBuf,
     pub(crate) log_dir: PathBuf,
     state: Vec<PathBuf>,
     pub(crate) options: HealingOptions,
-    pub(crate) interrupt: Interrupt,
     pub(crate) version: String,
-    #[cfg(feature = "net")]
-    pub(crate) tls: Option<Tls>,
-    /// The transport for requests to the other members. If it is `None`, they are dialed over TCP.
-    pub(crate) cluster: Option<std::sync::Arc<dyn crate::transport::Cluster>>,
+    pub(crate) peers: Option<RemotePeers>,
 }
 
 impl Healing {
     /// Creates the default settings for a member whose data is in `dir`. The member file is
     /// `DIR.member`, next to that directory.
+    #[cfg(feature = "wal")]
     pub fn new(dir: impl Into<PathBuf>) -> Self {
+        Self::on(Arc::new(little_raft_wal::RealDisk), dir)
+    }
+
+    /// Creates the settings like [`new`](Self::new), on the given disk.
+    #[cfg(feature = "wal")]
+    pub fn on(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>) -> Self {
         let dir = dir.into();
         Self {
+            disk,
             log_dir: dir.clone(),
             dir,
             state: Vec::new(),
             options: HealingOptions::default(),
-            interrupt: Interrupt::default(),
             version: String::new(),
-            #[cfg(feature = "net")]
-            tls: None,
-            cluster: None,
+            peers: None,
         }
     }
 
@@ -99,29 +117,20 @@ impl Healing {
         self
     }
 
-    /// Returns the identity in the member file, if there is one and its cluster had other members.
-    ///
-    /// # Errors
-    /// Returns an error if the directory used to be a mounted volume and no longer is. Call this
-    /// before the state machine creates files there.
-    #[cfg(feature = "internals")]
-    pub fn former_member(
-        &self,
-    ) -> Result<Option<little_raft_core::Identity>, little_raft_engine::error::StartError> {
-        Ok(self.former_mark()?.map(|mark| mark.identity))
+    /// Returns whether the other members that have a leader form a majority.
+    pub(crate) fn can_be_spared(&self, file: &MemberFile) -> bool {
+        let about = |peer| file.about(self.peers.as_ref()?, peer).ok();
+        let others = file.others();
+        let led = others.filter(|peer| about(peer).is_some_and(|about| about.has_leader));
+        let ids: Vec<_> = led.map(|peer| peer.id).collect();
+        file.members.has_quorum(|id| ids.contains(&id))
     }
 }
 
-/// Without the built-in storage, a stopped member cannot contact the others.
-#[cfg(not(feature = "wal"))]
-impl Healing {
-    pub(crate) fn is_group_up(&self, _: &mark::Mark) -> bool {
-        false
-    }
-
-    pub(crate) fn can_be_spared(&self, _: &mark::Mark) -> bool {
-        false
-    }
+/// Returns the time since the Unix epoch.
+pub(crate) fn unix_time() -> Duration {
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH);
+    elapsed.unwrap_or_default()
 }
 
 /// Evicts a file from the page cache, so that later reads come from the disk. Does nothing if the

@@ -1,112 +1,108 @@
-//! Finds out which of the other members are up, and what they have.
+//! The requests that a stopped member sends to its peers.
 
+use std::io::{self, Read};
 use std::sync::Arc;
 
-use std::time::{Duration, Instant};
+use little_raft_core::{Identity, Member, SnapshotMeta};
 
-use little_raft_core::{Member, RENEWAL_SILENCE, Timing};
+use super::{HealError, MemberFile};
+use crate::client::BlockingClient;
+use crate::client::request::{About, Demotion, Failure};
+use crate::transport::Cluster;
 
-use super::Healing;
-use super::mark::Mark;
-use crate::builtin::Dialer;
-use crate::client::{About, BlockingClient};
+/// Access to the other members. Each method makes one attempt, and fails with
+/// [`HealError::Waiting`] if a retry may succeed.
+#[allow(clippy::missing_errors_doc)]
+pub trait Peers {
+    /// Returns the peer's description of itself.
+    fn about(&self, peer: &Member) -> Result<About, HealError>;
 
-/// The group has this many election timeouts to answer. It may have to elect a leader first, and to do so twice.
-const PATIENCE: u32 = 3 * RENEWAL_SILENCE;
-/// One download may take longer than that, and still break off.
-const ATTEMPTS_MIN: u32 = 3;
+    /// Returns whether the peer has applied all entries that were committed before this call.
+    fn is_caught_up(&self, peer: &Member) -> bool;
 
-impl Mark {
-    /// Returns the other members that have a state.
-    pub(super) fn full_others(&self) -> impl Iterator<Item = &Member> {
-        self.others().filter(|member| !member.witness)
+    /// Requests a demotion through the peer, and succeeds once it is committed.
+    fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), HealError>;
+
+    /// Starts downloading a snapshot that covers at least `index_min`, on behalf of `own`.
+    fn download(&self, peer: &Member, own: &Identity, index_min: u64) -> io::Result<Snapshot>;
+}
+
+/// The metadata and the contents of a peer's snapshot.
+type Snapshot = (SnapshotMeta, Box<dyn Read>);
+
+/// The peers that are reachable through a transport.
+#[derive(Clone)]
+pub struct RemotePeers(pub(crate) Arc<dyn Cluster>);
+
+impl RemotePeers {
+    /// Connects over TCP, without TLS.
+    #[cfg(feature = "internals")]
+    pub fn tcp() -> Self {
+        Self(Arc::new(crate::builtin::Dialer::default()))
     }
 
-    /// Returns the time that the group has to answer.
-    pub(super) fn patience(&self) -> Duration {
-        self.timing().election * PATIENCE
-    }
-
-    fn timing(&self) -> Timing {
-        self.members.timing.unwrap_or_default()
+    fn client(&self, peer: &Member) -> BlockingClient {
+        BlockingClient::new(self.0.clone(), [&peer.address])
     }
 }
 
-impl Healing {
-    /// Whether any other member of the marked cluster answers.
-    pub(crate) fn is_group_up(&self, mark: &Mark) -> bool {
-        mark.others().any(|it| self.about(mark, it).is_some())
+impl Peers for RemotePeers {
+    fn about(&self, peer: &Member) -> Result<About, HealError> {
+        Ok(self.client(peer).about()?)
     }
 
-    /// Whether the others that have a leader are a majority. One that was wiped answers, too, but has none.
-    pub(crate) fn can_be_spared(&self, mark: &Mark) -> bool {
-        self.are_a_majority(mark, |it| it.has_leader)
+    fn is_caught_up(&self, peer: &Member) -> bool {
+        self.client(peer).is_caught_up()
     }
 
-    /// Whether the others that run this member's version are a majority.
-    pub(super) fn has_majority_this_version(&self, mark: &Mark) -> bool {
-        self.are_a_majority(mark, |it| it.version == self.version)
+    fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), HealError> {
+        Ok(self.client(peer).demote(demotion)?)
     }
 
-    /// Whether another member has a state that reaches this index.
-    pub(super) fn has_other_state(&self, mark: &Mark, index: u64) -> bool {
-        let mut answers = mark.full_others().filter_map(|it| self.about(mark, it));
-        answers.any(|it| it.applied >= index)
+    fn download(&self, peer: &Member, own: &Identity, index_min: u64) -> io::Result<Snapshot> {
+        let (meta, download) = self.client(peer).download(own, index_min)?;
+        Ok((meta, Box::new(download)))
+    }
+}
+
+impl From<Failure> for HealError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Rejected(text) => Self::Rejected(text),
+            other => Self::Waiting(other.to_string()),
+        }
+    }
+}
+
+impl MemberFile {
+    /// Returns the description of a peer, provided that it belongs to this member's cluster.
+    pub(crate) fn about(&self, peers: &dyn Peers, peer: &Member) -> Result<About, HealError> {
+        let about = peers.about(peer)?;
+        if about.cluster != self.identity.cluster {
+            return Err(HealError::Waiting("it belongs to another cluster".into()));
+        }
+        Ok(about)
     }
 
-    /// Whether two other full replicas have all that is committed. In a group with a witness, one is enough.
-    pub(super) fn have_others_everything(&self, mark: &Mark) -> bool {
-        let needed = if mark.others().any(|it| it.witness) {
-            1
-        } else {
-            2
-        };
-        let has_everything = |member: &&Member| {
-            self.about(mark, member).is_some() && self.client([*member]).has_everything()
-        };
-        mark.full_others().filter(has_everything).count() >= needed
-    }
-
-    fn are_a_majority(&self, mark: &Mark, counts: impl Fn(About) -> bool) -> bool {
-        let counts = |member: &&Member| self.about(mark, member).is_some_and(&counts);
-        let ids: Vec<_> = mark.others().filter(counts).map(|it| it.id).collect();
-        mark.members.has_quorum(|id| ids.contains(&id))
-    }
-
-    /// Returns what a member says about itself, if it answers and belongs to the marked cluster.
-    fn about(&self, mark: &Mark, member: &Member) -> Option<About> {
-        let about = self.client([member]).about();
-        about.filter(|it| it.cluster == mark.identity.cluster)
-    }
-
-    pub(super) fn client<'a>(
+    /// Calls `attempt` for each of the `candidates` that responds, until it succeeds or fails
+    /// permanently. Otherwise, the error lists the reason for each candidate.
+    pub(super) fn try_each<'a>(
         &self,
-        members: impl IntoIterator<Item = &'a Member>,
-    ) -> BlockingClient {
-        #[cfg(feature = "net")]
-        let dialer = Dialer::new(self.tls.clone());
-        #[cfg(not(feature = "net"))]
-        let dialer = Dialer::default();
-        let cluster = self.cluster.clone().unwrap_or_else(|| Arc::new(dialer));
-        let cluster = self.interrupt.wrap(cluster);
-        BlockingClient::new(cluster, members.into_iter().map(|it| &it.address))
-    }
-
-    /// Makes attempts until one succeeds, for the time that the group has to answer. The others may be starting, too.
-    pub(super) fn patiently<T, E>(
-        &self,
-        mark: &Mark,
-        mut attempt: impl FnMut() -> Result<T, E>,
-    ) -> Result<T, E> {
-        let end = Instant::now() + mark.patience();
-        let mut count = 0;
-        loop {
-            count += 1;
-            let outcome = attempt();
-            let has_time = Instant::now() < end || count < ATTEMPTS_MIN;
-            if outcome.is_ok() || !has_time || self.interrupt.wait(mark.timing().heartbeat) {
-                return outcome;
+        peers: &dyn Peers,
+        candidates: impl Iterator<Item = &'a Member>,
+        mut attempt: impl FnMut(&Member, About) -> Result<(), HealError>,
+    ) -> Result<(), HealError> {
+        let mut reasons = Vec::new();
+        for peer in candidates {
+            let about = self.about(peers, peer);
+            match about.and_then(|about| attempt(peer, about)) {
+                Err(HealError::Waiting(why)) => reasons.push(format!("member {}: {why}", peer.id)),
+                outcome => return outcome,
             }
         }
+        if reasons.is_empty() {
+            return Err(HealError::Alone);
+        }
+        Err(HealError::Waiting(reasons.join("; ")))
     }
 }

@@ -1,180 +1,231 @@
-//! The repair of a stopped member: it asks first, and moves its data aside later.
+//! Moves the corrupt data of a stopped member aside, once the cluster can replace it.
 
-use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-
 use std::time::Duration;
 
-use little_raft_wal::{CorruptDirectory, Disk, RealDisk};
+use little_raft_core::{Identity, Member};
+use little_raft_wal::CorruptDirectory;
 
-use super::keeper::DAMAGED;
-use super::mark::{Mark, flush_names, now};
-
-use super::error::HealError;
-use super::{Damage, Healing};
+use super::{Corruption, DAMAGED, HealError, Healing, MemberFile, Peers};
 use crate::builtin::open_failed;
+use crate::client::request::Demotion;
 
-/// The folder for a state that differs. It stays until another one takes its place.
+/// The subdirectory for a diverged state, which is kept until another one replaces it.
 const DIFFERING: &str = "differing";
-/// The room that a member needs beside a second copy of its data, for its log to go on.
+/// The free space that the log needs in addition to a second copy of the data.
 const SPARE_BYTES: u64 = 64 << 20;
-/// The pauses before the repairs of a day grow towards this time.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The upper limit of the backoff between two repairs.
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 impl Healing {
-    /// Gives up the damaged data of a stopped member. Its next start gets that data from the others.
-    ///
-    /// For a damaged state, it is enough that one other member has the state. The log stays, and the member keeps its vote. For other
-    /// damage, the group first commits that this member only learns. That takes ten election timeouts. Both waits end after thirty
-    /// election timeouts.
-    ///
-    /// The data is moved into a folder within the log's directory, where it stays until the member is whole. It is removed at once only if
-    /// the disk has no room for a second copy, and two other full replicas have everything (in a group with a witness: one).
+    /// Locks the log directory of a stopped member, and reads its intact part.
     ///
     /// # Errors
-    /// If the group needs this member's data, or doesn't answer, or the limit of repairs is reached. The data then stays where it is.
-    pub fn repair(&self, damage: &Damage) -> Result<(), HealError> {
-        let began = now();
-        let mut mark = self.former_mark()?.ok_or(HealError::Alone)?;
-        // No replica can start on the old data while this is held.
-        let old = CorruptDirectory::read(&RealDisk, &self.log_dir).map_err(open_failed)?;
-        self.check(&mark, &old, damage)?;
-        let pause = self.pause(&mark)?;
-        let id = mark.identity.replica;
-        tracing::warn!(%id, "{damage}; this member asks its group for the data");
-        if self.interrupt.wait(pause) {
-            return Err(HealError::Interrupted);
-        }
-        match damage {
-            Damage::State(_) => self.await_other_state(&mark, &old)?,
-            Damage::Log(_) | Damage::Differs(_) => self.ask_for_renewal(&mark, &old)?,
-        }
-
-        let folder = match damage {
-            Damage::Differs(_) => DIFFERING.into(),
-            _ => format!("{DAMAGED}/{}", began.as_millis()),
-        };
-        let to = self.log_dir.join(&folder);
-        mark.begin_repair(damage.to_string(), began, Some(folder));
-        let created = RealDisk.create_dir(&self.log_dir);
-        created.map_err(not_moved(&self.log_dir))?;
-        self.write_mark_or_warn(&mark);
-        move_aside(self.given_up(&old, damage), &to)?;
-        self.make_room(&mark, &to)
+    /// Fails if the member is running, or on an I/O error.
+    pub fn inspect(&self) -> Result<CorruptDirectory, HealError> {
+        Ok(CorruptDirectory::read(&*self.disk, &self.log_dir).map_err(open_failed)?)
     }
 
-    pub(super) fn write_mark_or_warn(&self, mark: &Mark) {
-        for warning in self.write_mark(mark) {
-            tracing::warn!(id = %mark.identity.replica, "{warning}");
-        }
-    }
-
-    /// Returns the files and folders that this damage makes useless, in the order in which they are moved.
-    fn given_up(&self, old: &CorruptDirectory, damage: &Damage) -> Vec<PathBuf> {
-        let state = self.state.iter().cloned();
-        let log = old.names.iter().map(|name| self.log_dir.join(name));
-        match damage {
-            Damage::Log(_) => log.collect(),
-            Damage::State(_) => state.collect(),
-            // The state goes first. A crash must not leave it with a log that looks new.
-            Damage::Differs(_) => state.chain(log).collect(),
-        }
-    }
-
-    /// Removes the old data if the new data would not fit beside it, and the others have enough copies.
-    pub(super) fn make_room(&self, mark: &Mark, old_data: &Path) -> Result<(), HealError> {
-        let (free, old) = (RealDisk.free_bytes(&self.log_dir), bytes_in(old_data));
-        let is_too_small = old > 0 && free.is_some_and(|free| free < old + SPARE_BYTES);
-        if is_too_small && self.have_others_everything(mark) {
-            let (id, path) = (mark.identity.replica, old_data.display());
-            tracing::warn!(%id, "the disk has no room for two copies, and the others have everything; {path} is removed");
-            fs::remove_dir_all(old_data).map_err(not_moved(old_data))?;
-        }
-        Ok(())
-    }
-
-    fn check(&self, mark: &Mark, old: &CorruptDirectory, damage: &Damage) -> Result<(), HealError> {
-        let cluster = mark.identity.cluster;
-        // The directory was recovered or restored since, and the marked members are those of the lost group.
-        if old
-            .identity
-            .as_ref()
-            .is_some_and(|it| it.cluster != cluster)
-        {
-            return Err(HealError::Alone);
-        }
+    /// Makes one attempt to move the corrupt data aside, so that the next start replaces it. `old`
+    /// comes from [`inspect`](Self::inspect), and `now` is the time since the Unix epoch.
+    ///
+    /// A corrupt state requires one other member that has the state. Any other corruption requires
+    /// that the cluster commits this member's demotion to learner.
+    ///
+    /// # Errors
+    /// Returns [`HealError::Waiting`] if the cluster cannot replace the data yet.
+    pub fn repair(
+        &self,
+        old: &CorruptDirectory,
+        corruption: &Corruption,
+        peers: &dyn Peers,
+        now: Duration,
+    ) -> Result<(), HealError> {
+        let mut file = self.member_file_for(old.identity.as_ref())?;
         if old.hard_state.diverged_at.is_some() {
             return Err(HealError::LastCopy);
         }
-        let differs = matches!(damage, Damage::Differs(_));
-        if differs && !self.has_majority_this_version(mark) {
-            return Err(HealError::OtherVersion(self.version.clone()));
+        self.check_rate(&file, now)?;
+        let state = self.state.iter().cloned();
+        let log = old.names.iter().map(|name| self.log_dir.join(name));
+        let mut name = format!("{DAMAGED}/{}", now.as_millis());
+        let paths: Vec<PathBuf> = match corruption {
+            Corruption::State(_) => {
+                find_state(&file, old.base.index, peers)?;
+                state.collect()
+            }
+            Corruption::Log(_) => {
+                demote(&file, old, peers)?;
+                log.collect()
+            }
+            Corruption::Diverged(_) => {
+                self.check_version(&file, peers)?;
+                demote(&file, old, peers)?;
+                name = DIFFERING.into();
+                // Move the state first, so that a crash cannot leave it next to an empty log.
+                state.chain(log).collect()
+            }
+        };
+        let (cause, to) = (corruption.to_string(), self.log_dir.join(&name));
+        self.disk.remove_dir(&to).map_err(not_moved(&to))?;
+        self.disk.create_dir(&to).map_err(not_moved(&to))?;
+        // The repair counts toward the daily limit only after the move, because a crash during the
+        // move makes the next start repeat it.
+        self.record_repair(&mut file, &cause, now, None);
+        for path in &paths {
+            self.move_into(path, &to).map_err(not_moved(path))?;
         }
-        Ok(())
+        self.record_repair(&mut file, &cause, now, Some(name));
+        self.make_room(&file, &to, peers)
     }
 
-    /// Returns the pause before this repair: none before the first of a day, and with the usual limit 7 and 27 seconds before the others.
-    fn pause(&self, mark: &Mark) -> Result<Duration, HealError> {
-        let count = mark.repairs_of_day(now()).count() as u32;
+    /// Returns the member file, unless the directory has since been recovered or restored, in which
+    /// case the file describes the old cluster.
+    pub(super) fn member_file_for(
+        &self,
+        stored: Option<&Identity>,
+    ) -> Result<MemberFile, HealError> {
+        let is_current =
+            |file: &MemberFile| stored.is_none_or(|it| it.cluster == file.identity.cluster);
+        self.member_file()?
+            .filter(is_current)
+            .ok_or(HealError::Alone)
+    }
+
+    pub(super) fn record_repair(
+        &self,
+        file: &mut MemberFile,
+        cause: &str,
+        now: Duration,
+        old_data: Option<String>,
+    ) {
+        file.begin_repair(cause.into(), now, old_data);
+        for warning in self.write_member_file(file) {
+            tracing::warn!(id = %file.identity.replica, "{warning}");
+        }
+    }
+
+    /// Enforces the daily limit, and the backoff after the previous repair. With the default limit,
+    /// the backoff is 7 seconds after the first repair and 27 seconds after the second.
+    fn check_rate(&self, file: &MemberFile, now: Duration) -> Result<(), HealError> {
+        let count = file.recent_repairs(now).count() as u32;
         if count >= self.options.repairs_per_day {
             return Err(HealError::TooOften(count));
         }
         let used = f64::from(count) / f64::from(self.options.repairs_per_day);
-        Ok(PAUSE_MAX.mul_f64(used * used))
+        let backoff = BACKOFF_MAX.mul_f64(used * used);
+        if file
+            .recent_repairs(now)
+            .any(|it| now.abs_diff(it.began) < backoff)
+        {
+            let text = format!("the previous repair was less than {backoff:.0?} ago");
+            return Err(HealError::Waiting(text));
+        }
+        Ok(())
     }
 
-    fn await_other_state(&self, mark: &Mark, old: &CorruptDirectory) -> Result<(), HealError> {
-        let text = format!("none answers that has applied entry {}", old.base.index);
-        self.patiently(mark, || {
-            if self.has_other_state(mark, old.base.index) {
-                Ok(())
-            } else {
-                Err(HealError::NoState(text.clone()))
+    /// Checks that the peers that run this member's version form a majority.
+    fn check_version(&self, file: &MemberFile, peers: &dyn Peers) -> Result<(), HealError> {
+        let (mut same, mut unreachable) = (Vec::new(), Vec::new());
+        for peer in file.others() {
+            match file.about(peers, peer) {
+                Ok(about) => same.extend((about.version == self.version).then_some(peer.id)),
+                Err(HealError::Waiting(_)) => unreachable.push(peer.id),
+                Err(error) => return Err(error),
             }
-        })
+        }
+        if file.members.has_quorum(|id| same.contains(&id)) {
+            Ok(())
+        } else if file
+            .members
+            .has_quorum(|id| same.contains(&id) || unreachable.contains(&id))
+        {
+            Err(HealError::Waiting("no majority is reachable".into()))
+        } else {
+            Err(HealError::OtherVersion(self.version.clone()))
+        }
     }
 
-    fn ask_for_renewal(&self, mark: &Mark, old: &CorruptDirectory) -> Result<(), HealError> {
-        let client = self.client(mark.others());
-        // The two differ for a while after each renewal.
-        let identities = old.identity.iter().chain([&mark.identity]);
-        let directory_ids = identities.map(|it| it.directory_id).collect();
-        let renewed = client.renew(&mark.identity, directory_ids, old.last, mark.patience());
-        renewed.map_err(HealError::NotRenewed)
+    /// Durably moves a file or directory into `dir`, if it exists.
+    fn move_into(&self, path: &Path, dir: &Path) -> io::Result<()> {
+        let to = dir.join(path.file_name().unwrap_or_default());
+        match self.disk.rename(path, &to) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            moved => moved?,
+        }
+        // Sync the new name first, so that a crash cannot lose both names.
+        self.disk.sync_dir(dir)?;
+        path.parent()
+            .map_or(Ok(()), |from| self.disk.sync_dir(from))
+    }
+
+    /// Deletes the old data early if the disk has no room for a second copy, provided that two
+    /// other full replicas are caught up. In a cluster with a witness, one is enough.
+    pub(super) fn make_room(
+        &self,
+        file: &MemberFile,
+        old_data: &Path,
+        peers: &dyn Peers,
+    ) -> Result<(), HealError> {
+        let (free, old) = (self.disk.free_bytes(&self.log_dir), self.bytes_in(old_data));
+        let is_too_small = old > 0 && free.is_some_and(|free| free < old + SPARE_BYTES);
+        let has_witness = file.others().any(|peer| peer.witness);
+        let needed = if has_witness { 1 } else { 2 };
+        let has_copy = |peer: &&Member| file.about(peers, peer).is_ok() && peers.is_caught_up(peer);
+        if is_too_small && file.full_others().filter(has_copy).count() >= needed {
+            let (id, path) = (file.identity.replica, old_data.display());
+            tracing::warn!(%id, "deleting {path}, because the disk has no room for two copies");
+            self.disk
+                .remove_dir(old_data)
+                .map_err(not_moved(old_data))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the size of a file, or the total size of the files in a directory.
+    fn bytes_in(&self, path: &Path) -> u64 {
+        if let Ok(file) = self.disk.open(path) {
+            return file.length().unwrap_or(0);
+        }
+        let names = self.disk.list(path).unwrap_or_default();
+        names
+            .iter()
+            .map(|name| self.bytes_in(&path.join(name)))
+            .sum()
     }
 }
 
-/// Moves these files and folders into an empty folder, one after the other and durably. Some may be missing.
-fn move_aside(paths: Vec<PathBuf>, to: &Path) -> Result<(), HealError> {
-    unless_missing(fs::remove_dir_all(to)).map_err(not_moved(to))?;
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(to);
-    made.map_err(not_moved(to))?;
-    for path in paths {
-        let moved = fs::rename(&path, to.join(path.file_name().unwrap_or_default()));
-        let moved = moved.and_then(|()| path.parent().map_or(Ok(()), flush_names));
-        unless_missing(moved).map_err(not_moved(&path))?;
-    }
-    flush_names(to).map_err(not_moved(to))
+/// Checks that another member has applied the entry at `index`.
+fn find_state(file: &MemberFile, index: u64, peers: &dyn Peers) -> Result<(), HealError> {
+    file.try_each(peers, file.full_others(), |_, about| {
+        if about.applied < index {
+            return Err(HealError::Waiting(format!(
+                "it has not applied entry {index}"
+            )));
+        }
+        Ok(())
+    })
+}
+
+fn demote(file: &MemberFile, old: &CorruptDirectory, peers: &dyn Peers) -> Result<(), HealError> {
+    // The two identities differ between a repair and the re-admission that follows it.
+    let identities = old.identity.iter().chain([&file.identity]);
+    let demotion = Demotion {
+        cluster: file.identity.cluster,
+        id: file.identity.replica,
+        directory_ids: identities.map(|identity| identity.directory_id).collect(),
+        last: old.last,
+    };
+    file.try_each(peers, file.full_others(), |peer, about| {
+        if !about.has_leader {
+            return Err(HealError::Waiting("it has no leader".into()));
+        }
+        peers.demote(peer, &demotion)
+    })
 }
 
 fn not_moved(path: &Path) -> impl FnOnce(io::Error) -> HealError {
     let path = path.to_owned();
     |source| HealError::NotMoved { path, source }
-}
-
-/// Returns the size of a file, or of all files in a folder.
-fn bytes_in(path: &Path) -> u64 {
-    match fs::read_dir(path) {
-        Ok(names) => names.flatten().map(|it| bytes_in(&it.path())).sum(),
-        Err(_) => fs::metadata(path).map_or(0, |it| it.len()),
-    }
-}
-
-fn unless_missing(outcome: io::Result<()>) -> io::Result<()> {
-    match outcome {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }

@@ -52,7 +52,7 @@ use self::scrub::Scrub;
 use self::stop::Shutdown;
 pub(crate) use self::stop::panicked;
 use crate::clock;
-use crate::heal::keeper::MarkKeeper;
+use crate::heal::MemberFileKeeper;
 use crate::shared_status::{ApplierProgress, SharedStatus};
 use crate::skip_notes::SkipNotes;
 use crate::transport::{Cluster, Deliver, Inbox};
@@ -73,7 +73,7 @@ pub(crate) type RecordWriter = Box<dyn FnMut(RecordingChunk) -> io::Result<()> +
 pub(crate) struct AuxWriters {
     pub(crate) record: Option<RecordWriter>,
     pub(crate) notes: Option<SkipNotes>,
-    pub(crate) member_file: Option<MarkKeeper>,
+    pub(crate) member_file: Option<MemberFileKeeper>,
 }
 
 /// A blocking handler for client requests. It returns `None` if the replica has been dropped.
@@ -187,7 +187,7 @@ impl<M: RawStateMachine> Runtime<M> {
         });
         runtime
             .status
-            .set_repair(member_file.as_ref().and_then(MarkKeeper::last_repair));
+            .set_repair(member_file.as_ref().and_then(MemberFileKeeper::last_repair));
         runtime.status.set_versions(applier.versions());
         let inbox = Inbox::new(runtime.clone());
         crate::transport::start(&mut cluster, inbox).map_err(StartError::Cluster)?;

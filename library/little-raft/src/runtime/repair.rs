@@ -10,14 +10,14 @@ use little_raft_engine::pending::Answer;
 use little_raft_engine::raw::RawStateMachine;
 
 use super::Runtime;
-use crate::heal::Damage;
+use crate::heal::Corruption;
 use crate::shared_status::SharedStatus;
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Returns the repair to perform if the runtime stops for this reason, if any.
     pub(super) fn repair_for(&self, reason: &StopReason) -> Option<Repair> {
-        let damage = Damage::of(reason).filter(|_| self.is_repairable)?;
-        Some(Repair::new(damage.to_string(), SystemTime::now()))
+        let corruption = Corruption::of(reason).filter(|_| self.is_repairable)?;
+        Some(Repair::new(corruption.to_string(), SystemTime::now()))
     }
 
     /// Stops the replica permanently, because its repair has failed or was interrupted.

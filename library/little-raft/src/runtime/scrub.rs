@@ -143,7 +143,7 @@ impl Scrub {
         let is_spared = |mark| self.healing.can_be_spared(&mark);
         while !self
             .healing
-            .mark()
+            .member_file()
             .is_ok_and(|stored| stored.is_some_and(is_spared))
         {
             if runtime.scrub.take(SPARE_INTERVAL).is_none() {

@@ -11,7 +11,7 @@ use super::pause::Backoff;
 use super::stop::panicked;
 use super::{RecordWriter, Runtime, SharedCluster, skipping};
 use crate::clock;
-use crate::heal::keeper::MarkKeeper;
+use crate::heal::{MemberFileKeeper, unix_time};
 use crate::skip_notes::SkipNotes;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::event::Event;
@@ -133,13 +133,19 @@ pub(super) fn write_record<M: RawStateMachine>(
 /// Updates the member file, and reports the progress of a repair.
 pub(super) fn update_member_file<M: RawStateMachine>(
     runtime: &Runtime<M>,
-    mut keeper: MarkKeeper,
+    mut keeper: MemberFileKeeper,
 ) -> Result<(), StopReason> {
     if let Some(repair) = keeper.last_repair().filter(|repair| repair.ended.is_none()) {
         runtime.observer.emit(&Event::Healing(repair));
     }
     let mut look = || {
-        let events = keeper.look(&runtime.status.get());
+        let status = runtime.status.get();
+        let members = little_raft_core::Membership {
+            version: status.members_version,
+            members: status.members.to_vec(),
+            timing: Some(status.timing),
+        };
+        let events = keeper.update(members, unix_time());
         events.iter().for_each(|event| runtime.observer.emit(event));
         runtime.status.set_repair(keeper.last_repair());
     };

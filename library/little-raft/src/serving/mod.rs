@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use little_raft_core::{Change, Codec, Membership, ReplicaId};
 
-use crate::client::request::{About, Failure, Request};
+use crate::client::request::{About, Demotion, Failure, Request};
 use crate::members::MemberChange;
 use crate::replica::Replica;
 use crate::runtime::Runtime;
@@ -94,27 +94,23 @@ fn serve<M: RawStateMachine>(
             let changed = changed.wait().map_err(Failure::from);
             changed.map(|_| Bytes::new())
         }
-        Request::Renew { cluster, .. } | Request::Chunk { cluster, .. }
+        Request::Demote(Demotion { cluster, .. }) | Request::Chunk { cluster, .. }
             if cluster != replica()?.status().cluster_id =>
         {
             Err(Failure::Transient(
                 "replica belongs to another cluster".into(),
             ))
         }
-        Request::Renew {
-            id,
-            directory_ids,
-            last,
-            ..
-        } => {
-            let version = match members(replica, time)?
-                .and_then(|membership| check_directory(&membership, id, &directory_ids))
-            {
-                Ok(version) => version,
+        Request::Demote(demotion) => {
+            let members = match members(replica, time)? {
+                Ok(members) => members,
                 Err(failure) => return Some(Err(failure)),
             };
-            let mut change = MemberChange::new().expecting(version).within(time);
-            change.changes = vec![Change::Renew(id, last)];
+            if let Err(text) = demotion.check_directory(&members) {
+                return Some(Err(Failure::Rejected(text)));
+            }
+            let mut change = MemberChange::new().expecting(members.version).within(time);
+            change.changes = vec![Change::Renew(demotion.id, demotion.last)];
             let changed = replica()?.change_members(change.once_committed());
             // A retry may succeed, and re-admission is idempotent.
             let changed = changed.wait().map(|_| Bytes::new());
@@ -127,24 +123,6 @@ fn serve<M: RawStateMachine>(
             chunk(&runtime, id, index_min, time).map_err(|text| Failure::Rejected(text.into()))
         }
     })
-}
-
-/// Returns the membership version if the membership records one of these data directories for the
-/// member `id`. Any other directory is rejected, because it may be an old copy or may hold the only
-/// remaining data of a former cluster.
-fn check_directory(
-    members: &Membership,
-    id: ReplicaId,
-    directory_ids: &[u64],
-) -> Result<u64, Failure> {
-    let bound_to = members.member(id).and_then(|member| member.directory_id);
-    if bound_to.is_some_and(|bound| directory_ids.contains(&bound)) {
-        Ok(members.version)
-    } else {
-        Err(Failure::Rejected(format!(
-            "the cluster has no replica {id} with this data directory"
-        )))
-    }
 }
 
 /// Returns the next snapshot chunk. To bound the number of concurrent downloads, only members of

@@ -54,7 +54,8 @@ impl HealingArgs {
         if self.self_healing {
             Healing::new(data_dir)
                 .log_dir(log_dir(data_dir))
-                .former_member()
+                .member_file()
+                .map(|file| file.map(|file| file.identity))
         } else {
             Ok(None)
         }

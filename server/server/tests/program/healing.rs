@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use little_raft::config::HealingOptions;
-use little_raft::internals::{Damage, Healing};
+use little_raft::internals::{Corruption, Healing, RemotePeers};
 use little_raft::raw::DurableStateMachine;
 use little_raft_api::etcdserverpb::PutRequest;
 use little_raft_server::command::command::Kind;
@@ -204,8 +204,16 @@ fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
         large
             .set_len(bytes)
             .expect("sparse file should be extended");
-        let damage = Damage::State("a test".into());
-        healing.repair(&damage).expect("repair should succeed");
+        let corruption = Corruption::State("a test".into());
+        until("the repair to succeed", || {
+            let old = healing.inspect().expect("directory should be readable");
+            let now = std::time::UNIX_EPOCH
+                .elapsed()
+                .expect("clock should be set");
+            healing
+                .repair(&old, &corruption, &RemotePeers::tcp(), now)
+                .is_ok()
+        });
         let folders = fs::read_dir(data.join("raft/damaged")).expect("path should exist");
         let stays = folders.count() == 1;
         fs::remove_dir_all(data.join("raft/damaged")).expect("path should exist");

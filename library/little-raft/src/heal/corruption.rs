@@ -7,16 +7,16 @@ use little_raft_engine::error::{StartError, StopReason, StorageError};
 /// Corruption that a member has found, with its description.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Damage {
+pub enum Corruption {
     /// The log is corrupt. A durable state machine keeps its state.
     Log(String),
     /// A snapshot or a durable state machine is corrupt. The member keeps its log and its vote.
     State(String),
     /// The state has diverged from the majority's. The old data is kept for diagnosis.
-    Differs(String),
+    Diverged(String),
 }
 
-impl Damage {
+impl Corruption {
     /// Returns the corruption that has ended a runtime. A panic does not count, because it would
     /// recur after a repair.
     pub(crate) fn of(reason: &StopReason) -> Option<Self> {
@@ -25,7 +25,7 @@ impl Damage {
             StopReason::CorruptSnapshot(text) | StopReason::CorruptState(text) => {
                 Some(Self::State(text.to_string()))
             }
-            StopReason::Diverged { index } => Some(Self::Differs(format!(
+            StopReason::Diverged { index } => Some(Self::Diverged(format!(
                 "at index {index} its state was not the same as that of a majority"
             ))),
             _ => None,
@@ -43,9 +43,9 @@ impl Damage {
     }
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Log(text) | Self::State(text) | Self::Differs(text)) = self;
+        let (Self::Log(text) | Self::State(text) | Self::Diverged(text)) = self;
         f.write_str(text)
     }
 }
