@@ -98,6 +98,8 @@ pub struct Repair {
     /// The directory to which the old data was moved. The directory is deleted after the repair,
     /// unless the repair was caused by a diverged state.
     pub old_data: Option<PathBuf>,
+    /// The reason why the repair is waiting for the other members, if it is.
+    pub waiting: Option<String>,
 }
 
 impl Repair {
@@ -109,6 +111,7 @@ impl Repair {
             began,
             ended: None,
             old_data: None,
+            waiting: None,
         }
     }
 }

@@ -8,9 +8,7 @@ use little_raft_core::Member;
 use super::Builder;
 use crate::builtin::Dialer;
 use crate::clock;
-#[cfg(feature = "wal")]
-use crate::heal::HealError;
-use crate::heal::{Corruption, Healing, MemberFile, RemotePeers, unix_time};
+use crate::heal::{Healing, MemberFile, RemotePeers, unix_time};
 use crate::options::HealingOptions;
 use crate::random::random;
 use little_raft_engine::StartingReplica;
@@ -38,8 +36,9 @@ impl<M: RawStateMachine> Builder<M> {
     ///
     /// Data is discarded only if the cluster can replace it. Repairing a corrupt state or snapshot
     /// requires one other member, and any other repair requires a majority of the other members. If
-    /// they do not respond within 30 election timeouts, the replica keeps its data and stops, or
-    /// fails to start.
+    /// they are unavailable, the replica keeps its data and waits indefinitely, and
+    /// [`Repair::waiting`](crate::status::Repair::waiting) shows the reason. If this happens at
+    /// startup, `start` returns a replica that is already repairing.
     ///
     /// Repairing corruption also requires the built-in storage and a transport that implements
     /// [`Cluster::request`](crate::Cluster::request). A replica that starts empty needs neither.
@@ -80,6 +79,11 @@ impl<M: RawStateMachine> Builder<M> {
         Some(healing)
     }
 
+    #[cfg(not(feature = "wal"))]
+    pub(super) fn plan_healing(&self) -> Option<Healing> {
+        None
+    }
+
     /// Returns a client for the other members, whose requests fail once the replica is stopped.
     pub(super) fn peers(&self) -> RemotePeers {
         #[cfg(feature = "net")]
@@ -90,15 +94,8 @@ impl<M: RawStateMachine> Builder<M> {
         RemotePeers(self.interrupt.wrap(cluster))
     }
 
-    /// Opens the storage, and fetches the state if it is missing.
-    pub(super) fn open_or_fetch(&mut self, machine: &mut M) -> Result<OpenedStorage, StartError> {
-        match self.open(machine) {
-            Err(error) if self.fetch_state(machine, &error)? => self.open(machine),
-            opened => opened,
-        }
-    }
-
-    fn open(&mut self, machine: &mut M) -> Result<OpenedStorage, StartError> {
+    /// Opens the storage.
+    pub(super) fn open(&mut self, machine: &mut M) -> Result<OpenedStorage, StartError> {
         let storage = self.take_storage()?;
         let (bootstrap, file) = self.identify(&*storage)?;
         let opening = StartingReplica::open(storage, &bootstrap, machine, clock::now())?;
@@ -177,64 +174,5 @@ impl<M: RawStateMachine> Builder<M> {
             _ if is_cluster_up() => joins_again,
             _ => Err(former()),
         }
-    }
-}
-
-#[cfg(feature = "wal")]
-impl<M: RawStateMachine> Builder<M> {
-    /// Fetches the state from another member if `error` reports it as corrupt. Returns `true` on
-    /// success.
-    fn fetch_state(&mut self, machine: &M, error: &StartError) -> Result<bool, StartError> {
-        let (Some(healing), StartError::Corrupt(text)) = (self.healing.clone(), error) else {
-            return Ok(false);
-        };
-        let storage = self.take_storage()?;
-        let (bootstrap, Some(_)) = self.identify(&*storage)? else {
-            return Ok(false);
-        };
-        let mut missing = little_raft_engine::MissingState::open(storage, &bootstrap)?;
-        missing.snapshots = crate::runtime::staging::staged(missing.snapshots, machine);
-        Ok(self.retry(|| healing.fetch_state(&missing, text, &self.peers(), unix_time())))
-    }
-
-    /// Moves the corrupt data aside, and returns `true` on success.
-    pub(super) fn repair(&self, corruption: &Corruption) -> bool {
-        self.healing.as_ref().is_some_and(|healing| {
-            self.retry(|| {
-                healing.repair(&healing.inspect()?, corruption, &self.peers(), unix_time())
-            })
-        })
-    }
-
-    fn retry(&self, mut attempt: impl FnMut() -> Result<(), HealError>) -> bool {
-        let end = std::time::Instant::now() + self.timing.election * 30;
-        let mut outcome = attempt();
-        while matches!(outcome, Err(HealError::Waiting(_)))
-            && std::time::Instant::now() < end
-            && !self.interrupt.wait(self.timing.heartbeat)
-        {
-            outcome = attempt();
-        }
-        match &outcome {
-            Ok(()) | Err(HealError::Alone) => {}
-            Err(_) if self.interrupt.is_set() => {}
-            Err(why) => tracing::error!(id = %self.id, "cannot repair this member: {why}"),
-        }
-        outcome.is_ok()
-    }
-}
-
-#[cfg(not(feature = "wal"))]
-impl<M: RawStateMachine> Builder<M> {
-    pub(super) fn plan_healing(&self) -> Option<Healing> {
-        None
-    }
-
-    fn fetch_state(&self, _: &M, _: &StartError) -> Result<bool, StartError> {
-        Ok(false)
-    }
-
-    pub(super) fn repair(&self, _: &Corruption) -> bool {
-        false
     }
 }

@@ -8,6 +8,7 @@ mod cluster;
 mod healing;
 mod joining;
 mod relay;
+mod repair;
 mod state_dir;
 mod supervisor;
 
@@ -22,7 +23,7 @@ use little_raft_net::Tls;
 
 use self::relay::Relay;
 use self::state_dir::Layout;
-use self::supervisor::{Started, Supervisor};
+use self::supervisor::Supervisor;
 use crate::clock;
 use crate::heal::{Healing, Interrupt, MemberFileKeeper};
 use crate::options::{BootstrapOptions, HealingOptions, Options};
@@ -367,13 +368,17 @@ impl<M: RawStateMachine> Builder<M> {
         Supervisor::start(self, Box::new(factory))
     }
 
-    /// Opens the storage and starts the threads. Called at startup and after each repair.
-    fn start_runtime(&mut self, mut machine: M) -> Result<Started<M>, StartError> {
+    /// Starts the threads. Called at startup and after each repair.
+    fn start_runtime(
+        &mut self,
+        machine: M,
+        opened: healing::OpenedStorage,
+    ) -> Result<Arc<Runtime<M>>, StartError> {
         let record = self.record_writer();
         let notes = self
             .has_data_dir()
             .then(|| SkipNotes::new(&self.chosen_data_dir()));
-        let (opening, bootstrap, member_file) = self.open_or_fetch(&mut machine)?;
+        let (opening, bootstrap, member_file) = opened;
         let identity = opening.identity().clone();
         let is_recovered = bootstrap.cluster != identity.cluster;
         if is_recovered && bootstrap.initial_members != identity.initial_members {
@@ -393,8 +398,6 @@ impl<M: RawStateMachine> Builder<M> {
         let config = self.config(&identity, is_durable, cluster.max_message_bytes());
         self.engine.random = crate::random::random() as u32;
         let begun = opening.begin(machine, config, self.engine, self.applier, clock::now())?;
-        let command_bytes_max = cluster.max_message_bytes()
-            - (2 * Message::OVERHEAD_BYTES).min(cluster.max_message_bytes() / 2);
         let chunk_bytes = self.chunk_bytes(cluster.max_message_bytes());
         let observer = Observer::new(self.id, self.listener.clone());
         let member_file = self
@@ -406,11 +409,7 @@ impl<M: RawStateMachine> Builder<M> {
             notes,
             member_file,
         };
-        let runtime = Runtime::start(begun, cluster, observer, chunk_bytes, aux_writers)?;
-        Ok(Started {
-            runtime,
-            command_bytes_max,
-        })
+        Runtime::start(begun, cluster, observer, chunk_bytes, aux_writers)
     }
 
     /// Returns the snapshot chunk size. Under a rate limit, chunks are kept small so that they are
@@ -511,6 +510,11 @@ impl<M: RawStateMachine> Builder<M> {
             Err(StartError::FeatureDisabled("storage (feature `wal`)"))
         }
     }
+}
+
+/// Returns the size limit of an encoded command, given that of a message.
+fn command_bytes_max(message_bytes_max: usize) -> usize {
+    message_bytes_max - (2 * Message::OVERHEAD_BYTES).min(message_bytes_max / 2)
 }
 
 impl Builder<Witness> {

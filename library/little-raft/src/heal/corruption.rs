@@ -32,8 +32,18 @@ impl Corruption {
         }
     }
 
+    /// Returns the stop reason of a replica whose start found this corruption.
+    pub(crate) fn stop_reason(&self) -> StopReason {
+        match self {
+            Self::Log(text) => StopReason::Corrupt(text.as_str().into()),
+            Self::State(text) | Self::Diverged(text) => {
+                StopReason::CorruptState(text.as_str().into())
+            }
+        }
+    }
+
     /// Returns the corrupt data that must be moved aside before a runtime can start. A missing
-    /// state is not included, because the start itself fetches it.
+    /// state is not included, because it only has to be fetched.
     pub(crate) fn of_start(error: &StartError) -> Option<Self> {
         match error {
             StartError::Storage(StorageError::Corrupt(text)) => Some(Self::Log(text.to_string())),

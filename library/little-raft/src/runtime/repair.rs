@@ -1,19 +1,61 @@
 //! Shuts down a runtime so that it can be replaced after a repair. See `builder/supervisor.rs`.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 
+use little_raft_core::{ReplicaId, Timing};
 use little_raft_engine::ApplyWork;
 use little_raft_engine::error::{ReadError, StopReason};
-use little_raft_engine::event::Repair;
+use little_raft_engine::event::{Observer, Repair};
 use little_raft_engine::pending::Answer;
 use little_raft_engine::raw::RawStateMachine;
 
-use super::Runtime;
-use crate::heal::Corruption;
+use super::downloads::Downloads;
+use super::{Cancellation, EXTERNAL_LIMITS, Queue, Runtime, Shutdown};
+use crate::heal::{Corruption, MemberFile};
 use crate::shared_status::SharedStatus;
 
 impl<M: RawStateMachine> Runtime<M> {
+    /// Returns a runtime without threads, which has already ended because of corruption. It stands
+    /// in for a replica whose repair has to wait at startup.
+    pub(crate) fn placeholder(
+        id: ReplicaId,
+        timing: Timing,
+        file: Option<MemberFile>,
+        observer: Observer,
+        reason: StopReason,
+    ) -> Arc<Self> {
+        let runtime = Self {
+            inbox: Queue::new(EXTERNAL_LIMITS),
+            log: Queue::new(EXTERNAL_LIMITS),
+            apply: Queue::new(EXTERNAL_LIMITS),
+            files: Queue::new(EXTERNAL_LIMITS),
+            record: Queue::new(EXTERNAL_LIMITS),
+            member_file: Queue::new(EXTERNAL_LIMITS),
+            scrub: Queue::new(EXTERNAL_LIMITS),
+            blocked: Mutex::default(),
+            status: Arc::new(SharedStatus::before_start(id, timing, file)),
+            version: String::new(),
+            downloads: Downloads::new(),
+            chunk_bytes: 0,
+            observer,
+            callers: OnceLock::new(),
+            workers: Mutex::default(),
+            cancellation: Cancellation::default(),
+            end: Shutdown::default(),
+            is_repairable: true,
+        };
+        runtime.fail(reason);
+        runtime.end_workers();
+        runtime.ended();
+        Arc::new(runtime)
+    }
+
+    /// Logs a warning, and reports it to the listener.
+    pub(crate) fn warn(&self, text: String) {
+        self.observer.warn(text);
+    }
+
     /// Returns the repair to perform if the runtime stops for this reason, if any.
     pub(super) fn repair_for(&self, reason: &StopReason) -> Option<Repair> {
         let corruption = Corruption::of(reason).filter(|_| self.is_repairable)?;

@@ -481,6 +481,10 @@ impl SharedStatus {
         if inner.repairing.is_some() {
             status.repair.clone_from(&inner.repairing);
             status.stopped = None;
+        } else if status.leader.is_none() && status.stopped.is_none() {
+            for repair in status.repair.iter_mut().filter(|it| it.ended.is_none()) {
+                repair.waiting = Some("no leader is known".into());
+            }
         }
         status
     }

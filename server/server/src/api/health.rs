@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use little_raft::status::Status as ReplicaStatus;
 use little_raft_api::etcdserverpb::RangeRequest;
 use little_raft_api::health::health_check_response::ServingStatus;
 use little_raft_api::health::health_server::Health;
@@ -129,17 +130,21 @@ async fn run(api: &Api, checks: &[Check], uri: &Uri) -> Response {
 pub fn witness_pages() -> Router<Arc<Witness>> {
     let health = |State(witness): State<Arc<Witness>>, uri: Uri| async move {
         let is_well = has_query_pair(&uri, LOCALLY) || witness.status().leader.is_some();
-        health_page(if is_well { "" } else { NO_LEADER })
+        let reason = waiting_repair(&witness.status());
+        health_page(if is_well {
+            ""
+        } else {
+            reason.as_deref().unwrap_or(NO_LEADER)
+        })
     };
     let ready = |State(witness): State<Arc<Witness>>| async move {
-        match witness.status().leader {
-            Some(_) => "ok\n".into_response(),
-            None => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                "[-]leader failed: no leader\n",
-            )
-                .into_response(),
+        let status = witness.status();
+        if status.leader.is_some() {
+            return "ok\n".into_response();
         }
+        let reason = waiting_repair(&status).unwrap_or_else(|| "no leader".into());
+        let text = format!("[-]leader failed: {reason}\n");
+        (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
     };
     Router::new()
         .route("/health", get(health))
@@ -166,12 +171,18 @@ async fn health(State(api): State<Arc<Api>>, uri: Uri) -> Response {
     } else if has_query_pair(&uri, LOCALLY) {
         String::new()
     } else if api.node.status().leader.is_none() {
-        NO_LEADER.to_owned()
+        waiting_repair(&api.node.status()).unwrap_or_else(|| NO_LEADER.to_owned())
     } else {
         let failure = read_failure(&api).await;
         failure.map_or_else(String::new, |text| format!("RANGE ERROR:{text}"))
     };
     health_page(&reason)
+}
+
+/// Describes the repair if it is waiting for the other members.
+pub(super) fn waiting_repair(status: &ReplicaStatus) -> Option<String> {
+    let reason = status.repair.as_ref()?.waiting.as_ref()?;
+    Some(format!("repair in progress, waiting for peers: {reason}"))
 }
 
 /// Attempts a linearizable read and returns the reason if it fails.
@@ -182,7 +193,7 @@ async fn read_failure(api: &Api) -> Option<String> {
 }
 
 /// Builds the `/health` response. An empty `reason` means healthy.
-fn health_page(reason: &str) -> Response {
+pub(super) fn health_page(reason: &str) -> Response {
     let healthy = reason.is_empty();
     let code = if healthy {
         StatusCode::OK

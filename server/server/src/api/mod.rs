@@ -20,6 +20,7 @@ mod quota;
 mod random;
 mod range_stream;
 mod reconfiguration;
+pub mod repairing;
 mod request_metrics;
 mod termination;
 mod timing;

@@ -16,6 +16,7 @@ use super::startup::StartupGuard;
 use super::{
     Monitoring, Port, ServeError, api, archive, open_ports, replica_builder, serve_api, tokens,
 };
+use crate::api::repairing;
 use crate::config::Config;
 use crate::data_dir::{self, store_file};
 use crate::node::until;
@@ -83,6 +84,8 @@ pub(super) fn serve(
             (early, ports) = runtime.block_on(open_ports_early(config))?;
         }
         drop(opened);
+        let for_status = replica.clone();
+        early.serve_during_repair(repairing::router(move || for_status.status()));
         if !runtime.block_on(is_repaired(&replica, stopping.clone())) {
             break None;
         }
@@ -103,7 +106,7 @@ async fn open_ports_early(config: &Config) -> Result<(StartupGuard, Vec<Port>), 
     Ok((early, ports))
 }
 
-/// Starts the replica, which first repairs the store and the log if they are corrupt.
+/// Starts the replica, which first attempts to repair the store and the log if they are corrupt.
 async fn start(
     builder: Builder<Store>,
     open: impl FnMut() -> Result<Store, ServeError> + Send + 'static,

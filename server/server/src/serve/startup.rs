@@ -3,7 +3,8 @@
 //! that, the server answers `/livez` and extends systemd's startup timeout during this phase.
 //!
 //! gRPC connections are left pending until startup completes, so that their clients use other
-//! members in the meantime.
+//! members in the meantime. A repair may wait for the other members indefinitely, so while one is
+//! in progress, the server reports that it is ready and rejects all requests with the reason.
 
 use std::time::Duration;
 
@@ -28,7 +29,9 @@ const EXTENSION_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A guard for the startup phase, which ends when the guard is dropped.
 pub(crate) struct StartupGuard {
-    is_open: watch::Sender<bool>,
+    /// The router for all requests, once a repair is in progress.
+    repairing: watch::Sender<Option<Router>>,
+    ended: CancellationToken,
     news: AbortHandle,
 }
 
@@ -48,16 +51,23 @@ impl StartupGuard {
             }
         });
         Self {
-            is_open: watch::Sender::new(false),
+            repairing: watch::Sender::new(None),
+            ended: CancellationToken::new(),
             news: news.abort_handle(),
         }
+    }
+
+    /// Serves all clients with `router` until the phase ends, and notifies systemd.
+    pub fn serve_during_repair(&self, router: Router) {
+        self.repairing.send_replace(Some(router));
+        notify(NotifyState::Ready);
     }
 
     /// Serves HTTP endpoints on a port during startup. Returns all other connections, which are
     /// held until startup completes.
     pub fn answer(&self, mut clients: Clients) -> Clients {
         let (waiting, served) = channel(1);
-        let is_open = self.is_open.subscribe();
+        let phase = (self.repairing.subscribe(), self.ended.clone());
         tokio::spawn(async move {
             loop {
                 let client = tokio::select! {
@@ -65,9 +75,9 @@ impl StartupGuard {
                     () = waiting.closed() => return,
                 };
                 let Some(client) = client else { return };
-                let (waiting, is_open) = (waiting.clone(), is_open.clone());
+                let (waiting, (repairing, ended)) = (waiting.clone(), phase.clone());
                 tokio::spawn(async move {
-                    if let Some(client) = answer_early(client, is_open).await {
+                    if let Some(client) = answer_early(client, repairing, ended).await {
                         // Sending fails only if the server has stopped in the meantime.
                         let _ = waiting.send(client).await;
                     }
@@ -81,23 +91,34 @@ impl StartupGuard {
 impl Drop for StartupGuard {
     fn drop(&mut self) {
         self.news.abort();
-        self.is_open.send_replace(true);
+        self.ended.cancel();
     }
 }
 
-/// Serves an HTTP/1 client during startup. For any other client, waits until startup completes and
-/// then returns the client.
-async fn answer_early(client: Client, mut is_open: watch::Receiver<bool>) -> Option<Client> {
-    let is_early = tokio::select! {
+/// Serves any client during a repair, and an HTTP/1 client during the rest of startup. For any
+/// other client, waits until startup completes and then returns the client.
+async fn answer_early(
+    client: Client,
+    mut repairing: watch::Receiver<Option<Router>>,
+    ended: CancellationToken,
+) -> Option<Client> {
+    let repair_router = async { repairing.wait_for(Option::is_some).await.ok()?.clone() };
+    let router = tokio::select! {
         biased;
-        _ = is_open.wait_for(|open| *open) => false,
-        true = client.is_http1() => true,
+        () = ended.cancelled() => None,
+        Some(router) = repair_router => Some(router),
+        true = client.is_http1() => Some(pages()),
         () = client.connection.login.closed() => return None,
     };
-    if !is_early {
+    let Some(router) = router else {
         return Some(client);
-    }
-    serve_client(client, pages(), None, CancellationToken::new()).await;
+    };
+    // An HTTP/1 connection closes after one response, and closing it earlier could drop a request.
+    let stop = tokio::select! {
+        is_http1 = client.is_http1() => if is_http1 { CancellationToken::new() } else { ended },
+        () = client.connection.login.closed() => return None,
+    };
+    serve_client(client, router, None, stop).await;
     None
 }
 

@@ -415,7 +415,7 @@ fn signal_interrupts_a_repair() {
     three[1].kill();
     fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
     until("the repair", || {
-        three[2].logged().contains("asks its group for the data")
+        three[2].logged().contains("waiting for peers")
     });
     assert!(http(three[2].address(), "/livez").contains("ok"));
     assert_eq!(three[2].stop().code(), Some(3));

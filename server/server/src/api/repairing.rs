@@ -1,0 +1,42 @@
+//! The API of a member that has closed its store for a repair.
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::{HeaderValue, StatusCode, Version, header};
+use axum::response::{IntoResponse, Response};
+use little_raft::status::Status as ReplicaStatus;
+use serde_json::json;
+use tonic::{Code, Status};
+
+use super::health::{health_page, waiting_repair};
+use super::http::json_page;
+use crate::port::http::is_grpc;
+
+/// Returns a router that reports the member as alive but unhealthy, and rejects all other requests
+/// as unavailable, so that clients fail over.
+pub fn router(status: impl Fn() -> ReplicaStatus + Clone + Send + Sync + 'static) -> Router {
+    Router::new().fallback(move |request: Request| async move {
+        let reason = waiting_repair(&status());
+        let mut response = respond(&request, reason.as_deref().unwrap_or("repair in progress"));
+        // Close the connection, so that the next request can reach the repaired server.
+        if request.version() < Version::HTTP_2 {
+            let close = HeaderValue::from_static("close");
+            response.headers_mut().insert(header::CONNECTION, close);
+        }
+        response
+    })
+}
+
+fn respond(request: &Request, reason: &str) -> Response {
+    let unavailable = StatusCode::SERVICE_UNAVAILABLE;
+    match request.uri().path() {
+        _ if is_grpc(request) => Status::unavailable(reason).into_http(),
+        "/health" => health_page(reason),
+        path if path.starts_with("/livez") => "ok\n".into_response(),
+        path if path.starts_with("/v3") => {
+            let code = i32::from(Code::Unavailable);
+            json_page(unavailable, &json!({"code": code, "message": reason}))
+        }
+        _ => (unavailable, format!("{reason}\n")).into_response(),
+    }
+}
