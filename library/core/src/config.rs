@@ -29,7 +29,8 @@ pub struct Config {
     /// Lease reads are safe only if clock drift stays within the configured limit.
     pub leases: Option<Leases>,
     /// How long an initial member without data waits for the other initial members to report
-    /// whether the cluster already exists. Zero disables this check.
+    /// whether the cluster already exists. Zero disables this check, and is the default for a
+    /// sole initial member.
     pub bootstrap_wait: Duration,
     /// Whether a replica that starts without data requests re-admission when the cluster still
     /// associates the replica's id with its previous data directory.
@@ -59,6 +60,7 @@ impl Config {
     /// Returns the default configuration for the given replica.
     pub fn new(identity: &Identity) -> Self {
         let mut initial_members = identity.initial_members.iter();
+        let has_peers = initial_members.len() > 1;
         Self {
             cluster: identity.cluster,
             id: identity.replica,
@@ -68,7 +70,7 @@ impl Config {
             timing: Timing::default(),
             witness: false,
             leases: None,
-            bootstrap_wait: Duration::from_secs(10),
+            bootstrap_wait: Duration::from_secs(if has_peers { 10 } else { 0 }),
             asks_for_renewal: true,
             seed: identity.directory_id,
             message_bytes_max: 256 << 10,

@@ -3,11 +3,11 @@
 use alloc::vec;
 use core::hash::{Hash, Hasher};
 
+use crate::eligibility::MemberStatus;
 use crate::message::VoteKind;
 use crate::raft::{Raft, ServerState};
 use crate::random::Random;
-use crate::standing::Standing;
-use crate::{Config, Membership, Now, Outputs, Position, ReplicaId, State};
+use crate::{Config, InstanceId, Membership, Now, Outputs, Position, ReplicaId, State};
 
 /// A follower that is in contact with its leader.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +54,11 @@ impl Raft {
     /// Returns the membership in effect, which is the latest one in the log.
     pub fn membership(&self) -> &Membership {
         self.common.log.membership()
+    }
+
+    /// Returns the cluster's instance id, once it is committed.
+    pub fn instance(&self) -> Option<InstanceId> {
+        self.common.instance()
     }
 
     /// Returns the current membership if it is committed and no change is in progress.
@@ -148,7 +153,7 @@ impl Raft {
         times.extend(&mut common.heartbeat_timer.0);
         times.extend(&mut common.disk.busy_since);
         times.extend(&mut common.no_step_down_before);
-        if let Standing::Bootstrapping { until, .. } = &mut common.standing {
+        if let MemberStatus::Bootstrapping { until, .. } = &mut common.status {
             times.push(until);
         }
         if let ServerState::Leader(leader) = &mut self.state {

@@ -56,7 +56,8 @@ codec_struct! {
 
 impl Leader {
     /// Starts the term with a no-op entry, because entries from earlier terms can only be committed
-    /// together with an entry from the current term (Raft §8).
+    /// together with an entry from the current term (Raft §8). The first leader of a cluster
+    /// appends the instance id instead.
     pub(crate) fn new(common: &mut Common) -> Self {
         let (now, last) = (common.now.monotonic, common.log.last().index);
         let members = common.log.membership().members.iter();
@@ -71,7 +72,11 @@ impl Leader {
             no_priority_transfer_before: now + common.priority_transfer_interval(),
             ..Self::default()
         };
-        leader.append(common, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
+        if common.latest_instance().is_some() {
+            leader.append(common, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
+        } else {
+            leader.append_first_membership(common);
+        }
         // Once this entry is committed, a follower can determine the outcome of the proposals that
         // it sent to earlier leaders: any such proposal that is not in the log has been lost.
         for progress in leader.progress.values_mut() {

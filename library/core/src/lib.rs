@@ -15,7 +15,7 @@
 //! 4. `log.rs`, `disk.rs` and `outbox.rs`: the log and persistence.
 //! 5. `proposals.rs` and `reads.rs`: client requests.
 //! 6. `snapshot.rs`, `membership.rs`, `transfer.rs` and `witness.rs`: the extensions.
-//! 7. `standing/`: eligibility after bootstrap, removal or data loss.
+//! 7. `eligibility/`: identity, bootstrap, removal and data loss.
 //!
 //! Comments cite the paper as "Raft", and Diego Ongaro's
 //! [dissertation](https://github.com/ongardie/dissertation) as "thesis". A *full replica* is a
@@ -32,6 +32,7 @@ mod codec;
 mod config;
 mod disk;
 mod election;
+mod eligibility;
 mod follower;
 mod input;
 mod inspect;
@@ -51,7 +52,6 @@ mod reads;
 mod replication;
 mod snapshot;
 mod snapshot_meta;
-mod standing;
 mod timer;
 mod timers;
 mod transfer;
@@ -61,6 +61,7 @@ mod witness;
 pub use chunks::Chunks;
 pub use codec::{Codec, DecodeError, Format};
 pub use config::{Config, ConfigError, Leases, Timing};
+pub use eligibility::{InstanceId, RENEWAL_SILENCE};
 pub use input::*;
 pub use inspect::Follower;
 pub use log::term_at;
@@ -70,5 +71,4 @@ pub use proposals::prefix_of;
 pub use queries::LeaderQuery;
 pub use raft::Raft;
 pub use snapshot_meta::SnapshotMeta;
-pub use standing::RENEWAL_SILENCE;
 pub use types::*;

@@ -33,6 +33,7 @@ impl Membership {
             version: 1,
             members,
             timing: None,
+            instance: None,
         }
     }
 
@@ -228,7 +229,7 @@ impl Leader {
         let next = next.map_err(Rejection::Change)?;
         for change in changes {
             if let Change::Renew(id, last) = change {
-                let check = self.check_renewal(common, *id, *last);
+                let check = self.check_demotion(common, *id, *last);
                 check.map_err(Rejection::Change)?;
             }
         }
@@ -255,9 +256,7 @@ impl Leader {
         let has_caught_up = |id: ReplicaId| self.has_caught_up(common, id, wanted);
         let mut new_voters = after.voters().filter(|id| !before.is_voter(*id));
         if let Some(id) = new_voters.find(|id| !has_caught_up(*id)) {
-            let peer = self.progress.get(&id).filter(|_| is_in_contact(id));
-            let lacks = peer.map(|peer| common.log.last().index - peer.match_index);
-            Err(ChangeError::Lagging(id, lacks))
+            Err(ChangeError::Lagging(id, self.lag(common, id)))
         } else if !after.has_quorum(is_in_contact) {
             let absent = after.voters().filter(|id| !is_in_contact(*id));
             Err(ChangeError::NoQuorum(absent.collect()))
@@ -275,6 +274,24 @@ impl Leader {
     pub(crate) fn has_caught_up(&self, common: &Common, id: ReplicaId, index: u64) -> bool {
         let peer = self.progress.get(&id);
         id == common.config.id || peer.is_some_and(|peer| peer.has_caught_up(common, index))
+    }
+
+    /// Returns the number of entries that a member lacks, or `None` if it is not in contact.
+    pub(crate) fn lag(&self, common: &Common, id: ReplicaId) -> Option<u64> {
+        let peer = self.progress.get(&id);
+        let peer = peer.filter(|peer| peer.is_in_contact(common))?;
+        Some(common.log.last().index - peer.match_index)
+    }
+
+    /// Appends a new cluster's first membership, which has an instance id and binds the data
+    /// directories that are known from the election. The voters do not change.
+    pub(crate) fn append_first_membership(&mut self, common: &mut Common) {
+        let mut first = common.log.membership().next_version();
+        first.instance = Some(common.generate_instance());
+        for member in &mut first.members {
+            member.directory_id = member.directory_id.or(common.directory_id_of(member.id));
+        }
+        self.append_membership(common, 0, &first);
     }
 
     /// Appends a membership to the log, where it takes effect immediately.

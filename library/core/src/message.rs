@@ -7,7 +7,8 @@ use alloc::sync::Arc;
 use bytes::Bytes;
 
 use crate::{
-    Entry, Position, Proposal, Rejection, ReplicaId, SnapshotMeta, codec_enum, codec_struct,
+    Entry, InstanceId, Position, Proposal, Rejection, ReplicaId, SnapshotMeta, codec_enum,
+    codec_struct,
 };
 
 /// A message from one replica to another.
@@ -18,15 +19,16 @@ use crate::{
 pub struct Message {
     /// The cluster that both replicas belong to.
     pub cluster: u64,
+    /// The sender's committed instance id, if it has one.
+    pub instance: Option<InstanceId>,
     /// The sender.
     pub from: ReplicaId,
     /// The recipient.
     pub to: ReplicaId,
     /// The id of the sender's data directory.
     pub from_directory_id: u64,
-    /// The version of the sender's latest membership, or zero. The version is set only if that
-    /// membership binds the sender to its current data directory, and if the sender either joined a
-    /// running cluster or was re-admitted.
+    /// The version of the sender's latest membership if that membership binds the sender to its
+    /// current data directory, and zero otherwise.
     pub bound_in: u64,
     /// The id of the recipient's data directory, if the sender knows it.
     pub to_directory_id: Option<u64>,
@@ -341,12 +343,12 @@ impl Message {
     pub const OVERHEAD_BYTES: usize = 256;
 
     /// The format version, which is the first byte of every encoded message.
-    pub const VERSION: u8 = 5;
+    pub const VERSION: u8 = 6;
 }
 
 codec_struct! {
     Message after Self::VERSION {
-        cluster, from, to, from_directory_id, bound_in, to_directory_id, incarnation, term, body
+        cluster, instance, from, to, from_directory_id, bound_in, to_directory_id, incarnation, term, body
     }
     Stamp { number, sent, round }
     RequestVote { number, kind, last }

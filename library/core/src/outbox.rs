@@ -91,6 +91,7 @@ impl Common {
     pub(crate) fn message(&self, term: u64, to: ReplicaId, body: Body) -> Box<Message> {
         Box::new(Message {
             cluster: self.config.cluster,
+            instance: self.instance(),
             from: self.config.id,
             to,
             from_directory_id: self.config.directory_id,

@@ -233,6 +233,9 @@ pub enum RaftEvent {
     /// The membership and [`Config::witness`](crate::Config::witness) disagree on whether this
     /// replica is a witness. The replica must stop.
     WitnessMismatch,
+    /// This replica has bootstrapped a duplicate of an existing cluster, of which the given replica
+    /// is a member. It must stop, because clients would otherwise see two different states.
+    Duplicate(ReplicaId),
     /// A message from the given replica was ignored.
     Ignored(ReplicaId, IgnoreReason),
 }
@@ -301,4 +304,6 @@ pub enum IgnoreReason {
     /// The message's term is implausibly far above this replica's term. The replica has increased
     /// its term by a limited amount instead of adopting the message's term.
     DistantTerm,
+    /// The sender belongs to another cluster that was bootstrapped with the same settings.
+    OtherInstance,
 }

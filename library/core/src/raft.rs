@@ -7,6 +7,7 @@ use core::mem;
 use crate::config::nanos;
 use crate::disk::Disk;
 use crate::election::Candidate;
+use crate::eligibility::{MemberStatus, Peer};
 use crate::follower::FollowerState;
 use crate::leader::Leader;
 use crate::log::Log;
@@ -14,7 +15,6 @@ use crate::message::Body;
 use crate::outbox::Outbox;
 use crate::random::Random;
 use crate::reads::Reads;
-use crate::standing::{Peer, Standing};
 use crate::timer::Timer;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
@@ -89,9 +89,8 @@ pub(crate) struct Common {
     pub(crate) committed: u64,
     pub(crate) log: Log,
 
-    pub(crate) standing: Standing,
-    /// See [`HardState`](crate::HardState) for these two fields.
-    pub(crate) replaced_in: Option<u64>,
+    pub(crate) status: MemberStatus,
+    /// See [`HardState::lost_up_to`](crate::HardState::lost_up_to).
     pub(crate) lost_up_to: Option<Position>,
     /// The leader of this term, if it is known.
     pub(crate) leader: Option<ReplicaId>,
@@ -129,7 +128,7 @@ pub(crate) struct Common {
 
 codec_struct! {
     Common {
-        config, process, now, random, peers, outbox, term, vote, committed, log, standing, replaced_in, lost_up_to, leader,
+        config, process, now, random, peers, outbox, term, vote, committed, log, status, lost_up_to, leader,
         leaderless_terms, follower, reads, last_contact, promised_until, election_timer, heartbeat_timer, own_timing, cluster_timing,
         no_step_down_before, disk, has_disk_space, is_apply_stalled, applying, out, reported
      }
@@ -159,8 +158,8 @@ impl Raft {
                 .committed
                 .clamp(log.base().index, log.last().index),
             log,
-            standing: Standing::new(&hard_state),
-            replaced_in: hard_state.replaced_in,
+            status: MemberStatus::new(&hard_state),
+
             lost_up_to: hard_state.lost_up_to,
             leader: None,
             leaderless_terms: 0,
@@ -266,7 +265,7 @@ impl Raft {
     }
 
     fn wake(&mut self) {
-        if self.common.standing.diverged_at().is_some() {
+        if self.common.status.diverged_at().is_some() {
             self.common.heartbeat_timer.stop();
             self.common.election_timer.stop();
             return;
@@ -284,7 +283,7 @@ impl Raft {
     fn heartbeat_timeout(&mut self) {
         let common = &mut self.common;
         let ServerState::Leader(leader) = &mut self.state else {
-            common.ask_initial_members();
+            common.query_initial_members();
             common.reads.repeat_request();
             return;
         };
@@ -306,7 +305,7 @@ impl Raft {
 
     fn handle_message(&mut self, message: Box<Message>) {
         let (from, term) = (message.from, message.term);
-        if self.common.standing.diverged_at().is_some() {
+        if self.common.status.diverged_at().is_some() {
             return;
         }
         match self.common.admit(&message) {
@@ -319,11 +318,14 @@ impl Raft {
             // not adopted here, because leader stickiness may require this replica to ignore a
             // candidate's higher term.
             Body::RequestVote(request) => {
-                self.common.tell_if_removed(from, message.from_directory_id);
+                self.common
+                    .notify_if_removed(from, message.from_directory_id);
                 self.handle_request_vote(from, term, request);
             }
             Body::Removed(version) => self.common.handle_removed(version),
-            Body::LaterIncarnation(incarnation) => self.common.handle_later_start(incarnation),
+            Body::LaterIncarnation(incarnation) => {
+                self.common.handle_later_incarnation(incarnation)
+            }
             Body::Replaced(version) => self.common.handle_replaced(version),
             // The sender's data directory has already been bound.
             Body::Renew { .. } => {}
@@ -343,16 +345,17 @@ impl Raft {
         let (common, from) = (&mut self.common, message.from);
         common.out.events.push(RaftEvent::Ignored(from, reason));
         match (reason, &message.body) {
-            (IgnoreReason::StaleIncarnation, _) => common.tell_later_start(from),
+            (IgnoreReason::OtherInstance, _) => common.check_duplicate(message),
+            (IgnoreReason::StaleIncarnation, _) => common.report_later_incarnation(from),
             // This reply is the only way for an initial member to discover that its data directory
             // was wiped.
             (IgnoreReason::SenderDirectoryId, Body::RequestVote(_)) => {
-                common.tell_if_replaced(from, message.from_directory_id);
+                common.notify_if_replaced(from, message.from_directory_id);
             }
             (IgnoreReason::SenderDirectoryId, _) => {
                 self.if_leader(|leader, common| leader.handle_renew(common, message));
             }
-            (IgnoreReason::RecipientDirectoryId, _) => common.ask_for_renewal(message),
+            (IgnoreReason::RecipientDirectoryId, _) => common.request_readmission(message),
             _ => {}
         }
     }

@@ -6,7 +6,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use crate::Timing;
+use crate::{InstanceId, Timing};
 
 /// An upper bound for terms, indexes and versions. Messages with higher values are ignored.
 pub(crate) const PLAUSIBLE_MAX: u64 = 1 << 62;
@@ -144,8 +144,7 @@ pub struct HardState {
     pub committed: u64,
     /// The lowest membership version that binds this replica's id to another data directory. If
     /// this field is set, the replica does not vote or start elections until a later membership
-    /// binds its id to the current data directory. The field remains set even after that later
-    /// binding.
+    /// binds its id to the current data directory.
     pub replaced_in: Option<u64>,
     /// A position at which a leader's entry conflicted with a locally committed entry. If set, the
     /// replica must not run, because it may hold the last copy of committed entries.
@@ -226,6 +225,8 @@ pub struct Membership {
     pub members: Vec<Member>,
     /// The cluster-wide timeouts. If `None`, each replica uses its own.
     pub timing: Option<Timing>,
+    /// The cluster's instance id, once a leader has generated it.
+    pub instance: Option<InstanceId>,
 }
 
 /// The identity of a replica. It is stored next to the log and checked before anything else is

@@ -9,8 +9,9 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, Member,
-    Membership, Message, Position, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing,
+    Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, InstanceId,
+    Member, Membership, Message, Position, Proposal, Rejection, ReplicaId, Role, SnapshotMeta,
+    Timing,
 };
 
 /// A generator of random values of all types.
@@ -100,6 +101,14 @@ impl Any {
         }
     }
 
+    fn instance(&mut self) -> InstanceId {
+        InstanceId {
+            cluster: self.number(),
+            created: self.number(),
+            random: self.number(),
+        }
+    }
+
     fn timing(&mut self) -> Timing {
         Timing {
             heartbeat: Duration::from_nanos(self.number()),
@@ -180,6 +189,7 @@ impl Any {
                 version: self.number(),
                 members: self.some(Self::member),
                 timing: self.maybe(Self::timing),
+                instance: self.maybe(Self::instance),
             },
             terms: self.some(Self::position),
         }
@@ -283,6 +293,7 @@ impl Any {
     fn message(&mut self) -> Message {
         Message {
             cluster: self.number(),
+            instance: self.maybe(Self::instance),
             from: self.id(),
             to: self.id(),
             from_directory_id: self.number(),
@@ -423,6 +434,7 @@ fn entry_encoding_is_stable() {
 fn message_encoding_is_stable() {
     let message = Message {
         cluster: 9,
+        instance: None,
         from: ReplicaId(2),
         to: ReplicaId(3),
         from_directory_id: 0xf0,
@@ -449,8 +461,9 @@ fn message_encoding_is_stable() {
         bytes.collect()
     };
     let expected = [
-        "05".to_owned(),                     // version
-        numbers(&[9, 2, 3, 0xf0, 0xb0]),     // cluster, from, to, from_directory_id, bound_in
+        "06".to_owned(),                     // version
+        numbers(&[9]) + "00",                // cluster, instance
+        numbers(&[2, 3, 0xf0, 0xb0]),        // from, to, from_directory_id, bound_in
         "01".to_owned() + &numbers(&[0xf1]), // to_directory_id
         numbers(&[4, 7]),                    // incarnation, term
         "03".to_owned(),                     // AppendEntries

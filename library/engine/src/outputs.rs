@@ -57,6 +57,7 @@ pub(super) fn reason_to_stop(event: &RaftEvent) -> Option<StopReason> {
     match *event {
         RaftEvent::Removed => Some(StopReason::Removed),
         RaftEvent::Diverged(at) => Some(StopReason::ClusterLostEntries { at }),
+        RaftEvent::Duplicate(peer) => Some(StopReason::ClusterConflict { peer }),
         RaftEvent::WitnessMismatch => Some(StopReason::RoleMismatch),
         _ => None,
     }

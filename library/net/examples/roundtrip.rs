@@ -103,6 +103,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let message = Message {
         cluster: 1,
+        instance: None,
         from: ids[0],
         to: ids[1],
         from_directory_id: 1,

@@ -7,7 +7,7 @@ use little_raft_core::message::Class;
 use crate::{Reason, Report};
 
 /// The version of the handshake and of the frames. It is compared before anything else.
-pub const WIRE_VERSION: u16 = 5;
+pub const WIRE_VERSION: u16 = 6;
 
 const GREETING: [u8; 4] = *b"LRhi";
 const ANSWER: [u8; 4] = *b"LRan";

@@ -352,6 +352,7 @@ impl LockedDirectory {
             version: self.survivor.membership.version + 1,
             members: vec![own.clone()],
             timing: self.survivor.membership.timing,
+            instance: None,
         };
         // The id is random so that two survivors that are both recovered by mistake do not form a
         // single cluster.

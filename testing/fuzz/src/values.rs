@@ -11,8 +11,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    Change, Codec, Entry, EntryKind, HardState, Identity, Member, Membership, Message, Position,
-    Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing,
+    Change, Codec, Entry, EntryKind, HardState, Identity, InstanceId, Member, Membership, Message,
+    Position, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing,
 };
 
 const LIST_MAX: usize = 4;
@@ -94,6 +94,15 @@ pub fn membership(u: &mut Unstructured<'_>) -> Result<Membership> {
         version: number(u)?,
         members: list(u, member)?,
         timing: optional(u, timing)?,
+        instance: optional(u, instance)?,
+    })
+}
+
+fn instance(u: &mut Unstructured<'_>) -> Result<InstanceId> {
+    Ok(InstanceId {
+        cluster: number(u)?,
+        created: number(u)?,
+        random: number(u)?,
     })
 }
 
@@ -360,6 +369,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
 pub fn message(u: &mut Unstructured<'_>) -> Result<Message> {
     Ok(Message {
         cluster: number(u)?,
+        instance: optional(u, instance)?,
         from: id(u)?,
         to: id(u)?,
         from_directory_id: number(u)?,

@@ -29,7 +29,7 @@ codec_struct! {
     ReplicaId { 0 }
     Position { term, index }
     Member { id, directory_id, address, role, next_role, promote_when_caught_up, replaces, priority, witness }
-    Membership { version, members, timing }
+    Membership { version, members, timing, instance }
     Timing { heartbeat, election }
     Identity { cluster, replica, directory_id, incarnation, initial_members }
     HardState { term, vote, committed, replaced_in, diverged_at, lost_up_to }
@@ -138,7 +138,7 @@ codec_enum! {
     RaftEvent as "event" {
         Leadership { term, leader, state } = 0, Campaigns(campaign) = 1, VoteRejected(candidate, reason) = 2,
         SteppedDown(reason) = 3, Removed = 4, Replaced(version) = 5, Diverged(at) = 6, StaleStart = 7, Matches(member) = 8,
-        LostEntries(member, at) = 9, WitnessMismatch = 10, Ignored(from, reason) = 11
+        LostEntries(member, at) = 9, WitnessMismatch = 10, Ignored(from, reason) = 11, Duplicate(peer) = 12
     }
     Campaign as "campaign" { Silence(leader, time) = 0, Transfer(leader) = 1 }
     VoteRejection as "vote rejection reason" { HasLeader(leader) = 0, StaleLog(last) = 1, StaleTerm = 2, Voted(other) = 3, MayNotVote = 4 }
@@ -146,6 +146,7 @@ codec_enum! {
         Transferred(to) = 0, HigherTerm(by) = 1, NoContact = 2, SlowDisk = 3, NoProgress = 4, NotAVoter = 5
     }
     IgnoreReason as "ignore reason" {
-        OtherRecipient = 0, SenderDirectoryId = 1, RecipientDirectoryId = 2, StaleIncarnation = 3, DistantTerm = 4
+        OtherRecipient = 0, SenderDirectoryId = 1, RecipientDirectoryId = 2, StaleIncarnation = 3, DistantTerm = 4,
+        OtherInstance = 5
     }
 }

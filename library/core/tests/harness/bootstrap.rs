@@ -3,13 +3,20 @@
 use std::time::Duration;
 
 use little_raft_core::{
-    Config, HardState, Identity, Input, Leases, Member, Membership, Position, ReplicaId,
-    SnapshotMeta,
+    Config, HardState, Identity, Input, InstanceId, Leases, Member, Membership, Position,
+    ReplicaId, SnapshotMeta,
 };
 
 use super::machine::{Disk, Machine};
 use super::parse::{Words, log, number, time};
 use super::world::{Verbosity, World};
+
+/// The instance id of a cluster that exists when the scenario starts. The option `new` omits it.
+const INSTANCE: InstanceId = InstanceId {
+    cluster: 9,
+    created: 0,
+    random: 0,
+};
 
 impl World {
     pub(super) fn group(&mut self, words: &Words<'_>) {
@@ -54,7 +61,10 @@ impl World {
             });
             let base = SnapshotMeta {
                 position: Position::default(),
-                membership: Membership::initial(initial_members.clone()),
+                membership: Membership {
+                    instance: words.option("new").is_none().then_some(INSTANCE),
+                    ..Membership::initial(initial_members.clone())
+                },
                 ..SnapshotMeta::default()
             };
             let mut disk = Disk {

@@ -103,6 +103,8 @@ impl World {
             }
             "change" => self.change(&words),
             "join" => self.join(&words),
+            // The safety checks assume that there is only one cluster.
+            "unchecked" => self.skips_safety_checks = true,
             "lost" => {
                 self.committed.retain(|index, _| *index < id(1));
                 self.keeps_lost_entries = Some(id(3));
@@ -192,6 +194,18 @@ impl World {
                 machine.start();
                 self.quietly(|world| world.drain(id(1)));
                 self.record_action(id(1), "restarts", "重新启动");
+            }
+            "unmount" => {
+                let machine = self.machines.remove(&id(1)).expect("replica should exist");
+                self.unmounted.insert(id(1), machine);
+            }
+            "mount" => {
+                let machine = self
+                    .unmounted
+                    .remove(&id(1))
+                    .expect("replica should be unmounted");
+                self.machines.insert(id(1), machine);
+                self.machine(id(1)).crash();
             }
             "status" => self.status(),
             "quietly" => {

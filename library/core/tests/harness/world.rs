@@ -40,6 +40,8 @@ impl Rounds {
 
 pub struct World {
     pub machines: BTreeMap<u64, Machine>,
+    /// The data directories that `unmount` has put aside.
+    pub unmounted: BTreeMap<u64, Machine>,
     pub links: BTreeMap<(u64, u64), VecDeque<Message>>,
     /// Links that drop all messages.
     pub cut: BTreeSet<(u64, u64)>,
@@ -77,6 +79,7 @@ impl Default for World {
             committed: BTreeMap::new(),
             leaders: BTreeMap::new(),
             keeps_lost_entries: None,
+            unmounted: BTreeMap::new(),
             skips_safety_checks: false,
             film: None,
         }

@@ -18,6 +18,7 @@ pub fn identity(id: u64, initial_members: &[Member]) -> Identity {
 pub fn message(from: u64, term: u64, body: Body) -> Message {
     Message {
         cluster: 9,
+        instance: None,
         from: ReplicaId(from),
         to: ReplicaId(1),
         from_directory_id: 100 + from,

@@ -1,6 +1,7 @@
 //! The engine, which connects the Raft core to pending requests. This file contains the main loop.
 
 mod leader_timers;
+mod readmission;
 mod setup;
 mod snapshots;
 mod stall;
@@ -70,6 +71,8 @@ pub struct Engine<M: RawStateMachine> {
     leader_timers: Option<LeaderTimers>,
     /// The last rejection of this replica's connection by a peer. Cleared when a leader is known.
     rejected: Option<Rejected>,
+    /// Whether this replica has requested re-admission and has not caught up yet.
+    awaits_readmission: bool,
     /// The last index that was passed to the applier. `applied` holds the progress that the applier
     /// last reported.
     applying: u64,
@@ -179,6 +182,7 @@ impl<M: RawStateMachine> Engine<M> {
     /// Forwards the core's outputs, and completes the requests that they resolve.
     fn pass_on_outputs(&mut self, now: Now) {
         let raft = self.raft.outputs(now);
+        self.track_readmission(&raft.messages);
         self.outputs.messages.extend(raft.messages);
         let files = raft.fetch.into_iter().map(FileWork::Fetch);
         let chunks = raft.chunks.into_iter();

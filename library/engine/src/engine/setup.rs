@@ -41,6 +41,7 @@ impl<M: RawStateMachine> Engine<M> {
             leadership: (0, None),
             leader_timers: None,
             rejected: None,
+            awaits_readmission: false,
             applying: applied,
             applied: Applied {
                 index: applied,

@@ -19,6 +19,10 @@ use crate::requests::submission::Submission;
 
 impl<M: RawStateMachine> Engine<M> {
     pub(super) fn propose(&mut self, now: Now, submission: Submission<M::Response>) {
+        if self.awaits_readmission {
+            let reject = move || submission.waiter.fail(ProposeError::Repairing);
+            return self.outputs.ended.add(reject);
+        }
         let timeout = submission.within.unwrap_or(self.config.timeout);
         if self.apply_wait() > timeout {
             let reject = move || submission.waiter.fail(ProposeError::Busy);

@@ -414,6 +414,17 @@ pub enum StopReason {
         /// The position at which the leader's log differs.
         at: Position,
     },
+    /// The replica lost its data and bootstrapped a new cluster, although the original cluster
+    /// still exists. Its data is kept, because clients may have written to it.
+    #[error(
+        "this replica bootstrapped a new cluster, but replica {peer} belongs to an older cluster \
+         with the same settings that still lists it; save any data written since, move the data \
+         directory aside, and join the older cluster"
+    )]
+    ClusterConflict {
+        /// The member of the original cluster that contacted this replica.
+        peer: ReplicaId,
+    },
     /// Reading or writing the log or a snapshot failed.
     #[error("storage failed: {0}")]
     Storage(Arc<str>),

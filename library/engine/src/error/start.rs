@@ -136,6 +136,12 @@ pub enum StartError {
     /// The state of a durable state machine is corrupt, and was not repaired.
     #[error("{0}")]
     CorruptState(String),
+    /// The state of a durable state machine belongs to a different cluster than this replica.
+    #[error(
+        "the state machine's files belong to a different cluster; restore the log that belongs to \
+         them, or move the whole data directory aside and restart"
+    )]
+    ForeignState,
     /// A durable state machine needs a data directory, but the replica uses a custom storage and
     /// has no data directory configured.
     #[error("a durable state machine needs a directory; set `data_dir`")]

@@ -153,6 +153,10 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
             "this replica is a witness in the membership but was started as a full \
                  replica, or vice versa",
         ),
+        RaftEvent::Duplicate(peer) => write!(
+            f,
+            "this cluster is a duplicate of the one that replica {peer} belongs to"
+        ),
         RaftEvent::Ignored(from, reason) => {
             write!(
                 f,
@@ -195,6 +199,11 @@ pub(crate) fn explain(reason: IgnoreReason) -> &'static str {
         IgnoreReason::OtherRecipient => {
             "its messages are addressed to a different replica or cluster; check the members' \
              addresses"
+        }
+        IgnoreReason::OtherInstance => {
+            "it belongs to a different cluster with the same settings, which was bootstrapped \
+             after members lost their data; keep all data directories, and decide which cluster \
+             to keep"
         }
         IgnoreReason::SenderDirectoryId => {
             "its data directory is not the one recorded in the membership; a replica with an \

@@ -332,6 +332,11 @@ impl<R: Send + 'static> Proposals<R> {
     /// Fails all proposals, because the replica is stopping.
     pub fn stop(&mut self, error: &ProposeError, ended: &mut Completions) {
         self.fail_sent(.., ProposeError::Unknown(UnknownCause::Stopped), ended);
+        self.fail_unsent(error, ended);
+    }
+
+    /// Fails the commands that have not been sent to a leader.
+    pub fn fail_unsent(&mut self, error: &ProposeError, ended: &mut Completions) {
         for submission in std::mem::take(&mut self.unsent) {
             self.fail(submission, error.clone(), ended);
         }

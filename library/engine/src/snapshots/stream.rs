@@ -9,7 +9,7 @@ use crate::machine::sessions::Sessions;
 use crate::raw::{Kind, RawStateMachine, Snapshot};
 
 /// The magic number at the start of a stream, which includes the format version.
-const MAGIC: [u8; 4] = *b"LRS3";
+const MAGIC: [u8; 4] = *b"LRS4";
 /// The size of the checksum at the end of a stream.
 pub const TRAILER_BYTES: usize = 4;
 const COPY_BYTES: usize = 256 << 10;

@@ -69,6 +69,7 @@ pub fn recover<M: RawStateMachine>(
              missing or corrupt ({corruption})"
         )));
     }
+    check_same_cluster(&at, opened)?;
     let mut reset = None;
     if restored.term_at(at.position.index) != Some(at.position.term) {
         check_no_entries_lost(&at, opened)?;
@@ -81,6 +82,28 @@ pub fn recover<M: RawStateMachine>(
         sessions,
         reset,
     })
+}
+
+/// Checks that the state at `at` belongs to the same cluster as the log.
+fn check_same_cluster(at: &SnapshotMeta, opened: &Opened) -> Result<(), StartError> {
+    let is_snapshot = opened
+        .snapshots
+        .last()
+        .is_some_and(|snapshot| snapshot.position == at.position);
+    if at.position.index == 0 || is_snapshot {
+        return Ok(());
+    }
+    let (instance, log) = (at.membership.instance, &opened.restored);
+    let is_same = if log.last == 0 {
+        // The instance id is compared with the peers' as soon as the replica runs.
+        instance.is_some_and(|instance| instance.cluster == opened.identity.cluster)
+    } else {
+        // After a quorum-loss recovery, the log has more than one instance id.
+        let entries = log.memberships.iter().filter_map(Entry::membership);
+        let mut instances = entries.map(|membership| membership.instance);
+        instance == log.base.membership.instance || instances.any(|other| other == instance)
+    };
+    is_same.then_some(()).ok_or(StartError::ForeignState)
 }
 
 /// Checks that the log has not lost entries. Called when the log does not contain `at`, the last

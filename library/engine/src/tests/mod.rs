@@ -637,6 +637,7 @@ fn applied_index_is_published_before_the_response() {
 pub(crate) fn heartbeat() -> Message {
     Message {
         cluster: 1,
+        instance: None,
         from: ReplicaId(2),
         to: ReplicaId(1),
         from_directory_id: 2,

@@ -53,6 +53,7 @@ impl MarkKeeper {
                 version: status.members_version,
                 members: status.members.to_vec(),
                 timing: Some(status.timing),
+                instance: status.instance,
             },
             is_mounted: self.healing.is_mounted(),
             repairs: before.map_or_else(Vec::new, |mark| mark.repairs),

@@ -220,6 +220,7 @@ fn members<M: RawStateMachine>(
             version: now.members_version,
             members: now.members.to_vec(),
             timing: now.cluster_timing,
+            instance: now.instance,
         }),
         None => Err(Failure::Transient(
             "a membership change is in progress".into(),

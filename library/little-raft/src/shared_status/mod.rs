@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use little_raft_core::State;
-use little_raft_core::{Member, Raft, ReplicaId, Role, Timing};
+use little_raft_core::{InstanceId, Member, Raft, ReplicaId, Role, Timing};
 
 use self::latency::LatencyTracker;
 use crate::clock;
@@ -27,6 +27,8 @@ pub struct Status {
     pub id: ReplicaId,
     /// The id of the cluster.
     pub cluster_id: u64,
+    /// The committed instance id.
+    pub(crate) instance: Option<InstanceId>,
     /// A counter that increases whenever leadership, membership, timing or an error changes, but
     /// not when only the indices advance.
     pub revision: u64,
@@ -216,6 +218,7 @@ impl SharedStatus {
         let status = Status {
             id: raft.config().id,
             cluster_id: raft.config().cluster,
+            instance: raft.instance(),
             revision: 1,
             time: SystemTime::UNIX_EPOCH,
             state: raft.state(),
@@ -377,6 +380,7 @@ impl SharedStatus {
         status.last = raft.last().index;
         status.durable = raft.durable();
         status.committed = raft.committed();
+        status.instance = raft.instance();
         status.applied_term = raft.term_at(raft.applied()).unwrap_or(0);
         status.followers.clear();
         let round_trips = &known.latency.round_trips;

@@ -124,6 +124,7 @@ fn message(to: u64, number: u64, bytes: usize) -> Message {
     let proposal = Proposal::new(EntryKind::Command, 0, payload.into());
     Message {
         cluster: 1,
+        instance: None,
         from: ReplicaId(from),
         to: ReplicaId(to),
         from_directory_id: from,

@@ -168,6 +168,7 @@ pub fn pair(options: Options) -> (End, End) {
 pub fn message(from: u64, to: u64, body: Body) -> Message {
     Message {
         cluster: CLUSTER,
+        instance: None,
         from: ReplicaId(from),
         to: ReplicaId(to),
         from_directory_id: from * 100,

@@ -36,6 +36,7 @@ fn input(u: &mut Unstructured<'_>, replica: &Replica) -> Result<Input> {
             let from = u.int_in_range(2..=3)?;
             Input::Message(Box::new(Message {
                 cluster: CLUSTER,
+                instance: None,
                 from: ReplicaId(from),
                 to: ReplicaId(1),
                 from_directory_id: DIRECTORY_IDS + from,

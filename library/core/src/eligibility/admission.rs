@@ -1,20 +1,22 @@
-//! The messages that a replica accepts (rule 7), and the data directory of each peer (rule 13).
+//! Decides which messages a replica accepts, and tracks the data directory of each peer.
 //!
-//! A member may have got another data directory while this replica was away. This replica must still hear it: that member may be the
-//! only one that can be elected. So each message names the membership that binds its sender, and the newer one wins.
+//! A member may have been bound to a new data directory while this replica was offline. Its
+//! messages must still be accepted, because it may be the only replica that can be elected. Each
+//! message therefore carries the version of the membership that binds its sender, and the higher
+//! version wins.
 
-use super::boot::is_later;
+use super::incarnation::is_later;
 use crate::message::Body;
 use crate::raft::Common;
 use crate::{IgnoreReason, Membership, Message, ReplicaId, codec_struct};
 
-/// The directory id and the present start of a peer.
+/// The data directory and the current incarnation of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Peer {
     directory_id: u64,
-    /// The latest start that was heard of, or zero before the first message.
+    /// The highest incarnation number seen, or zero before the first message.
     incarnation: u64,
-    /// The newest [`Message::bound_in`] of this directory.
+    /// The highest [`Message::bound_in`] seen from this directory.
     bound_in: u64,
 }
 
@@ -23,16 +25,19 @@ codec_struct! {
 }
 
 impl Common {
-    /// Checks whether a message may be handled. Returns whether its sender has restarted since its last message.
+    /// Checks whether a message is accepted, and returns whether its sender has restarted.
     ///
-    /// The sender need not be a member as far as this replica knows: it may have been added since, and may even lead.
-    ///
-    /// Only the latest start of a sender counts (`boot.rs`).
+    /// The sender does not have to be a known member, because it may have been added recently and
+    /// may even be the leader.
     pub(crate) fn admit(&mut self, message: &Message) -> Result<bool, IgnoreReason> {
         let config = &self.config;
         let recipient = (message.cluster, message.to);
         if recipient != (config.cluster, config.id) || message.from == config.id {
             return Err(IgnoreReason::OtherRecipient);
+        }
+        let instances = self.instance().zip(message.instance);
+        if instances.is_some_and(|(own, other)| own != other) {
+            return Err(IgnoreReason::OtherInstance);
         }
         let known = self.peers.get(&message.from).copied();
         let is_same = |peer: &Peer| peer.directory_id == message.from_directory_id;
@@ -44,7 +49,7 @@ impl Common {
         let sender = Peer {
             directory_id: message.from_directory_id,
             incarnation: message.incarnation,
-            // A leader has all committed memberships, so nobody knows better.
+            // A leader has all committed memberships, so no peer has newer bindings.
             bound_in: if self.leads() { 0 } else { bound_in },
         };
         let before = known.unwrap_or(sender);
@@ -53,7 +58,7 @@ impl Common {
         }
         let is_restart = before.incarnation > 0 && is_later(sender.incarnation, before.incarnation);
         let is_former = before.incarnation > 0 && is_later(before.incarnation, sender.incarnation);
-        // Two replicas could otherwise wait for each other to take a new number.
+        // Without this exception, two replicas with stale numbers could ignore each other forever.
         if is_former && !matches!(message.body, Body::LaterIncarnation(_)) {
             return Err(IgnoreReason::StaleIncarnation);
         }
@@ -64,8 +69,9 @@ impl Common {
         Ok(is_restart)
     }
 
-    /// A candidate that names no directory may be an initial member that has missed the bindings. It then asks the initial member with
-    /// this id. A replica that has joined must not vote in that one's place.
+    /// A vote request without a directory id may come from an initial member that has missed the
+    /// bindings. It is then addressed to the initial member with this id, so a replica that joined
+    /// later must not respond.
     fn is_for_another_directory(&self, message: &Message) -> bool {
         match message.to_directory_id {
             Some(directory_id) => directory_id != self.config.directory_id,
@@ -73,29 +79,31 @@ impl Common {
         }
     }
 
-    /// Whether the sender's directory has taken the place of this peer's. A late message of a former directory has an older version.
+    /// Returns whether the sender's directory has replaced the one in `peer`. A delayed message
+    /// from an earlier directory has a lower version. Versions are comparable only within one
+    /// instance.
     fn is_displaced(&self, peer: &Peer, message: &Message) -> bool {
         let known_in = peer.bound_in.max(self.log.membership().version);
-        message.bound_in > known_in && !self.leads()
+        let own = self.latest_instance();
+        let is_comparable = own.is_none() || own == message.instance;
+        is_comparable && message.bound_in > known_in && !self.leads()
     }
 
     fn leads(&self) -> bool {
         self.leader == Some(self.config.id)
     }
 
-    /// Goes back to the data directories of the own membership. A candidate or a leader must count no other.
+    /// Reverts to the bindings in the local membership, because a candidate or a leader must not
+    /// count any other directory.
     pub(crate) fn forget_newer_bindings(&mut self) {
         self.peers.values_mut().for_each(|peer| peer.bound_in = 0);
         self.update_peers(&self.log.membership().clone());
     }
 
-    /// Returns the version of the newest membership, if that binds this replica to a directory that may be another one's successor.
-    ///
-    /// An initial member's first directory says zero. Wiped members may have begun a second group, which must displace nobody.
+    /// Returns the version of the latest membership if it binds this directory, and zero otherwise.
     pub(crate) fn bound_in(&self) -> u64 {
         let membership = self.log.membership();
-        let is_successor = self.config.has_joined || self.replaced_in.is_some();
-        if is_successor && self.is_bound_by(membership) {
+        if self.is_bound_by(membership) {
             membership.version
         } else {
             0
@@ -107,10 +115,8 @@ impl Common {
         own.is_some_and(|it| it.directory_id == Some(self.config.directory_id))
     }
 
-    /// Updates the known peers for a membership that comes into force.
-    ///
-    /// Rule 13: a member's data directory is the one that it is bound to. A replica that was removed may come back with
-    /// another.
+    /// Updates the known peers for a membership that takes effect. A removed member may be added
+    /// again with another data directory.
     pub(crate) fn update_peers(&mut self, membership: &Membership) {
         self.peers.retain(|id, _| membership.member(*id).is_some());
         for member in &membership.members {
@@ -139,8 +145,8 @@ impl Common {
         self.peers.get(&id).map(|peer| peer.directory_id)
     }
 
-    /// Returns the present start of a peer, if it is known.
-    pub(crate) fn boot_of(&self, id: ReplicaId) -> Option<u64> {
+    /// Returns the current incarnation number of a peer, if it is known.
+    pub(crate) fn incarnation_of(&self, id: ReplicaId) -> Option<u64> {
         self.peers.get(&id).map(|peer| peer.incarnation)
     }
 }

@@ -1,0 +1,42 @@
+//! Handles a replica that has lost entries after acknowledging them.
+//!
+//! This happens if its data directory is restored from an old copy, or if its disk loses synced
+//! writes. Committed entries may then no longer be on a majority:
+//!
+//! ```text
+//!   1   entries 1-9, all committed, leader
+//!   2   entries 1-5, lagging
+//!   3   entries 1-9, then restored from a copy with entries 1-5
+//! ```
+//!
+//! If replica 1 failed now, the others could elect a leader that lacks entries 6-9. The leader
+//! therefore sends each follower the index that the follower has acknowledged in this term. A
+//! follower with a shorter log persists that position, and votes as if it still had the entries.
+//!
+//! If the leader fails before the restored replica has received that index, the loss goes
+//! undetected, and `divergence.rs` protects the last copy.
+
+use crate::raft::Common;
+use crate::{Position, RaftEvent};
+
+impl Common {
+    /// Compares the log with the index that this replica has acknowledged to the current leader.
+    pub(crate) fn update_lost(&mut self, acknowledged: Option<u64>) {
+        let by_this_leader = acknowledged.map(|index| Position::new(index, self.term));
+        let by_earlier_leader = self.lost_up_to.filter(|at| at.term < self.term);
+        let lost_up_to = by_this_leader
+            .or(by_earlier_leader)
+            .filter(|at| *at > self.log.last());
+        if lost_up_to == self.lost_up_to {
+            return;
+        }
+        self.lost_up_to = lost_up_to;
+        self.disk.save_hard_state();
+        if let Some(at) = lost_up_to {
+            // The vote of this term may be lost too. Recording a vote for the leader is harmless.
+            self.vote = self.vote.or(self.leader);
+            let event = RaftEvent::LostEntries(self.config.id, at);
+            self.out.events.push(event);
+        }
+    }
+}

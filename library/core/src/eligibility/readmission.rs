@@ -1,0 +1,106 @@
+//! Re-admits a member whose data directory is not the one that it is bound to.
+//!
+//! The directory may be empty, or it may be an earlier one that was replaced while its volume was
+//! unavailable. In both cases it lacks the votes and acknowledgments of the bound directory, so it
+//! must not count in its place. Re-admission consists of three ordinary membership changes, each
+//! committed before the next:
+//!
+//! ```text
+//!   1. Change::Renew   demotes the voter to learner; until then, the bound directory counts
+//!   2. Change::Bind    binds the learner to the new directory, and resets its progress
+//!   3. promotion       restores its vote once it has caught up
+//! ```
+//!
+//! A replica requests the first two steps when a leader addresses another directory. A replica with
+//! corrupt data cannot run, so it requests the first step as a client, and discards its data only
+//! after the commit. If the cluster needs the bound directory for a majority, nothing is committed
+//! and nothing is discarded.
+
+use alloc::vec::Vec;
+
+use super::MemberStatus;
+use crate::leader::Leader;
+use crate::message::Body;
+use crate::raft::Common;
+use crate::{Change, ChangeError, Message, Position, ReplicaId};
+
+/// The number of election timeouts for which a member must be silent before it is demoted. The
+/// request may come from a copy of a member that is still running.
+pub const RENEWAL_SILENCE: u32 = 10;
+
+impl Common {
+    /// Handles a message that is addressed to another data directory with this replica's id.
+    pub(crate) fn request_readmission(&mut self, message: &Message) {
+        let Some(of) = message.to_directory_id else {
+            return;
+        };
+        if let MemberStatus::Bootstrapping { .. } = self.status {
+            self.handle_replaced(self.log.membership().version);
+        }
+        if !self.config.asks_for_renewal || !message.body.is_from_leader() {
+            return;
+        }
+        let last = self.log.last();
+        if last.index == self.log.base().index || self.latest_instance().is_none() {
+            self.handle_replaced(self.log.membership().version);
+        }
+        // A log with another, uncommitted instance id may hold the last copy of another cluster.
+        let is_same_instance = self.latest_instance() == message.instance;
+        if self.status.replaced_in().is_some() || is_same_instance {
+            let request = Body::Renew { of, last };
+            self.send_to_directory(message.from, message.from_directory_id, request);
+        }
+    }
+}
+
+impl Leader {
+    /// Takes the next step of a re-admission. The replica repeats its request after each heartbeat.
+    pub(crate) fn handle_renew(&mut self, common: &mut Common, message: &Message) {
+        let (id, Body::Renew { of, last }) = (message.from, &message.body) else {
+            return;
+        };
+        // A delayed request must not displace a directory that was bound in the meantime.
+        if common.directory_id_of(id) != Some(*of) || self.transfer.is_some() {
+            return;
+        }
+        let mut changes = Vec::from([Change::Renew(id, *last)]);
+        if !common.log.membership().is_voter(id) {
+            changes.push(Change::Bind(id, message.from_directory_id));
+        }
+        // A rejected change is retried with the next request.
+        let _ = self.change_membership(common, 0, &changes);
+    }
+
+    /// Checks that a member, whose log ends at `last`, can be demoted.
+    pub(crate) fn check_demotion(
+        &self,
+        common: &Common,
+        id: ReplicaId,
+        last: Position,
+    ) -> Result<(), ChangeError> {
+        let now = common.now.monotonic;
+        let heard = self.progress.get(&id).map_or(now, |peer| peer.last_contact);
+        if now < heard + u64::from(RENEWAL_SILENCE) * common.config.timing.election_nanos() {
+            Err(ChangeError::StillActive(id))
+        } else if last > common.log.last() {
+            // The cluster has lost entries, and this member may have the last copy.
+            Err(ChangeError::NewerLog(id))
+        } else if let Some(lagging) = self.lagging_voter_without(common, id) {
+            Err(ChangeError::Lagging(lagging, self.lag(common, lagging)))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns a lagging voter, unless a quorum of the voters other than `demoted` has caught up. A
+    /// demotion takes effect when it is appended, so commits would pause until that is the case.
+    fn lagging_voter_without(&self, common: &Common, demoted: ReplicaId) -> Option<ReplicaId> {
+        let wanted = common.committed.min(self.last_at_heartbeat);
+        let voters = common.log.membership().voters();
+        let (ready, lagging): (Vec<_>, Vec<_>) = voters
+            .filter(|id| *id != demoted)
+            .partition(|id| self.has_caught_up(common, *id, wanted));
+        let has_quorum = ready.len() > lagging.len();
+        lagging.first().copied().filter(|_| !has_quorum)
+    }
+}
