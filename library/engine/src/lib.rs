@@ -25,6 +25,7 @@ pub mod proposal;
 pub mod raw;
 pub mod read;
 pub mod session;
+pub mod startup_decision;
 pub mod stopwatch;
 pub mod storage;
 

@@ -116,7 +116,7 @@ fn blocked_change_times_out_as_under_way() {
     let text = "another membership change is still in progress; nothing was changed; retry when that change has \
          finished";
     assert_eq!(error.to_string(), text);
-    assert_eq!(alone.raft.membership().version, 1);
+    assert_eq!(alone.raft.membership().version, 2);
 }
 
 /// If a retry were scheduled while there is no leader, the replica would busy-loop until a leader

@@ -1,0 +1,207 @@
+//! Decides what a starting replica does. The runtime and the simulator collect the [`Facts`] and
+//! carry out the [`Decision`]. `docs/explanation/` lists the same cases in a table.
+
+use little_raft_core::{Identity, InstanceId, Member, Membership, ReplicaId};
+
+use crate::identity::{canonical_address, cluster_id};
+
+/// Everything that the decision depends on.
+#[derive(Clone, Copy, Debug)]
+pub struct Facts<'a> {
+    /// The replica's settings.
+    pub settings: &'a Settings,
+    /// The contents of its data directory.
+    pub directory: Directory,
+    /// The identity and the membership in its member file, if it has one.
+    pub member_file: Option<(&'a Identity, &'a Membership)>,
+    /// The replies of the peers that responded.
+    pub peers: &'a [PeerReply],
+}
+
+/// The settings that identify a replica and its cluster.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The replica's id.
+    pub id: ReplicaId,
+    /// Its peer address.
+    pub address: String,
+    /// The cluster token.
+    pub token: String,
+    /// The initial members, or `None` if the replica is configured to join a running cluster.
+    pub initial_members: Option<Vec<Member>>,
+}
+
+/// The contents of a data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Directory {
+    /// It has a log.
+    Log,
+    /// It has no log, but has the state of a durable state machine with this instance id.
+    StateOnly(Option<InstanceId>),
+    /// It has neither.
+    Empty,
+}
+
+/// A running replica's description of its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerReply {
+    /// The cluster id.
+    pub cluster: u64,
+    /// The committed instance id.
+    pub instance: Option<InstanceId>,
+    /// The [`token_hash`] of the peer's settings.
+    pub token_hash: u64,
+    /// Whether the peer has a leader.
+    pub has_leader: bool,
+    /// The members.
+    pub members: Vec<Member>,
+}
+
+little_raft_core::codec_struct! {
+    PeerReply { cluster, instance, token_hash, has_leader, members }
+}
+
+/// What a starting replica does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decision {
+    /// Continue from the log.
+    Resume,
+    /// Start as an initial member of the configured cluster. If that cluster turns out to exist
+    /// already, the Raft core requests re-admission.
+    Bootstrap,
+    /// Send a join request to the configured peers.
+    Join,
+    /// Start as a member of the cluster with this id, and wait for its leader. The replica never
+    /// bootstraps a cluster.
+    Rejoin(u64),
+    /// Refuse to start, because the state belongs to another cluster.
+    ForeignState,
+    /// Refuse to start, because the member file describes another member.
+    FormerMember,
+}
+
+/// Returns a hash of the cluster token, with which replicas compare their tokens.
+pub fn token_hash(token: &str) -> u64 {
+    cluster_id(token, &[])
+}
+
+/// Decides what a starting replica does.
+pub fn decide(facts: &Facts<'_>) -> Decision {
+    match (facts.directory, &facts.settings.initial_members) {
+        (Directory::Log, _) => Decision::Resume,
+        (Directory::StateOnly(None), _) => Decision::ForeignState,
+        (Directory::StateOnly(Some(state)), _) => facts.with_state(state),
+        (Directory::Empty, Some(initial_members)) => facts.empty_initial_member(initial_members),
+        (Directory::Empty, None) => facts.empty_joining_member(),
+    }
+}
+
+/// Returns whether an empty replica that was started for `cluster` belongs to another cluster,
+/// according to peers that were unreachable at startup.
+pub fn is_in_wrong_cluster(facts: &Facts<'_>, cluster: u64) -> bool {
+    let mut others = facts.peers.iter().filter(|peer| peer.cluster != cluster);
+    match decide(facts) {
+        Decision::Rejoin(running) => others.any(|peer| peer.cluster == running),
+        Decision::Join => others.any(|peer| peer.has_leader),
+        _ => false,
+    }
+}
+
+impl Facts<'_> {
+    /// The state lacks the votes and the latest entries of the lost log, so this replica needs
+    /// re-admission even if it was the only member.
+    fn with_state(&self, state: InstanceId) -> Decision {
+        let joins = self.settings.initial_members.is_none();
+        let running = if joins {
+            self.peers.iter().find(|peer| peer.instance.is_some())
+        } else {
+            self.running_cluster()
+        };
+        let expected = [self.configured_cluster(), self.former_cluster()];
+        match running.and_then(|peer| peer.instance) {
+            Some(instance) if instance != state => Decision::ForeignState,
+            _ if joins => self.empty_joining_member(),
+            Some(_) => Decision::Rejoin(state.cluster),
+            None if expected.contains(&Some(state.cluster)) => Decision::Rejoin(state.cluster),
+            None => Decision::ForeignState,
+        }
+    }
+
+    fn empty_joining_member(&self) -> Decision {
+        match self.member_file {
+            Some((former, _)) if former.replica == self.settings.id && self.peers.is_empty() => {
+                Decision::Rejoin(former.cluster)
+            }
+            _ => Decision::Join,
+        }
+    }
+
+    fn empty_initial_member(&self, initial_members: &[Member]) -> Decision {
+        let configured = self.configured_cluster();
+        if let Some(peer) = self.running_cluster() {
+            // An initial member that starts late has no earlier data directory, and can vote
+            // immediately.
+            let own = self.listed_in(&peer.members);
+            let is_late = Some(peer.cluster) == configured
+                && own.is_some_and(|member| member.directory_id.is_none());
+            return if is_late {
+                Decision::Bootstrap
+            } else {
+                Decision::Rejoin(peer.cluster)
+            };
+        }
+        let Some((former, membership)) = self.member_file else {
+            return Decision::Bootstrap;
+        };
+        let is_initial = |member: &Member| initial_members.iter().any(|it| it.id == member.id);
+        let is_reachable = self.listed_in(&membership.members).is_some()
+            || self.peers.iter().any(|peer| peer.cluster == former.cluster);
+        if Some(former.cluster) == configured && membership.members.iter().all(is_initial) {
+            // A replica with a member file waits for all initial members, so the cluster is
+            // bootstrapped again only if every member has lost its data.
+            Decision::Bootstrap
+        } else if former.replica == self.settings.id && is_reachable {
+            Decision::Rejoin(former.cluster)
+        } else {
+            Decision::FormerMember
+        }
+    }
+
+    /// Returns a peer whose cluster has a leader and lists this replica at its address.
+    ///
+    /// After a restore or a quorum-loss recovery, the settings still hash to the id of the old
+    /// cluster, whose members may be running too. The new cluster takes precedence.
+    fn running_cluster(&self) -> Option<&PeerReply> {
+        let (configured, former) = (self.configured_cluster(), self.former_cluster());
+        let is_ours = |peer: &&PeerReply| match Some(peer.cluster) {
+            cluster if cluster == former => true,
+            cluster if cluster == configured => former.is_none(),
+            _ => peer.token_hash == token_hash(&self.settings.token),
+        };
+        let lists_us = |peer: &&PeerReply| self.listed_in(&peer.members).is_some();
+        let with_leader = self.peers.iter().filter(|peer| peer.has_leader);
+        let candidates = with_leader.filter(lists_us).filter(is_ours);
+        candidates.max_by_key(|peer| {
+            let cluster = Some(peer.cluster);
+            (cluster != configured, cluster == former)
+        })
+    }
+
+    fn listed_in<'m>(&self, members: &'m [Member]) -> Option<&'m Member> {
+        let Settings { id, address, .. } = self.settings;
+        let own = members.iter().find(|member| member.id == *id);
+        own.filter(|member| canonical_address(&member.address) == canonical_address(address))
+    }
+
+    fn configured_cluster(&self) -> Option<u64> {
+        let initial_members = self.settings.initial_members.as_ref()?;
+        Some(cluster_id(&self.settings.token, initial_members))
+    }
+
+    fn former_cluster(&self) -> Option<u64> {
+        self.member_file.map(|(identity, _)| identity.cluster)
+    }
+}
+
+#[cfg(test)]
+mod tests;

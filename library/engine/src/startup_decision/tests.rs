@@ -1,0 +1,214 @@
+use super::Decision::*;
+use super::*;
+
+/// The id of a cluster that was restored from a backup of the configured one.
+const RESTORED: u64 = 77;
+
+fn members(count: u64) -> Vec<Member> {
+    let member = |id| Member {
+        directory_id: Some(100 + id),
+        ..Member::voter(id, format!("host{id}:1"))
+    };
+    (1..=count).map(member).collect()
+}
+
+fn configured() -> u64 {
+    cluster_id("", &members(3))
+}
+
+fn instance(cluster: u64) -> InstanceId {
+    InstanceId {
+        cluster,
+        created: 1,
+        random: 1,
+    }
+}
+
+fn peer(cluster: u64) -> PeerReply {
+    PeerReply {
+        cluster,
+        instance: Some(instance(cluster)),
+        token_hash: token_hash(""),
+        has_leader: true,
+        members: members(3),
+    }
+}
+
+/// Replica 1 of three initial members.
+struct Case {
+    settings: Settings,
+    directory: Directory,
+    member_file: Option<(Identity, Membership)>,
+}
+
+impl Case {
+    fn empty() -> Self {
+        let settings = Settings {
+            id: ReplicaId(1),
+            address: "HOST1:1".into(),
+            token: String::new(),
+            initial_members: Some(members(3)),
+        };
+        Self {
+            settings,
+            directory: Directory::Empty,
+            member_file: None,
+        }
+    }
+
+    fn state_of(cluster: u64) -> Self {
+        Self {
+            directory: Directory::StateOnly(Some(instance(cluster))),
+            ..Self::empty()
+        }
+    }
+
+    fn joining(mut self) -> Self {
+        self.settings.initial_members = None;
+        self
+    }
+
+    fn member_file(mut self, cluster: u64, replica: u64, count: u64) -> Self {
+        let identity = Identity {
+            cluster,
+            replica: ReplicaId(replica),
+            directory_id: 100 + replica,
+            incarnation: 1,
+            initial_members: Vec::new(),
+        };
+        self.member_file = Some((identity, Membership::initial(members(count))));
+        self
+    }
+
+    fn facts<'a>(&'a self, peers: &'a [PeerReply]) -> Facts<'a> {
+        let member_file = self.member_file.as_ref();
+        Facts {
+            settings: &self.settings,
+            directory: self.directory,
+            member_file: member_file.map(|(identity, membership)| (identity, membership)),
+            peers,
+        }
+    }
+
+    fn decide(&self, peers: &[PeerReply]) -> Decision {
+        decide(&self.facts(peers))
+    }
+}
+
+#[test]
+fn log_takes_precedence() {
+    let mut case = Case::empty().member_file(RESTORED, 2, 3);
+    case.directory = Directory::Log;
+    assert_eq!(case.decide(&[peer(RESTORED)]), Resume);
+}
+
+#[test]
+fn empty_member_rejoins_a_running_cluster_with_any_id() {
+    let case = Case::empty();
+    assert_eq!(case.decide(&[]), Bootstrap);
+    assert_eq!(case.decide(&[peer(configured())]), Rejoin(configured()));
+    assert_eq!(case.decide(&[peer(RESTORED)]), Rejoin(RESTORED));
+}
+
+#[test]
+fn late_initial_member_bootstraps() {
+    let unbound = |cluster| {
+        let mut peer = peer(cluster);
+        peer.members[0].directory_id = None;
+        [peer]
+    };
+    assert_eq!(Case::empty().decide(&unbound(configured())), Bootstrap);
+    assert_eq!(Case::empty().decide(&unbound(RESTORED)), Rejoin(RESTORED));
+}
+
+#[test]
+fn unrelated_cluster_is_not_joined() {
+    let changes: [fn(&mut PeerReply); 4] = [
+        |peer| peer.has_leader = false,
+        |peer| peer.token_hash = token_hash("other"),
+        |peer| peer.members[0].address = "elsewhere:1".into(),
+        |peer| peer.members[0].id = ReplicaId(9),
+    ];
+    for change in changes {
+        let mut peer = peer(RESTORED);
+        change(&mut peer);
+        assert_eq!(Case::empty().decide(&[peer]), Bootstrap);
+    }
+}
+
+#[test]
+fn leftover_members_do_not_capture_a_restored_member() {
+    let (new, old) = (peer(RESTORED), peer(configured()));
+    let both = [new, old.clone()];
+    assert_eq!(Case::empty().decide(&both), Rejoin(RESTORED));
+    let outdated_file = Case::empty().member_file(configured(), 1, 3);
+    assert_eq!(outdated_file.decide(&both), Rejoin(RESTORED));
+    let restored = Case::empty().member_file(RESTORED, 1, 3);
+    assert_eq!(restored.decide(&[old]), Rejoin(RESTORED));
+    let older_restore = [peer(RESTORED), peer(76)];
+    assert_eq!(restored.decide(&older_restore), Rejoin(RESTORED));
+}
+
+#[test]
+fn member_file_prevents_a_bootstrap_without_all_former_members() {
+    let decide = |replica, count| {
+        let case = Case::empty().member_file(configured(), replica, count);
+        case.decide(&[])
+    };
+    assert_eq!(decide(1, 3), Bootstrap);
+    assert_eq!(decide(1, 4), Rejoin(configured()));
+    assert_eq!(decide(2, 4), FormerMember);
+}
+
+#[test]
+fn former_member_at_a_new_address_needs_a_peer() {
+    let mut case = Case::empty().member_file(RESTORED, 1, 3);
+    case.settings.address = "elsewhere:1".into();
+    assert_eq!(case.decide(&[]), FormerMember);
+    assert_eq!(case.decide(&[peer(RESTORED)]), Rejoin(RESTORED));
+}
+
+#[test]
+fn joining_member_waits_for_its_former_cluster_if_no_peer_responds() {
+    assert_eq!(Case::empty().joining().decide(&[]), Join);
+    let former = Case::empty().joining().member_file(RESTORED, 1, 3);
+    assert_eq!(former.decide(&[]), Rejoin(RESTORED));
+    assert_eq!(former.decide(&[peer(5)]), Join);
+    let other = Case::empty().joining().member_file(RESTORED, 2, 3);
+    assert_eq!(other.decide(&[]), Join);
+}
+
+#[test]
+fn state_without_log_never_bootstraps() {
+    let own = Case::state_of(configured());
+    assert_eq!(own.decide(&[]), Rejoin(configured()));
+    let restored = Case::state_of(RESTORED);
+    assert_eq!(restored.decide(&[peer(RESTORED)]), Rejoin(RESTORED));
+    assert_eq!(restored.decide(&[]), ForeignState);
+    let with_file = restored.member_file(RESTORED, 1, 3);
+    assert_eq!(with_file.decide(&[]), Rejoin(RESTORED));
+}
+
+#[test]
+fn state_of_another_instance_is_rejected() {
+    let mut other = peer(configured());
+    other.instance = other.instance.map(|id| InstanceId { random: 2, ..id });
+    let (other, same) = ([other], [peer(configured())]);
+    assert_eq!(Case::state_of(configured()).decide(&other), ForeignState);
+    let mut joining = Case::state_of(configured()).joining();
+    assert_eq!(joining.decide(&other), ForeignState);
+    assert_eq!(joining.decide(&same), Join);
+    joining.directory = Directory::StateOnly(None);
+    assert_eq!(joining.decide(&same), ForeignState);
+}
+
+#[test]
+fn late_peers_correct_the_cluster() {
+    let is_wrong = |case: &Case, peer, cluster| is_in_wrong_cluster(&case.facts(&[peer]), cluster);
+    let case = Case::empty();
+    assert!(is_wrong(&case, peer(RESTORED), configured()));
+    assert!(!is_wrong(&case, peer(RESTORED), RESTORED));
+    let former = Case::empty().joining().member_file(RESTORED, 1, 3);
+    assert!(is_wrong(&former, peer(5), RESTORED));
+    assert!(!is_wrong(&former, peer(RESTORED), RESTORED));
+}
