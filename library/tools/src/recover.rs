@@ -301,9 +301,13 @@ impl LockedDirectory {
         }
     }
 
+    /// Returns whether the replica can elect itself. A replica that lost its log and kept its state
+    /// cannot, because the membership binds its previous data directory.
     fn is_alone(&self) -> bool {
-        let membership = &self.survivor.membership;
-        membership.voters().eq([self.survivor.replica])
+        let (membership, id) = (&self.survivor.membership, self.survivor.replica);
+        let directory_id = self.log.identity().directory_id;
+        let is_own = |member: &Member| member.may_be(directory_id);
+        membership.voters().eq([id]) && membership.member(id).is_some_and(is_own)
     }
 
     fn recovered(self, member: Member) -> Recovered {

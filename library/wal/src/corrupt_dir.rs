@@ -9,6 +9,7 @@ use crate::crash_recovery::readable_part;
 use crate::directory::lock;
 use crate::disk::{Disk, DiskLock};
 use crate::error::{OpenError, unless_corrupt};
+use crate::identity;
 use crate::log_state::LogState;
 use crate::manifest::Manifest;
 use crate::segment::segment_number;
@@ -68,6 +69,20 @@ impl CorruptDirectory {
             names,
             _lock: Some(lock),
         })
+    }
+
+    /// Atomically marks `dir` as never opened if its log has no entries, so that the next startup
+    /// creates a new log with a new identity. Returns whether the log was empty.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the identity file cannot be written.
+    pub fn reset_if_empty(&self, disk: &dyn Disk, dir: &Path) -> Result<bool, OpenError> {
+        let Some(mut unused) = self.identity.clone().filter(|_| self.last.index == 0) else {
+            return Ok(false);
+        };
+        unused.incarnation = 0;
+        identity::store(disk, dir, &unused).map(|()| true)
     }
 }
 

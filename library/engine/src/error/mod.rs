@@ -425,6 +425,13 @@ pub enum StopReason {
         /// The member of the original cluster that contacted this replica.
         peer: ReplicaId,
     },
+    /// The replica started empty while its peers were down, and they have since turned out to
+    /// belong to a cluster with another id. Self-healing restarts the replica for that cluster.
+    #[error(
+        "this replica started empty while its peers were down, and they belong to a cluster with \
+         another id; move the data directory aside and restart"
+    )]
+    WrongCluster,
     /// Reading or writing the log or a snapshot failed.
     #[error("storage failed: {0}")]
     Storage(Arc<str>),

@@ -143,7 +143,7 @@ fn describe_corruption(files: &dyn SnapshotFiles, position: Position) -> String 
 }
 
 /// Returns the position and sessions that a durable state machine has persisted.
-fn persisted_meta<M: RawStateMachine>(
+pub(crate) fn persisted_meta<M: RawStateMachine>(
     machine: &M,
     log: &SnapshotMeta,
 ) -> Result<(SnapshotMeta, Sessions), StartError> {

@@ -1,9 +1,12 @@
 //! Decides what a starting replica does. The runtime and the simulator collect the [`Facts`] and
 //! carry out the [`Decision`]. `docs/explanation/` lists the same cases in a table.
 
-use little_raft_core::{Identity, InstanceId, Member, Membership, ReplicaId};
+use little_raft_core::{Identity, InstanceId, Member, Membership, ReplicaId, SnapshotMeta};
 
+use crate::error::StartError;
 use crate::identity::{canonical_address, cluster_id};
+use crate::raw::RawStateMachine;
+use crate::startup::reconcile::persisted_meta;
 
 /// Everything that the decision depends on.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +45,27 @@ pub enum Directory {
     Empty,
 }
 
+impl Directory {
+    /// Classifies a directory by the identity that its storage has `stored`, and by its state.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no log and the state is corrupt.
+    pub fn of<M: RawStateMachine>(
+        stored: Option<&Identity>,
+        machine: &M,
+    ) -> Result<Self, StartError> {
+        if stored.is_some() {
+            return Ok(Self::Log);
+        }
+        let (state, _) = persisted_meta(machine, &SnapshotMeta::default())?;
+        Ok(match state.position.index {
+            0 => Self::Empty,
+            _ => Self::StateOnly(state.membership.instance),
+        })
+    }
+}
+
 /// A running replica's description of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerReply {
@@ -55,10 +79,6 @@ pub struct PeerReply {
     pub has_leader: bool,
     /// The members.
     pub members: Vec<Member>,
-}
-
-little_raft_core::codec_struct! {
-    PeerReply { cluster, instance, token_hash, has_leader, members }
 }
 
 /// What a starting replica does.

@@ -1,26 +1,19 @@
 //! Starts a member that has lost some or all of its data.
 
 use std::sync::Arc;
-use std::time::Duration;
-
-use little_raft_core::Member;
 
 use super::Builder;
 use crate::builtin::Dialer;
 use crate::clock;
+use crate::heal::{Corruption, Healing, MemberFile, RemotePeers};
 #[cfg(feature = "wal")]
-use crate::heal::HealError;
-use crate::heal::{Corruption, Healing, MemberFile, RemotePeers, unix_time};
+use crate::heal::{HealError, unix_time};
 use crate::options::HealingOptions;
-use crate::random::random;
+
 use little_raft_engine::StartingReplica;
 use little_raft_engine::error::StartError;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::storage::{Identity, Storage};
-
-/// The bootstrap timeout of an initial member that must wait for all the other initial members. At
-/// 100 years, it never expires in practice.
-pub(super) const WAIT_FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+use little_raft_engine::storage::Identity;
 
 /// An open storage, the identity that it was opened with, and the updated member file.
 pub(super) type OpenedStorage = (StartingReplica, Identity, Option<MemberFile>);
@@ -100,83 +93,9 @@ impl<M: RawStateMachine> Builder<M> {
 
     fn open(&mut self, machine: &mut M) -> Result<OpenedStorage, StartError> {
         let storage = self.take_storage()?;
-        let (bootstrap, file) = self.identify(&*storage)?;
+        let (bootstrap, file) = self.identify(&*storage, machine)?;
         let opening = StartingReplica::open(storage, &bootstrap, machine, clock::now())?;
         Ok((opening, bootstrap, file))
-    }
-
-    /// Returns the identity to open the storage with, and the updated member file.
-    fn identify(
-        &mut self,
-        storage: &dyn Storage,
-    ) -> Result<(Identity, Option<MemberFile>), StartError> {
-        let file = self.healing.as_ref().map(Healing::member_file);
-        let mut file = file.transpose()?.flatten();
-        // A wiped disk counts as a new identity. A former member whose data directory is empty may
-        // bootstrap the cluster only if all the other members take part, because any of those
-        // members may still have the data of the existing cluster.
-        self.bootstrap.wait_for_all |= file.is_some();
-        let (cluster, initial_members) = match &mut file {
-            Some(file) => self.cluster_of_former_member(storage, file)?,
-            None => self.configured_cluster(storage)?,
-        };
-        let bootstrap = Identity {
-            cluster,
-            replica: self.id,
-            directory_id: random(),
-            initial_members,
-            incarnation: 0,
-        };
-        Ok((bootstrap, file))
-    }
-
-    /// Returns the cluster id and the initial members for a directory that has a member file.
-    fn cluster_of_former_member(
-        &self,
-        storage: &dyn Storage,
-        file: &mut MemberFile,
-    ) -> Result<(u64, Vec<Member>), StartError> {
-        let (id, cluster) = (file.identity.replica, file.identity.cluster);
-        let joins_again = Ok((cluster, Vec::new()));
-        if let Some(recorded) = storage.identity()? {
-            // If the replica rejoined the cluster after a repair during an earlier start, it
-            // continues as a joined member, regardless of the settings.
-            let has_healed = !file.repairs.is_empty() && recorded.initial_members.is_empty();
-            return if has_healed && recorded.cluster == cluster {
-                joins_again
-            } else {
-                self.configured_cluster(storage)
-            };
-        }
-        if !file.is_repairing() {
-            file.begin_repair("its data directory was empty".into(), unix_time(), None);
-        }
-        let healing = self
-            .healing
-            .as_ref()
-            .expect("a member file implies that self-healing is enabled");
-        let responds = |peer| file.about(&self.peers(), peer).is_ok();
-        let is_cluster_up = || id == self.id && file.others().any(responds);
-        let is_described = |member: &Member| {
-            self.members
-                .iter()
-                .any(|configured| configured.id == member.id)
-        };
-        let waits_for_all_former = file.members.members.iter().all(is_described);
-        let former = || StartError::FormerMember {
-            id,
-            cluster,
-            member_file: healing.member_file_path(),
-        };
-        match self.configured_cluster(storage) {
-            Err(StartError::NoClusterToJoin(_)) if is_cluster_up() => joins_again,
-            Err(StartError::NoClusterToJoin(_)) if id == self.id => Err(former()),
-            // An operator may have added this replica to another cluster.
-            described if self.joins => described,
-            Ok(described) if waits_for_all_former && described.0 == cluster => Ok(described),
-            _ if is_cluster_up() => joins_again,
-            _ => Err(former()),
-        }
     }
 }
 
@@ -189,7 +108,7 @@ impl<M: RawStateMachine> Builder<M> {
             return Ok(false);
         };
         let storage = self.take_storage()?;
-        let (bootstrap, Some(_)) = self.identify(&*storage)? else {
+        let (bootstrap, Some(_)) = self.identify(&*storage, machine)? else {
             return Ok(false);
         };
         let mut missing = little_raft_engine::MissingState::open(storage, &bootstrap)?;

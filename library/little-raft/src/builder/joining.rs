@@ -1,23 +1,16 @@
 //! The first start of a replica that joins a running cluster.
 
-use std::sync::Arc;
-
 use little_raft_engine::error::StartError;
 use little_raft_engine::raw::{Kind, RawStateMachine};
-use little_raft_engine::storage::Storage;
 
 use super::Builder;
-use crate::builtin::Dialer;
+
 use crate::client::joining::join;
 use crate::client::request::Newcomer;
-use crate::transport::Cluster;
 
 impl<M: RawStateMachine> Builder<M> {
-    /// Returns the id of the cluster to join. After the first start, it is read from storage.
-    pub(super) fn cluster_to_join(&self, storage: &dyn Storage) -> Result<u64, StartError> {
-        if let Some(identity) = storage.identity()? {
-            return Ok(identity.cluster);
-        }
+    /// Sends the join request, and returns the id of the cluster.
+    pub(super) fn join_cluster(&self) -> Result<u64, StartError> {
         let newcomer = match (self.bootstrap.wait_to_be_added, self.bootstrap.cluster_id) {
             (true, Some(cluster_id)) => return Ok(cluster_id),
             (true, None) => None,
@@ -30,19 +23,7 @@ impl<M: RawStateMachine> Builder<M> {
             }
         }
         let timeout = self.bootstrap.join_timeout;
-        join(&*self.requester(), &addresses, newcomer.as_ref(), timeout)
-    }
-
-    /// Returns a transport for the requests that are sent before startup. The TCP transport cannot
-    /// be used yet, because its handshake needs the replica's identity, which is available only
-    /// once the storage is open.
-    fn requester(&self) -> Arc<dyn Cluster> {
-        #[cfg(feature = "net")]
-        let dialer = Dialer::new(self.tls.clone());
-        #[cfg(not(feature = "net"))]
-        let dialer = Dialer::default();
-        let cluster = self.cluster.clone().unwrap_or_else(|| Arc::new(dialer));
-        self.interrupt.wrap(cluster)
+        join(&*self.peers().0, &addresses, newcomer.as_ref(), timeout)
     }
 
     fn newcomer(&self) -> Result<Newcomer, StartError> {

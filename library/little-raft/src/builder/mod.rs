@@ -1,11 +1,12 @@
 //! Configures and starts a replica.
 //!
-//! `checks.rs` validates the settings, `joining.rs` joins an existing cluster, `healing.rs` starts
-//! a member that has lost data, and `supervisor.rs` restarts the replica after a repair.
+//! `checks.rs` validates the settings, `identity.rs` and `joining.rs` determine the cluster,
+//! `healing.rs` configures repairs, and `supervisor.rs` restarts the replica after a repair.
 
 mod checks;
 mod cluster;
 mod healing;
+mod identity;
 mod joining;
 mod relay;
 mod state_dir;
@@ -38,8 +39,9 @@ use crate::transport::Cluster;
 use crate::witness::Witness;
 use little_raft_engine::error::{StartError, StorageError};
 use little_raft_engine::event::{Event, Listener, Observer};
-use little_raft_engine::identity::{cluster_id, is_bootstrapped_by};
+
 use little_raft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
+use little_raft_engine::startup_decision::token_hash;
 use little_raft_engine::storage::Storage;
 use little_raft_engine::{ApplierConfig, EngineConfig};
 
@@ -397,13 +399,17 @@ impl<M: RawStateMachine> Builder<M> {
             - (2 * Message::OVERHEAD_BYTES).min(cluster.max_message_bytes() / 2);
         let chunk_bytes = self.chunk_bytes(cluster.max_message_bytes());
         let observer = Observer::new(self.id, self.listener.clone());
-        let member_file = self
-            .healing
-            .clone()
-            .map(|healing| MemberFileKeeper::new(healing, identity.clone(), member_file));
+        let discovery = self.discovery(member_file.as_ref());
+        let member_file = self.healing.clone().map(|healing| {
+            (
+                MemberFileKeeper::new(healing, identity.clone(), member_file),
+                discovery,
+            )
+        });
         let aux_writers = AuxWriters {
             record,
             notes,
+            token_hash: token_hash(&self.bootstrap.token),
             member_file,
         };
         let runtime = Runtime::start(begun, cluster, observer, chunk_bytes, aux_writers)?;
@@ -423,31 +429,6 @@ impl<M: RawStateMachine> Builder<M> {
         chunk_bytes.min(message_bytes_max / 2)
     }
 
-    /// Returns the cluster id and the initial members according to the settings.
-    fn configured_cluster(&self, storage: &dyn Storage) -> Result<(u64, Vec<Member>), StartError> {
-        Ok(if self.joins {
-            (self.cluster_to_join(storage)?, Vec::new())
-        } else {
-            self.cluster_to_bootstrap(storage)
-        })
-    }
-
-    /// Returns the id and initial members of the cluster to bootstrap. If the stored identity is
-    /// equivalent to the settings, the addresses are returned exactly as they were stored.
-    fn cluster_to_bootstrap(&self, storage: &dyn Storage) -> (u64, Vec<Member>) {
-        // A read error is reported later, when the storage is opened.
-        let recorded = storage.identity().ok().flatten();
-        match recorded
-            .filter(|stored| is_bootstrapped_by(stored, &self.bootstrap.token, &self.members))
-        {
-            Some(identity) => (identity.cluster, identity.initial_members),
-            None => (
-                cluster_id(&self.bootstrap.token, &self.members),
-                self.members.clone(),
-            ),
-        }
-    }
-
     fn config(
         &mut self,
         identity: &Identity,
@@ -460,8 +441,8 @@ impl<M: RawStateMachine> Builder<M> {
             .configure(is_durable, &mut config, &mut self.engine, &mut self.applier);
         config.seed = random();
         config.asks_for_renewal = self.healing_options.enabled;
-        if self.bootstrap.wait_for_all {
-            config.bootstrap_wait = healing::WAIT_FOREVER;
+        if let Some(wait) = self.bootstrap_wait(identity) {
+            config.bootstrap_wait = wait;
         }
         config.witness = M::Kind::IS_WITNESS;
         config.message_bytes_max = config.message_bytes_max.min(message_bytes_max / 2);

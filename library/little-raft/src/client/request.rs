@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Change, Codec, Membership, Position, ReplicaId, codec_enum, codec_struct};
+use little_raft_core::{
+    Change, Codec, InstanceId, Member, Membership, Position, ReplicaId, codec_enum, codec_struct,
+};
 use thiserror::Error;
 
 use little_raft_engine::session::Once;
+use little_raft_engine::startup_decision::PeerReply;
 
 use crate::command::EncodedCommand;
 
@@ -95,6 +98,12 @@ impl Demotion {
 pub struct About {
     /// The id of its cluster.
     pub cluster: u64,
+    /// The committed instance id of its cluster.
+    pub instance: Option<InstanceId>,
+    /// A hash of its cluster token.
+    pub token_hash: u64,
+    /// Its latest membership.
+    pub members: Vec<Member>,
     /// The version of its state machine.
     pub version: String,
     /// Whether it currently has a leader.
@@ -103,8 +112,20 @@ pub struct About {
     pub applied: u64,
 }
 
+impl From<About> for PeerReply {
+    fn from(about: About) -> Self {
+        Self {
+            cluster: about.cluster,
+            instance: about.instance,
+            token_hash: about.token_hash,
+            has_leader: about.has_leader,
+            members: about.members,
+        }
+    }
+}
+
 codec_struct! {
-    About { cluster, version, has_leader, applied }
+    About { cluster, instance, token_hash, members, version, has_leader, applied }
     Demotion { cluster, id, directory_ids, last }
     Newcomer { cluster, id, address, witness, version }
 }

@@ -14,6 +14,8 @@ pub enum Corruption {
     State(String),
     /// The state has diverged from the majority's. The old data is kept for diagnosis.
     Diverged(String),
+    /// The log is empty, and was created for the wrong cluster.
+    WrongCluster,
 }
 
 impl Corruption {
@@ -25,6 +27,7 @@ impl Corruption {
             StopReason::CorruptSnapshot(text) | StopReason::CorruptState(text) => {
                 Some(Self::State(text.to_string()))
             }
+            StopReason::WrongCluster => Some(Self::WrongCluster),
             StopReason::Diverged { index } => Some(Self::Diverged(format!(
                 "at index {index} its state was not the same as that of a majority"
             ))),
@@ -45,7 +48,9 @@ impl Corruption {
 
 impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Log(text) | Self::State(text) | Self::Diverged(text)) = self;
-        f.write_str(text)
+        match self {
+            Self::Log(text) | Self::State(text) | Self::Diverged(text) => f.write_str(text),
+            Self::WrongCluster => f.write_str("its data directory was empty"),
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Keeps the member file of a running member up to date, and completes its repair.
 
+use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
 use little_raft_core::{Identity, Membership};
@@ -12,7 +13,7 @@ use super::{DAMAGED, Healing};
 pub struct MemberFileKeeper {
     pub(crate) healing: Healing,
     identity: Identity,
-    file: Option<MemberFile>,
+    pub(crate) file: Option<MemberFile>,
 }
 
 impl MemberFileKeeper {
@@ -32,29 +33,10 @@ impl MemberFileKeeper {
     }
 
     /// Records `members` if they bind this data directory, and completes a repair once the member
-    /// has regained its role. Returns the events to report.
+    /// has regained its role. `members.instance` must be the committed instance id. Returns the
+    /// events to report.
     pub fn update(&mut self, members: Membership, now: Duration) -> Vec<Event> {
-        let mut events = Vec::new();
-        let own = members.member(self.identity.replica);
-        if let Some(own) = own.filter(|own| own.directory_id == Some(self.identity.directory_id)) {
-            let has_role = !own.promote_when_caught_up && own.role == own.next_role;
-            let before = self.file.take();
-            events.extend(
-                before
-                    .as_ref()
-                    .and_then(|it| self.new_group(it, &members, now)),
-            );
-            let mut file = MemberFile {
-                identity: self.identity.clone(),
-                members,
-                is_mounted: self.healing.is_mounted(),
-                repairs: before.map_or_else(Vec::new, |file| file.repairs),
-            };
-            if has_role {
-                events.extend(self.end_repair(&mut file, now));
-            }
-            self.file = Some(file);
-        }
+        let mut events = self.record(members, now);
         let file = self.file.iter();
         let warnings = file.flat_map(|file| self.healing.write_member_file(file));
         events.extend(warnings.map(Event::Warning));
@@ -66,21 +48,50 @@ impl MemberFileKeeper {
         self.healing.remove_outer_copy();
     }
 
-    /// Detects that this member now belongs to a new cluster, because re-admission would have
-    /// increased the membership version. The old data may then be the last copy, so it is kept.
-    fn new_group(&self, before: &MemberFile, members: &Membership, now: Duration) -> Option<Event> {
-        let (former, own) = (&before.identity, &self.identity);
-        let is_renewed = former.cluster == own.cluster && members.version > before.members.version;
-        if !before.is_repairing() || former.directory_id == own.directory_id || is_renewed {
-            return None;
+    fn record(&mut self, members: Membership, now: Duration) -> Vec<Event> {
+        let own = members.member(self.identity.replica);
+        let own = own.filter(|own| own.directory_id == Some(self.identity.directory_id));
+        let Some(own) = own.filter(|_| members.instance.is_some()) else {
+            return Vec::new();
+        };
+        let has_role = !own.promote_when_caught_up && own.role == own.next_role;
+        let is_former =
+            |file: &MemberFile| file.is_repairing() && file.members.instance != members.instance;
+        let mut events = Vec::new();
+        if self.file.as_ref().is_some_and(is_former) {
+            match self.preserve_old_data(now) {
+                Ok(text) => events.push(Event::Warning(text)),
+                // Leave the repair unfinished, because finishing it would delete the data.
+                Err(error) => {
+                    let text = format!("cannot preserve the data of the former cluster: {error}");
+                    return vec![Event::Warning(text)];
+                }
+            }
         }
-        let mut text = "this member was empty, and belongs to a new group now, without the data of the former one".to_owned();
+        let mut file = MemberFile {
+            identity: self.identity.clone(),
+            members,
+            is_mounted: self.healing.is_mounted(),
+            repairs: self.file.take().map_or_else(Vec::new, |file| file.repairs),
+        };
+        if has_role {
+            events.extend(self.end_repair(&mut file, now));
+        }
+        self.file = Some(file);
+        events
+    }
+
+    /// Renames the old data of a repair that ends in another cluster, so that it is never deleted.
+    /// It may be the last copy of the former cluster's data. Returns a message for the operator.
+    fn preserve_old_data(&self, now: Duration) -> io::Result<String> {
+        let text = "this member now belongs to a new cluster, without the data of the former one";
         let dir = &self.healing.log_dir;
-        let kept = dir.join(format!("former-group-{}", now.as_millis()));
-        if self.healing.disk.rename(&dir.join(DAMAGED), &kept).is_ok() {
-            text += &format!("; its old data stays in {}", kept.display());
+        let kept = dir.join(format!("former-cluster-{}", now.as_millis()));
+        match self.healing.disk.rename(&dir.join(DAMAGED), &kept) {
+            Ok(()) => Ok(format!("{text}; its old data is in {}", kept.display())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(text.into()),
+            Err(error) => Err(error),
         }
-        Some(Event::Warning(text))
     }
 
     fn end_repair(&self, file: &mut MemberFile, now: Duration) -> Vec<Event> {

@@ -9,11 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use little_raft_core::{Codec, Identity, Member, Membership, codec_struct};
 use little_raft_engine::error::StartError;
+use little_raft_engine::startup_decision::PeerReply;
 
 use super::Healing;
 
 /// The first line of the file, for operators. It is followed by a checksum of the rest.
-const HEADER: &[u8] = b"A member of a Little Raft group lives here. Delete this file only to begin a new, empty group. Format 1\n";
+const HEADER: &[u8] =
+    b"Little Raft member file, format 2. Delete it only to bootstrap a new, empty cluster.\n";
 const BYTES_MAX: usize = 16 << 20;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -46,6 +48,27 @@ codec_struct! {
 }
 
 impl MemberFile {
+    /// Creates the file of a member that has lost its own, if a peer reports an earlier data
+    /// directory for that member.
+    pub fn from_peers(identity: &Identity, peers: &[PeerReply]) -> Option<Self> {
+        let mut peers = peers.iter().filter(|peer| peer.cluster == identity.cluster);
+        let peer = peers.find(|peer| peer.has_leader)?;
+        let members = Membership {
+            instance: peer.instance,
+            ..Membership::initial(peer.members.clone())
+        };
+        let directory_id = members.member(identity.replica)?.directory_id?;
+        Some(Self {
+            identity: Identity {
+                directory_id,
+                ..identity.clone()
+            },
+            members,
+            is_mounted: false,
+            repairs: Vec::new(),
+        })
+    }
+
     pub(crate) fn others(&self) -> impl Iterator<Item = &Member> {
         let members = self.members.members.iter();
         members.filter(|member| member.id != self.identity.replica)

@@ -1,6 +1,6 @@
 //! Self-healing: a member that has lost data restores it from the other members.
 //!
-//! - An **empty** member requests re-admission from the leader (`core/src/standing/renewal.rs`).
+//! - An **empty** member requests re-admission from the leader (`core/src/eligibility/readmission.rs`).
 //!   The member file next to its data directory shows that it is not a new member, so it never
 //!   bootstraps a cluster without the others (`heal/member_file.rs`).
 //! - A member with **a corrupt log** requests that the cluster stop counting on its data. Once that
@@ -14,6 +14,7 @@
 //! corruption once a week.
 
 mod corruption;
+mod discovery;
 mod error;
 #[cfg(feature = "wal")]
 mod fetch;
@@ -32,6 +33,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use little_raft_wal::Disk;
 
 pub use self::corruption::Corruption;
+pub(crate) use self::discovery::Discovery;
 pub use self::error::HealError;
 pub(crate) use self::interrupt::Interrupt;
 pub use self::keeper::MemberFileKeeper;

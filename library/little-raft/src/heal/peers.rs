@@ -78,7 +78,10 @@ impl MemberFile {
     /// Returns the description of a peer, provided that it belongs to this member's cluster.
     pub(crate) fn about(&self, peers: &dyn Peers, peer: &Member) -> Result<About, HealError> {
         let about = peers.about(peer)?;
-        if about.cluster != self.identity.cluster {
+        let instances = about.instance.zip(self.members.instance);
+        if about.cluster != self.identity.cluster
+            || instances.is_some_and(|(theirs, own)| theirs != own)
+        {
             return Err(HealError::Waiting("it belongs to another cluster".into()));
         }
         Ok(about)

@@ -42,6 +42,12 @@ impl Healing {
         peers: &dyn Peers,
         now: Duration,
     ) -> Result<(), HealError> {
+        if *corruption == Corruption::WrongCluster {
+            let is_reset = old
+                .reset_if_empty(&*self.disk, &self.log_dir)
+                .map_err(open_failed)?;
+            return is_reset.then_some(()).ok_or(HealError::LastCopy);
+        }
         let mut file = self.member_file_for(old.identity.as_ref())?;
         if old.hard_state.diverged_at.is_some() {
             return Err(HealError::LastCopy);
@@ -55,7 +61,7 @@ impl Healing {
                 find_state(&file, old.base.index, peers)?;
                 state.collect()
             }
-            Corruption::Log(_) => {
+            Corruption::Log(_) | Corruption::WrongCluster => {
                 demote(&file, old, peers)?;
                 log.collect()
             }

@@ -25,6 +25,7 @@
 
 mod cancel;
 mod downloads;
+mod member_file;
 mod pause;
 mod queue;
 mod raft_thread;
@@ -52,7 +53,7 @@ use self::scrub::Scrub;
 use self::stop::Shutdown;
 pub(crate) use self::stop::panicked;
 use crate::clock;
-use crate::heal::MemberFileKeeper;
+use crate::heal::{Discovery, MemberFileKeeper};
 use crate::shared_status::{ApplierProgress, SharedStatus};
 use crate::skip_notes::SkipNotes;
 use crate::transport::{Cluster, Deliver, Inbox};
@@ -73,7 +74,8 @@ pub(crate) type RecordWriter = Box<dyn FnMut(RecordingChunk) -> io::Result<()> +
 pub(crate) struct AuxWriters {
     pub(crate) record: Option<RecordWriter>,
     pub(crate) notes: Option<SkipNotes>,
-    pub(crate) member_file: Option<MemberFileKeeper>,
+    pub(crate) token_hash: u64,
+    pub(crate) member_file: Option<(MemberFileKeeper, Discovery)>,
 }
 
 /// A blocking handler for client requests. It returns `None` if the replica has been dropped.
@@ -108,6 +110,8 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     pub(crate) status: Arc<SharedStatus>,
     /// The user-defined version of the state machine.
     pub(crate) version: String,
+    /// A hash of the cluster token, which is reported to empty members.
+    pub(crate) token_hash: u64,
     downloads: downloads::Downloads,
     /// The size of outgoing snapshot chunks.
     chunk_bytes: usize,
@@ -142,10 +146,11 @@ impl<M: RawStateMachine> Runtime<M> {
         let AuxWriters {
             record,
             notes,
+            token_hash,
             member_file,
         } = aux_writers;
-        let scrub = member_file.as_ref().map(|member_file| Scrub {
-            healing: member_file.healing.clone(),
+        let scrub = member_file.as_ref().map(|(keeper, _)| Scrub {
+            healing: keeper.healing.clone(),
             log: reader,
             snapshots: snapshots.clone(),
         });
@@ -171,6 +176,7 @@ impl<M: RawStateMachine> Runtime<M> {
             version: scrub
                 .as_ref()
                 .map_or_else(String::new, |scrub| scrub.healing.version.clone()),
+            token_hash,
             downloads: downloads::Downloads::new(),
             status: Arc::new(SharedStatus::new(
                 engine.raft(),
@@ -185,9 +191,11 @@ impl<M: RawStateMachine> Runtime<M> {
             end: Shutdown::default(),
             is_repairable: member_file.is_some(),
         });
-        runtime
-            .status
-            .set_repair(member_file.as_ref().and_then(MemberFileKeeper::last_repair));
+        runtime.status.set_repair(
+            member_file
+                .as_ref()
+                .and_then(|(keeper, _)| keeper.last_repair()),
+        );
         runtime.status.set_versions(applier.versions());
         let inbox = Inbox::new(runtime.clone());
         crate::transport::start(&mut cluster, inbox).map_err(StartError::Cluster)?;
@@ -206,7 +214,7 @@ impl<M: RawStateMachine> Runtime<M> {
                 runtime.spawn("raft-files", |runtime| workers::serve_files(runtime, files))
             })
             .and_then(|()| runtime.spawn_for("raft-record", record, workers::write_record))
-            .and_then(|()| runtime.spawn_for("raft-mark", member_file, workers::update_member_file))
+            .and_then(|()| runtime.spawn_for("raft-member-file", member_file, member_file::run))
             .and_then(|()| {
                 runtime.spawn_for("raft-scrub", scrub, |runtime, scrub| scrub.run(runtime))
             })

@@ -4,6 +4,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use little_raft_core::InstanceId;
+
 use super::stop::panicked;
 use super::{Runtime, SharedCluster};
 use crate::clock;
@@ -20,6 +22,8 @@ pub(super) struct RaftThread<M: RawStateMachine> {
     cluster: SharedCluster,
     /// The membership version that was last passed to the transport.
     members_version: u64,
+    /// The instance id that was last reported to the member file's thread.
+    instance: Option<InstanceId>,
     lateness: Lateness,
 }
 
@@ -30,6 +34,7 @@ impl<M: RawStateMachine> RaftThread<M> {
             engine,
             cluster,
             members_version: 0,
+            instance: None,
             lateness: Lateness::default(),
         }
     }
@@ -103,7 +108,9 @@ impl<M: RawStateMachine> RaftThread<M> {
         runtime
             .status
             .update(engine.raft(), engine.rejected_by(), engine.time_ahead());
-        if has_new_members {
+        let instance = engine.raft().instance();
+        let has_new_instance = std::mem::replace(&mut self.instance, instance) != instance;
+        if has_new_members || has_new_instance {
             // One pending notification is enough.
             let _ = runtime.member_file.offer((), 0);
         }

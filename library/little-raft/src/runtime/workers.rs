@@ -11,7 +11,6 @@ use super::pause::Backoff;
 use super::stop::panicked;
 use super::{RecordWriter, Runtime, SharedCluster, skipping};
 use crate::clock;
-use crate::heal::{MemberFileKeeper, unix_time};
 use crate::skip_notes::SkipNotes;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::event::Event;
@@ -127,38 +126,6 @@ pub(super) fn write_record<M: RawStateMachine>(
         keep_all(parts);
     }
     keep_all(runtime.record.drain());
-    Ok(())
-}
-
-/// Updates the member file, and reports the progress of a repair.
-pub(super) fn update_member_file<M: RawStateMachine>(
-    runtime: &Runtime<M>,
-    mut keeper: MemberFileKeeper,
-) -> Result<(), StopReason> {
-    if let Some(repair) = keeper.last_repair().filter(|repair| repair.ended.is_none()) {
-        runtime.observer.emit(&Event::Healing(repair));
-    }
-    let mut look = || {
-        let status = runtime.status.get();
-        let members = little_raft_core::Membership {
-            version: status.members_version,
-            members: status.members.to_vec(),
-            timing: Some(status.timing),
-        };
-        let events = keeper.update(members, unix_time());
-        events.iter().for_each(|event| runtime.observer.emit(event));
-        runtime.status.set_repair(keeper.last_repair());
-    };
-    look();
-    while runtime.member_file.take(Duration::MAX).is_some() {
-        look();
-    }
-    if !runtime.member_file.drain().is_empty() {
-        look();
-    }
-    if runtime.status.stop_reason() == Some(StopReason::Removed) {
-        keeper.removed();
-    }
     Ok(())
 }
 

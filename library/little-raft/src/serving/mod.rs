@@ -159,6 +159,9 @@ fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     let status = replica.status();
     let about = About {
         cluster: status.cluster_id,
+        instance: status.instance,
+        token_hash: replica.runtime().token_hash,
+        members: status.members.to_vec(),
         version: replica.runtime().version.clone(),
         has_leader: status.leader.is_some(),
         applied: status.applied,
