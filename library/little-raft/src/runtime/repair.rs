@@ -36,6 +36,7 @@ impl<M: RawStateMachine> Runtime<M> {
             blocked: Mutex::default(),
             status: Arc::new(SharedStatus::before_start(id, timing, file)),
             version: String::new(),
+            token_hash: 0,
             downloads: Downloads::new(),
             chunk_bytes: 0,
             observer,
