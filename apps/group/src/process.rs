@@ -4,6 +4,7 @@
 
 use std::io::{Read, stdin};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use std::{io, process, thread};
 
 use little_raft::Replica;
@@ -13,9 +14,10 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
-use crate::{ArchiveHandle, ReplicaOptions, StatusChanges, skip};
+use crate::{ArchiveHandle, LogThrottle, NotReady, ReplicaOptions, StatusChanges, skip};
 
 static IS_STOPPING: AtomicBool = AtomicBool::new(false);
+static WAITING_REPAIR: LogThrottle = LogThrottle::every(Duration::from_secs(10));
 
 /// Returns whether the process is shutting down. During shutdown, the process must not send
 /// responses, because a write that is acknowledged at this point might not be archived.
@@ -63,13 +65,16 @@ async fn log_changes<M: RawStateMachine>(mut changes: StatusChanges<M>) {
         if status.leader != leader && status.leader == Some(id) {
             crate::log!("replica {id} is the leader");
         }
-        let repair = status.repair.filter(|repair| repair.ended.is_none());
+        let repair = status.repair.as_ref().filter(|repair| repair.ended.is_none());
         match &repair {
             Some(repair) if !was_repairing => {
                 crate::log!("replica {id} is repairing: {}", repair.cause);
             }
             None if was_repairing => crate::log!("replica {id} is repaired"),
             _ => {}
+        }
+        if let Some(reason) = NotReady::of_repair(&status) {
+            WAITING_REPAIR.emit(format_args!("replica {id} is {reason}"));
         }
         (leader, was_repairing) = (status.leader, repair.is_some());
     }

@@ -4,6 +4,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use little_raft::status::Status;
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -16,6 +17,14 @@ const BACKOFF: Duration = Duration::from_millis(50);
 #[derive(Debug, Error)]
 #[error("not ready: {0}")]
 pub struct NotReady(String);
+
+impl NotReady {
+    /// Returns the reason why the replica's repair is waiting for the other replicas, if it is.
+    pub fn of_repair(status: &Status) -> Option<Self> {
+        let reason = status.repair.as_ref()?.waiting.as_ref()?;
+        Some(Self(format!("repair is waiting for peers: {reason}")))
+    }
+}
 
 /// Retries `probe` until it succeeds, for at most two seconds.
 ///

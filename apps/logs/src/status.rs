@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apps_group::{METRICS_TYPE, probe_readiness};
+use apps_group::{METRICS_TYPE, NotReady, probe_readiness};
 use axum::Json;
 use axum::extract::State;
 use axum::http::header;
@@ -14,6 +14,9 @@ use crate::service::Service;
 
 /// Returns 200 and the leader's ID if this replica can serve a query now, and 503 otherwise.
 pub async fn ready(State(service): State<Arc<Service>>) -> Result<String, HttpError> {
+    if let Some(reason) = NotReady::of_repair(&service.status()) {
+        return Err(HttpError::unavailable(reason));
+    }
     let probe = || async {
         let barrier = service.replica.read(|_| ()).await;
         barrier.map_err(|error| error.to_string())?;

@@ -3,22 +3,39 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use apps_group::probe_readiness;
+use apps_group::{NotReady, probe_readiness};
 use axum::body::to_bytes;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use crate::failure::Failure;
 use crate::files::write_queue::lock;
 use crate::http::Api;
 use crate::http::repair::check_cluster_id;
 
 /// Returns 200 if this replica can serve a request now, and 503 otherwise.
 pub async fn health(State(api): State<Arc<Api>>) -> Response {
+    if let Some(reason) = NotReady::of_repair(&api.service.replica.status()) {
+        return (StatusCode::SERVICE_UNAVAILABLE, reason.to_string()).into_response();
+    }
     match probe_readiness(|| probe(&api)).await {
         Ok(()) => "OK".into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason.to_string()).into_response(),
     }
+}
+
+/// Middleware that rejects all requests while the replica is stopped for a repair, because its state
+/// is then closed or incomplete.
+pub async fn reject_during_repair(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+    let replica = &api.service.replica;
+    if !replica.is_repairing() && api.service.reopened.borrow().is_some() {
+        return next.run(request).await;
+    }
+    let reason = NotReady::of_repair(&replica.status());
+    let reason = reason.map_or_else(|| "repair in progress".into(), |it| it.to_string());
+    Failure::no_leader(reason).into_response()
 }
 
 async fn probe(api: &Api) -> Result<(), Box<dyn Error + Send + Sync>> {

@@ -152,7 +152,8 @@ impl Api {
             .with_state(Arc::clone(&self));
         // The database name must be removed from the path before routing.
         let named = Router::new().fallback_service(pages);
-        named.layer(from_fn_with_state(self, names::take_name))
+        let named = named.layer(from_fn_with_state(Arc::clone(&self), names::take_name));
+        named.layer(from_fn_with_state(self, health::reject_during_repair))
     }
 }
 

@@ -86,6 +86,10 @@ pub fn check_cluster_id(api: &Api, cluster: u64) -> Result<(), StatusCode> {
 
 async fn repair_loop(api: Arc<Api>) {
     let mut reopened = api.service.reopened.clone();
+    // A replica that starts with a corrupt state opens its state machine only after the repair.
+    if reopened.wait_for(Option::is_some).await.is_err() {
+        return;
+    }
     loop {
         let databases = Arc::clone(&api.service.state().databases);
         let mut corrupt = databases.all();
