@@ -110,6 +110,8 @@ pub struct About {
     pub has_leader: bool,
     /// The index of the last entry that it has applied.
     pub applied: u64,
+    /// Whether its state is known to differ from that of a majority.
+    pub has_diverged: bool,
 }
 
 impl From<About> for PeerReply {
@@ -125,7 +127,7 @@ impl From<About> for PeerReply {
 }
 
 codec_struct! {
-    About { cluster, instance, token_hash, members, version, has_leader, applied }
+    About { cluster, instance, token_hash, members, version, has_leader, applied, has_diverged }
     Demotion { cluster, id, directory_ids, last }
     Newcomer { cluster, id, address, witness, version }
 }

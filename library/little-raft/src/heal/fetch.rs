@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use little_raft_engine::{MissingState, SnapshotRejected};
 
+use super::peers::check_source;
 use super::{DAMAGED, HealError, Healing, Peers};
 
 impl Healing {
@@ -20,7 +21,8 @@ impl Healing {
         now: Duration,
     ) -> Result<(), HealError> {
         let mut file = self.member_file_for(Some(missing.identity()))?;
-        file.try_each(peers, file.full_others(), |peer, _| {
+        file.try_each(peers, file.full_others(), |peer, about| {
+            check_source(&about, missing.index_min())?;
             self.make_room(&file, &self.log_dir.join(DAMAGED), peers)?;
             let download = peers.download(peer, &file.identity, missing.index_min());
             let download = download.map_err(SnapshotRejected::from);

@@ -43,6 +43,8 @@ use crate::options::HealingOptions;
 
 /// The subdirectory of the log directory that holds the old data until a repair completes.
 const DAMAGED: &str = "damaged";
+/// An empty file in the log directory, which records that the state was found to have diverged.
+const DIVERGED: &str = "diverged";
 
 /// Self-healing requires the built-in storage. Without it, this trait has no implementation, so a
 /// [`Healing`] cannot be created.
@@ -117,6 +119,18 @@ impl Healing {
     pub fn version(mut self, version: impl Into<String>) -> Self {
         self.version = version.into();
         self
+    }
+
+    /// Returns whether the state was found to have diverged, and has not been replaced since. Until
+    /// its digest matches again, such a member must not provide its state to others.
+    pub fn has_diverged(&self) -> bool {
+        self.disk.device(&self.log_dir.join(DIVERGED)).is_some()
+    }
+
+    /// Records that the state's digest has matched that of a majority.
+    pub fn clear_divergence(&self) {
+        // If the file remains, this member only waits for another match after its next start.
+        let _ = self.disk.remove(&self.log_dir.join(DIVERGED));
     }
 
     /// Returns whether the other members that have a leader form a majority.

@@ -109,3 +109,14 @@ impl MemberFile {
         Err(HealError::Waiting(reasons.join("; ")))
     }
 }
+
+/// Checks that a peer can provide a state that includes the entry at `index`.
+pub(super) fn check_source(about: &About, index: u64) -> Result<(), HealError> {
+    if about.has_diverged {
+        return Err(HealError::Waiting("its state has diverged".into()));
+    }
+    if about.applied < index {
+        return Err(HealError::Waiting(format!("it has not applied entry {index}")));
+    }
+    Ok(())
+}

@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use little_raft_core::{Identity, Member};
+use little_raft_engine::error::StorageError;
 use little_raft_wal::CorruptDirectory;
 
-use super::{Corruption, DAMAGED, HealError, Healing, MemberFile, Peers};
+use super::peers::check_source;
+use super::{Corruption, DAMAGED, DIVERGED, HealError, Healing, MemberFile, Peers};
 use crate::builtin::open_failed;
 use crate::client::request::Demotion;
 
@@ -49,6 +51,10 @@ impl Healing {
             return is_reset.then_some(()).ok_or(HealError::LastCopy);
         }
         let mut file = self.member_file_for(old.identity.as_ref())?;
+        let marker = self.log_dir.join(DIVERGED);
+        if matches!(corruption, Corruption::Diverged(_)) && !self.has_diverged() {
+            self.disk.replace_file(&marker, &[]).map_err(StorageError::from)?;
+        }
         if old.hard_state.diverged_at.is_some() {
             return Err(HealError::LastCopy);
         }
@@ -70,7 +76,7 @@ impl Healing {
                 demote(&file, old, peers)?;
                 name = DIFFERING.into();
                 // Move the state first, so that a crash cannot leave it next to an empty log.
-                state.chain(log).collect()
+                state.chain(log).chain([marker]).collect()
             }
         };
         let (cause, to) = (corruption.to_string(), self.log_dir.join(&name));
@@ -178,7 +184,7 @@ impl Healing {
         let is_too_small = old > 0 && free.is_some_and(|free| free < old + SPARE_BYTES);
         let has_witness = file.others().any(|peer| peer.witness);
         let needed = if has_witness { 1 } else { 2 };
-        let has_copy = |peer: &&Member| file.about(peers, peer).is_ok() && peers.is_caught_up(peer);
+        let has_copy = |peer: &&Member| file.about(peers, peer).is_ok_and(|about| !about.has_diverged) && peers.is_caught_up(peer);
         if is_too_small && file.full_others().filter(has_copy).count() >= needed {
             let (id, path) = (file.identity.replica, old_data.display());
             tracing::warn!(%id, "deleting {path}, because the disk has no room for two copies");
@@ -204,14 +210,7 @@ impl Healing {
 
 /// Checks that another member has applied the entry at `index`.
 fn find_state(file: &MemberFile, index: u64, peers: &dyn Peers) -> Result<(), HealError> {
-    file.try_each(peers, file.full_others(), |_, about| {
-        if about.applied < index {
-            return Err(HealError::Waiting(format!(
-                "it has not applied entry {index}"
-            )));
-        }
-        Ok(())
-    })
+    file.try_each(peers, file.full_others(), |_, about| check_source(&about, index))
 }
 
 fn demote(file: &MemberFile, old: &CorruptDirectory, peers: &dyn Peers) -> Result<(), HealError> {

@@ -112,6 +112,8 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     pub(crate) version: String,
     /// A hash of the cluster token, which is reported to empty members.
     pub(crate) token_hash: u64,
+    /// Whether the state had diverged before this runtime started, and was not repaired.
+    pub(crate) had_diverged: bool,
     downloads: downloads::Downloads,
     /// The size of outgoing snapshot chunks.
     chunk_bytes: usize,
@@ -177,6 +179,7 @@ impl<M: RawStateMachine> Runtime<M> {
                 .as_ref()
                 .map_or_else(String::new, |scrub| scrub.healing.version.clone()),
             token_hash,
+            had_diverged: member_file.iter().any(|(keeper, _)| keeper.healing.has_diverged()),
             downloads: downloads::Downloads::new(),
             status: Arc::new(SharedStatus::new(
                 engine.raft(),

@@ -37,6 +37,7 @@ impl<M: RawStateMachine> Runtime<M> {
             status: Arc::new(SharedStatus::before_start(id, timing, file)),
             version: String::new(),
             token_hash: 0,
+            had_diverged: false,
             downloads: Downloads::new(),
             chunk_bytes: 0,
             observer,

@@ -165,6 +165,7 @@ fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
         version: replica.runtime().version.clone(),
         has_leader: status.leader.is_some(),
         applied: status.applied,
+        has_diverged: replica.runtime().had_diverged && status.last_matching_digest == 0,
     };
     about.to_bytes()
 }
