@@ -65,7 +65,10 @@ async fn log_changes<M: RawStateMachine>(mut changes: StatusChanges<M>) {
         if status.leader != leader && status.leader == Some(id) {
             crate::log!("replica {id} is the leader");
         }
-        let repair = status.repair.as_ref().filter(|repair| repair.ended.is_none());
+        let repair = status
+            .repair
+            .as_ref()
+            .filter(|repair| repair.ended.is_none());
         match &repair {
             Some(repair) if !was_repairing => {
                 crate::log!("replica {id} is repairing: {}", repair.cause);

@@ -43,3 +43,8 @@ fn running_replicas_are_repaired() {
     };
     data_dir::check_running_replicas_are_repaired(SQL, write, count);
 }
+
+#[test]
+fn repair_at_startup_waits_for_peers() {
+    data_dir::check_repair_waits_for_peers(SQL, "catalog", "GET /health");
+}

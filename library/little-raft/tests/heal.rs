@@ -13,13 +13,12 @@ use std::{fs, io};
 use common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, ReplicaId, Role};
 use little_raft::config::HealingOptions;
-use little_raft::error::{StartError, StopReason, StorageError};
+use little_raft::error::{ProposeError, ReadError, StartError, StopReason, StorageError};
 use little_raft::internals::{Corruption, HealError, Healing, RemotePeers, WalStorage};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::Event;
 use little_raft::storage::{Identity, Storage, Write};
 use little_raft::{Builder, Replica};
-use little_raft_core::ChangeError;
 use little_raft_tools::recover::inspect_cluster;
 
 /// The first command, whose text is used to locate it in the log.
@@ -159,6 +158,14 @@ impl TestCluster {
         });
     }
 
+    /// Waits until the replica's repair is waiting for a reason that contains `text`.
+    fn await_waiting(&self, id: u64, text: &str) {
+        until(text, || {
+            let reason = self.at(id).status().repair?.waiting?;
+            reason.contains(text).then_some(())
+        });
+    }
+
     fn has_reported(&self, text: &str) -> bool {
         let told = self.told.lock().expect("lock should not be poisoned");
         told.iter().any(|message| message.contains(text))
@@ -229,11 +236,11 @@ fn corrupt_data_is_kept_while_cluster_needs_it() {
     cluster.stop(2);
     cluster.stop(3);
     cluster.damage(3);
-    assert!(is_damage(cluster.try_to_start(3)));
+    cluster.start(3);
+    cluster.await_waiting(3, "member 1: it has no leader");
     assert!(!cluster.data(3).join("damaged").exists());
     assert!(cluster.data(3).join("manifest").exists());
     cluster.start(2);
-    cluster.start(3);
     cluster.await_healthy(3);
 }
 
@@ -266,10 +273,10 @@ fn copy_of_running_member_is_not_readmitted() {
         cluster.dir.0.join("copy.member"),
     )
     .expect("copy should succeed");
-    let active = ChangeError::StillActive(ReplicaId(3)).to_string();
+    let active = "another process may be running with the same id";
     until("the leader rejects the demotion", || {
         match attempt_repair(&Healing::new(&copy), &Corruption::Log("a test".into())) {
-            Err(HealError::Waiting(reason)) => reason.contains(&active).then_some(()),
+            Err(HealError::Waiting(reason)) => reason.contains(active).then_some(()),
             other => panic!("{other:?}"),
         }
     });
@@ -414,10 +421,13 @@ fn last_copy_is_not_discarded_for_second_cluster() {
     for _ in 0..10 {
         cluster.propose(1, "of the second group");
     }
-    let rejected = repair(&cluster.healing(3), &Corruption::Log("a test".into()));
-    assert!(
-        matches!(rejected, Err(HealError::Rejected(_))),
-        "{rejected:?}"
+    until(
+        "the second cluster to be recognized",
+        || match attempt_repair(&cluster.healing(3), &Corruption::Log("a test".into())) {
+            Err(HealError::Waiting(reason)) => reason.contains("another cluster").then_some(()),
+            Err(HealError::Rejected(_)) => Some(()),
+            other => panic!("{other:?}"),
+        },
     );
     assert!(cluster.data(3).join("manifest").exists());
 }
@@ -488,15 +498,11 @@ fn outdated_state_is_rejected_and_corrupt_data_is_kept() {
         "{rejected:?}"
     );
     assert!(state.exists());
-    let started = cluster.try_to_start(3).map(drop);
-    assert!(
-        matches!(started, Err(StartError::Corrupt(_))),
-        "{started:?}"
-    );
+    cluster.start(3);
+    cluster.await_waiting(3, "member 1: it has not applied");
     assert_eq!(cluster.snapshots(3), snapshots);
 
     cluster.start(2);
-    cluster.start(3);
     cluster.await_healthy(3);
 }
 
@@ -558,11 +564,23 @@ fn log_with_entries_lost_by_cluster_is_kept_without_state() {
         .snapshots(3)
         .iter()
         .for_each(|path| flip_a_bit(path));
-    let started = cluster.try_to_start(3).map(drop);
-    assert!(
-        matches!(started, Err(StartError::Corrupt(_))),
-        "{started:?}"
-    );
+    // If the first attempt times out, the repair fails only after `start` has returned.
+    match cluster.try_to_start(3) {
+        Err(error) => assert!(matches!(error, StartError::Corrupt(_)), "{error}"),
+        Ok(replica) => {
+            let reason = until("the stop", || replica.status().stopped);
+            assert!(
+                matches!(
+                    reason,
+                    StopReason::RestartFailed {
+                        is_corrupt: true,
+                        ..
+                    }
+                ),
+                "{reason}"
+            );
+        }
+    }
     assert!(cluster.data(3).join("manifest").exists());
 }
 
@@ -672,4 +690,88 @@ fn unreadable_member_file_is_not_treated_as_missing() {
         matches!(found, Err(StartError::UnreadableMemberFile { .. })),
         "{found:?}"
     );
+}
+
+/// Stops all members after making sure that each has the logs' compacted entries in its state, and
+/// corrupts the snapshots of the given members.
+fn lose_states(cluster: &mut TestCluster, ids: &[u64]) {
+    ids.iter().for_each(|id| cluster.compact(*id));
+    cluster.commands(1);
+    outcome(cluster.at(1).take_snapshot()).expect("snapshot should succeed");
+    (1..=3).for_each(|id| cluster.stop(id));
+    for id in ids {
+        cluster
+            .snapshots(*id)
+            .iter()
+            .for_each(|path| flip_a_bit(path));
+    }
+}
+
+#[test]
+fn replica_that_waits_at_startup_rejects_requests_and_can_be_stopped() {
+    let mut cluster = TestCluster::new("heal-waits");
+    let before = cluster.at(3).status();
+    lose_states(&mut cluster, &[3]);
+    let replica = cluster.try_to_start(3).expect("start should not fail");
+    let status = replica.status();
+    assert_eq!(
+        (status.stopped, status.cluster_id),
+        (None, before.cluster_id)
+    );
+    assert_eq!(status.members, before.members);
+    let reason = status.repair.and_then(|repair| repair.waiting);
+    assert!(reason.is_some_and(|reason| reason.contains("member 2")));
+    assert_eq!(
+        outcome(replica.propose("x".into())),
+        Err(ProposeError::Repairing)
+    );
+    assert_eq!(outcome(replica.read(|_| ())), Err(ReadError::Repairing));
+    assert_eq!(
+        outcome(replica.read_stale(|_| ())).err(),
+        Some(ReadError::Repairing)
+    );
+    until("a warning", || {
+        cluster.has_reported("waiting for peers").then_some(())
+    });
+
+    let stopped = outcome(replica.stop());
+    assert!(
+        matches!(stopped, Err(StopReason::CorruptState(_))),
+        "{stopped:?}"
+    );
+    // The directory was released.
+    cluster.start(3);
+    cluster.stop(3);
+}
+
+#[test]
+fn two_members_without_state_wait_for_the_third() {
+    let mut cluster = TestCluster::new("heal-mutual");
+    lose_states(&mut cluster, &[2, 3]);
+    for id in [2, 3] {
+        cluster.start(id);
+        cluster.await_waiting(id, "member 1");
+    }
+    cluster.start(1);
+    (1..=3).for_each(|id| cluster.await_healthy(id));
+}
+
+#[test]
+fn member_with_corrupt_log_waits_for_member_without_state() {
+    let mut cluster = TestCluster::new("heal-chain");
+    lose_states(&mut cluster, &[3]);
+    cluster.damage(2);
+    for id in [2, 3, 1] {
+        cluster.start(id);
+    }
+    (1..=3).for_each(|id| cluster.await_healthy(id));
+}
+
+#[test]
+fn wiped_member_reports_that_it_waits_for_a_leader() {
+    let mut cluster = TestCluster::new("heal-wiped-waits");
+    (1..=3).for_each(|id| cluster.stop(id));
+    fs::remove_dir_all(cluster.data(3)).expect("delete should succeed");
+    cluster.start(3);
+    cluster.await_waiting(3, "no leader");
 }

@@ -6,16 +6,16 @@ mod common;
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, mem};
 
 use little_raft::cluster::{Inbox, Member, MemberChange, MemoryCluster, Message, ReplicaId, Role};
-use little_raft::config::Timing;
 use little_raft::error::{
     MembersError, ProposeError, ReadError, StartError, StopReason, StorageError,
 };
+use little_raft::internals::{Peers, RemotePeers};
 use little_raft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
 };
@@ -44,6 +44,7 @@ struct Probe {
     fault: Mutex<Fault>,
     /// The error that the next call to the factory returns.
     open_error: Mutex<Option<StorageError>>,
+    has_no_digest: AtomicBool,
     opened: AtomicU64,
     dropped: AtomicU64,
 }
@@ -144,7 +145,7 @@ impl RawStateMachine for Tally {
     }
 
     fn digest(&self) -> Option<u64> {
-        Some(self.count)
+        Some(self.count).filter(|_| !self.probe.has_no_digest.load(Ordering::SeqCst))
     }
 }
 
@@ -260,16 +261,6 @@ impl Three {
     /// Starts a repair that cannot complete during the test, because the other replicas are
     /// stopped.
     fn begin_blocked_repair(&self) {
-        let slow = Timing {
-            election: Duration::from_secs(10),
-            ..timing()
-        };
-        let member_file = || fs::read(self.dir.0.join("3.member")).expect("reads");
-        let before = member_file();
-        until("new timing", || outcome(self.third().set_timing(slow)).ok());
-        until("the timing to be stored", || {
-            (member_file() != before).then_some(())
-        });
         stop(self.replicas[..2].to_vec());
         self.third().report_corruption(|_| Some("bad page".into()));
         outcome(self.third().status_when(|status| status.repair.is_some()))
@@ -572,4 +563,66 @@ fn subscription_waits_during_a_repair() {
             .poll(&mut context)
             .is_pending()
     );
+}
+
+#[test]
+fn diverged_replica_provides_no_state_after_a_restart() {
+    let mut three = Three::with("supervisor-diverged-source", |id, builder| {
+        let builder =
+            builder.options(|options| options.digest_interval = Duration::from_millis(20));
+        builder.healing(|healing| healing.repairs_per_day = if id == 3 { 0 } else { 3 })
+    });
+    let member = three.third().status().members[2].clone();
+    three.inject(Fault::Diverge);
+    let reason = until("the stop", || three.third().status().stopped);
+    assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
+    stop(three.replicas.drain(..));
+
+    // The replica must not detect the divergence again by replaying its log.
+    three.probe.has_no_digest.store(true, Ordering::SeqCst);
+    three.replicas.push(three.start(3).expect("starts"));
+    let about = until("a response", || RemotePeers::tcp().about(&member).ok());
+    assert!(about.has_diverged);
+}
+
+#[test]
+fn matching_digest_clears_a_recorded_divergence() {
+    let mut three = Three::with("supervisor-diverged-cleared", |_, builder| {
+        builder.options(|options| options.digest_interval = Duration::from_millis(20))
+    });
+    let member = three.third().status().members[2].clone();
+    stop(three.replicas.pop());
+    let marker = three.dir.0.join("3/diverged");
+    fs::write(&marker, "").expect("writes");
+    three.replicas.push(three.start(3).expect("starts"));
+    until("a matching digest", || {
+        three.propose("more");
+        RemotePeers::tcp()
+            .about(&member)
+            .ok()
+            .filter(|about| !about.has_diverged)
+    });
+    stop(three.replicas.pop());
+    assert!(!marker.exists());
+}
+
+#[test]
+fn state_that_is_lost_before_readmission_is_fetched() {
+    let mut three = Three::new("supervisor-lost-twice");
+    // After a clean stop, the state is durable.
+    stop(three.replicas.drain(..));
+    let dir = three.dir.0.join("3");
+    for entry in fs::read_dir(&dir)
+        .expect("lists")
+        .map(|entry| entry.expect("lists").path())
+    {
+        if entry.is_file() && !entry.ends_with("members") {
+            fs::remove_file(entry).expect("deletes");
+        }
+    }
+    // This start creates a new log that continues from the state, but cannot be re-admitted.
+    stop([three.start(3).expect("starts")]);
+    fs::remove_file(dir.join("state/tally")).expect("deletes");
+    three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
+    three.await_intact();
 }

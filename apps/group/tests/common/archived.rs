@@ -45,12 +45,16 @@ impl Archived {
 
     /// Starts all replicas without waiting for the archive.
     pub fn serve(&self, flags: &[&str]) -> Vec<Program> {
-        let serve = |id| {
-            let mut command = self.command(&["serve", "--archive-url=archive"]);
-            command.args(["--archive-max-lag", self.max_lag]);
-            Program::serve(command.args(self.member(id)).args(flags))
-        };
-        (1..=self.size).map(serve).collect()
+        (1..=self.size)
+            .map(|id| self.serve_one(id, flags))
+            .collect()
+    }
+
+    /// Starts one replica.
+    pub fn serve_one(&self, id: u64, flags: &[&str]) -> Program {
+        let mut command = self.command(&["serve", "--archive-url=archive"]);
+        command.args(["--archive-max-lag", self.max_lag]);
+        Program::serve(command.args(self.member(id)).args(flags))
     }
 
     /// Starts all replicas and waits until the archive has a restorable point in time.

@@ -58,6 +58,31 @@ pub fn check_running_replicas_are_repaired(
     cluster.moment();
 }
 
+/// Starts a replica with a corrupt `state_file` before its peers. Its `health` endpoint must report
+/// the wait, and must succeed once the peers are up.
+pub fn check_repair_waits_for_peers(binary: &'static str, state_file: &str, health: &str) {
+    let cluster = Archived::new(binary, 3);
+    let replicas = cluster.start(&[]);
+    eventually(|| ensure(cluster.path("1.member").exists(), "no member file".into()));
+    drop(replicas);
+    fs::write(
+        cluster.path("1/state").join(state_file),
+        "not what was written",
+    )
+    .unwrap();
+
+    let first = cluster.serve_one(1, &[]);
+    let (status, reason) = first.call(health, "");
+    assert!(
+        status == 503 && reason.contains("waiting for peers"),
+        "{status} {reason}"
+    );
+    eventually(|| ensure(first.log().contains("waiting for peers"), first.log()));
+    let _peers = [2, 3].map(|id| cluster.serve_one(id, &[]));
+    eventually(|| ensure(first.call(health, "").0 == 200, first.log()));
+    assert!(!first.log().contains("panicked"), "{}", first.log());
+}
+
 fn remove_log(dir: &Path) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();

@@ -28,7 +28,11 @@ pub async fn health(State(api): State<Arc<Api>>) -> Response {
 
 /// Middleware that rejects all requests while the replica is stopped for a repair, because its state
 /// is then closed or incomplete.
-pub async fn reject_during_repair(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub async fn reject_during_repair(
+    State(api): State<Arc<Api>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let replica = &api.service.replica;
     if !replica.is_repairing() && api.service.reopened.borrow().is_some() {
         return next.run(request).await;

@@ -35,7 +35,7 @@ pub enum SnapshotRejected {
     TooOld(Position),
     /// The snapshot may come from a different cluster with the same id. Such a cluster can exist if
     /// members lost their data and then bootstrapped again.
-    #[error("its snapshot does not list this member with this data directory")]
+    #[error("its snapshot may belong to another cluster")]
     OtherCluster,
     /// The snapshot conflicts with the log, so one of the two replicas has lost committed entries.
     #[error("its snapshot conflicts with the committed entry at {0}")]
@@ -109,7 +109,10 @@ impl MissingState {
         let own = base.membership.member(self.identity.replica);
         let is_bound =
             own.is_some_and(|member| member.directory_id == Some(self.identity.directory_id));
-        if !is_bound || !base.is_plausible() {
+        // A directory that awaits re-admission is not bound yet, but its log has the instance id.
+        let instance = self.log.base.membership.instance;
+        let is_same_instance = instance.is_some() && instance == base.membership.instance;
+        if !(is_bound || is_same_instance) || !base.is_plausible() {
             return Err(SnapshotRejected::OtherCluster);
         }
         // If the snapshot and the log agree on the newest entry that is committed in both, they

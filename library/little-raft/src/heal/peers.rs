@@ -116,7 +116,9 @@ pub(super) fn check_source(about: &About, index: u64) -> Result<(), HealError> {
         return Err(HealError::Waiting("its state has diverged".into()));
     }
     if about.applied < index {
-        return Err(HealError::Waiting(format!("it has not applied entry {index}")));
+        return Err(HealError::Waiting(format!(
+            "it has not applied entry {index}"
+        )));
     }
     Ok(())
 }

@@ -53,7 +53,9 @@ impl Healing {
         let mut file = self.member_file_for(old.identity.as_ref())?;
         let marker = self.log_dir.join(DIVERGED);
         if matches!(corruption, Corruption::Diverged(_)) && !self.has_diverged() {
-            self.disk.replace_file(&marker, &[]).map_err(StorageError::from)?;
+            self.disk
+                .replace_file(&marker, &[])
+                .map_err(StorageError::from)?;
         }
         if old.hard_state.diverged_at.is_some() {
             return Err(HealError::LastCopy);
@@ -184,7 +186,11 @@ impl Healing {
         let is_too_small = old > 0 && free.is_some_and(|free| free < old + SPARE_BYTES);
         let has_witness = file.others().any(|peer| peer.witness);
         let needed = if has_witness { 1 } else { 2 };
-        let has_copy = |peer: &&Member| file.about(peers, peer).is_ok_and(|about| !about.has_diverged) && peers.is_caught_up(peer);
+        let has_copy = |peer: &&Member| {
+            file.about(peers, peer)
+                .is_ok_and(|about| !about.has_diverged)
+                && peers.is_caught_up(peer)
+        };
         if is_too_small && file.full_others().filter(has_copy).count() >= needed {
             let (id, path) = (file.identity.replica, old_data.display());
             tracing::warn!(%id, "deleting {path}, because the disk has no room for two copies");
@@ -210,7 +216,9 @@ impl Healing {
 
 /// Checks that another member has applied the entry at `index`.
 fn find_state(file: &MemberFile, index: u64, peers: &dyn Peers) -> Result<(), HealError> {
-    file.try_each(peers, file.full_others(), |_, about| check_source(&about, index))
+    file.try_each(peers, file.full_others(), |_, about| {
+        check_source(&about, index)
+    })
 }
 
 fn demote(file: &MemberFile, old: &CorruptDirectory, peers: &dyn Peers) -> Result<(), HealError> {

@@ -179,7 +179,9 @@ impl<M: RawStateMachine> Runtime<M> {
                 .as_ref()
                 .map_or_else(String::new, |scrub| scrub.healing.version.clone()),
             token_hash,
-            had_diverged: member_file.iter().any(|(keeper, _)| keeper.healing.has_diverged()),
+            had_diverged: member_file
+                .iter()
+                .any(|(keeper, _)| keeper.healing.has_diverged()),
             downloads: downloads::Downloads::new(),
             status: Arc::new(SharedStatus::new(
                 engine.raft(),

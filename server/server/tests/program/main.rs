@@ -33,6 +33,7 @@ mod hostile;
 mod hostile_clients;
 #[path = "../kept/mod.rs"]
 mod kept;
+mod late_boot;
 mod leases;
 mod lock_commands;
 mod long_requests;

@@ -1,0 +1,128 @@
+//! After a power failure, a member that needs a repair may boot long before its peers.
+
+use std::fs;
+use std::os::unix::net::UnixDatagram;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use little_raft_api::etcdserverpb::PutRequest;
+use tonic::Code;
+
+use crate::bound::{BOUND, block_on};
+use crate::common::{Server, TestDir, http};
+use crate::ctl::{soon, text, until};
+
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(100);
+const WAITING: &str = "waiting for peers: member";
+
+fn data(server: &Server) -> PathBuf {
+    server.flag("--data-dir").into()
+}
+
+fn await_member_files(servers: &[Server]) {
+    let has_file = |server: &Server| data(server).with_extension("member").exists();
+    until("all member files", || servers.iter().all(has_file));
+}
+
+/// Returns three stopped servers whose logs no longer start at the first entry.
+fn stopped_with_compacted_logs() -> Vec<Server> {
+    let election = format!("--election-timeout={}", ELECTION_TIMEOUT.as_millis());
+    let mut three =
+        Server::three_with(&["--snapshot-count=1", "--heartbeat-interval=10", &election]);
+    await_member_files(&three);
+    // A server persists its store when it stops, and compacts its log only up to that point.
+    for round in 0..3 {
+        if round > 0 {
+            three.iter_mut().for_each(Server::restart);
+        }
+        for _ in 0..5 {
+            soon(&three[0].client_url, &["put", "key", "value"]);
+        }
+        for server in &three {
+            soon(&server.client_url, &["get", "key"]);
+        }
+        for server in &mut three {
+            server.stop();
+        }
+    }
+    three
+}
+
+#[test]
+fn member_without_a_store_waits_for_its_peers() {
+    let mut three = stopped_with_compacted_logs();
+    fs::remove_file(data(&three[1]).join("store.redb")).expect("store should exist");
+    let dir = TestDir::new();
+    let socket = dir.0.join("notify");
+    let systemd = UnixDatagram::bind(&socket).expect("socket should be bound");
+    systemd
+        .set_read_timeout(Some(BOUND))
+        .expect("timeout should be set");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
+    let log = fs::File::create(dir.0.join("log")).expect("log should be created");
+    command
+        .args(three[1].args())
+        .env("NOTIFY_SOCKET", socket)
+        .stderr(log);
+    three[1].child = command.spawn().expect("server should start");
+    until("readiness", || {
+        let mut message = [0; 100];
+        let length = systemd
+            .recv(&mut message)
+            .expect("notification should arrive");
+        text(&message[..length]).contains("READY=1")
+    });
+    // A server blocks if its notifications are not read.
+    drop(systemd);
+
+    let waiting = &three[1];
+    let put = block_on(async { waiting.kv().await.put(PutRequest::default()).await });
+    let status = put.expect_err("request should be rejected");
+    assert_eq!(status.code(), Code::Unavailable);
+    assert!(status.message().contains(WAITING), "{status}");
+    assert!(http(waiting.address(), "/livez").starts_with("HTTP/1.1 200"));
+    let began = Instant::now();
+    until("many election timeouts to pass", || {
+        for path in ["/health", "/readyz", "/v3/kv/range"] {
+            let response = http(waiting.address(), path);
+            assert!(
+                response.starts_with("HTTP/1.1 503") && response.contains(WAITING),
+                "{response}"
+            );
+        }
+        began.elapsed() > 35 * ELECTION_TIMEOUT
+    });
+
+    three[0].restart();
+    let url = &three[1].client_url;
+    soon(url, &["put", "its vote", "counts"]);
+    assert_eq!(
+        soon(url, &["get", "key", "--print-value-only"]).trim(),
+        "value"
+    );
+    let log = fs::read_to_string(dir.0.join("log")).expect("log should be readable");
+    assert!(
+        log.contains(WAITING) && log.contains("fetches the state"),
+        "{log}"
+    );
+}
+
+#[test]
+fn witness_with_a_corrupt_log_waits_and_stops_on_a_signal() {
+    let mut three = Server::two_and_a_witness();
+    await_member_files(&three);
+    three.iter_mut().for_each(Server::kill);
+    let witness = &mut three[2];
+    fs::remove_file(data(witness).join("raft/manifest")).expect("manifest should exist");
+    witness.restart();
+    until("the repair to wait", || witness.logged().contains(WAITING));
+    for path in ["/health", "/readyz"] {
+        let response = http(witness.address(), path);
+        assert!(
+            response.starts_with("HTTP/1.1 503") && response.contains(WAITING),
+            "{response}"
+        );
+    }
+    assert_eq!(witness.stop().code(), Some(3));
+}
