@@ -37,8 +37,9 @@ pub trait Storage: Send + 'static {
     /// Returns the stored identity, or `None` if the storage has never been opened. This method may
     /// be called before [`open`](Self::open).
     ///
-    /// The method is only needed for a replica that joins an existing cluster. If there is no
-    /// stored identity, that replica obtains its identity from the cluster's members.
+    /// Without a stored identity, the replica treats the storage as empty, and queries its peers
+    /// before it opens the storage. A replica that joins an existing cluster must therefore
+    /// implement this method.
     ///
     /// # Errors
     ///

@@ -90,7 +90,7 @@ fn inconsistent_storage_is_rejected_with_field_name() {
         ("restored.tail", |opened| _ = opened.restored.tail.remove(2)),
         ("restored.tail", |opened| opened.restored.last = 4),
         ("restored.memberships", |opened| {
-            opened.restored.memberships = opened.restored.tail[..1].to_vec();
+            opened.restored.memberships = opened.restored.tail[1..2].to_vec();
         }),
         ("restored.hard_state.term", |opened| {
             opened.restored.hard_state.term = 0;

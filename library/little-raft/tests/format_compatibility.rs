@@ -145,8 +145,8 @@ fn message_fixtures_round_trip() {
 const NEWER_KINDS: [u8; 0] = [];
 
 /// The size of the header that precedes a message's kind. The header consists of the format
-/// version, seven integers and one optional integer.
-const ENVELOPE_BYTES: usize = 1 + 7 * 8 + 9;
+/// version, seven integers, the instance id and one optional integer.
+const ENVELOPE_BYTES: usize = 1 + 7 * 8 + 25 + 9;
 
 /// Returns the values in a message, in order. Field names are omitted, because they may change.
 fn values_of(message: &Message) -> String {

@@ -27,6 +27,7 @@ fn start_rejected(id: u64, members: &[(u64, String)], dir: &Path, text: &str) ->
     let builder =
         builder(id, members, dir).options(|options| options.timeout = Duration::from_millis(300));
     let replica = builder
+        .healing(|healing| healing.enabled = false)
         .start(Journal::default)
         .expect("replica should start");
     let rejected = until("the replica is rejected", || replica.status().rejected);

@@ -85,8 +85,8 @@ pub enum ReadError {
     /// The replica has stopped.
     #[error("the replica has stopped; see its status for the reason")]
     Stopped,
-    /// The replica is repairing corrupt data.
-    #[error("the replica is repairing corrupt data; try again later, or use another replica")]
+    /// The replica is recovering lost or corrupt data.
+    #[error("the replica is being repaired; try again later, or use another replica")]
     Repairing,
     /// The log no longer contains the entry.
     #[error(
@@ -227,8 +227,8 @@ pub enum MembersError {
         "the replica has stopped; nothing was changed; see the replica's status for the reason"
     )]
     Stopped,
-    /// The replica is repairing corrupt data.
-    #[error("the replica is repairing corrupt data; nothing was changed; try another replica")]
+    /// The replica is recovering lost or corrupt data.
+    #[error("the replica is being repaired; nothing was changed; try another replica")]
     Repairing,
     /// The new members were added, but did not catch up before the timeout. They will become voters
     /// once they have caught up. Until then, the members that they are replacing, if any, remain

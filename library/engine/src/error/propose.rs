@@ -118,8 +118,8 @@ pub enum ProposeError {
         "the replica has stopped; nothing was proposed; see the replica's status for the reason"
     )]
     Stopped,
-    /// The replica is repairing corrupt data. Nothing was proposed.
-    #[error("the replica is repairing corrupt data; nothing was proposed; try another replica")]
+    /// The replica is recovering lost or corrupt data. Nothing was proposed.
+    #[error("the replica is being repaired; nothing was proposed; try another replica")]
     Repairing,
     /// The command may have been applied, or may be applied later. Check the state before proposing
     /// the command again.

@@ -158,11 +158,11 @@ pub enum StartError {
         /// The member file next to it.
         member_file: PathBuf,
     },
-    /// The data directory is empty although it previously belonged to a cluster member, and no
-    /// other member of that cluster is reachable.
+    /// The data directory is empty although it previously belonged to a cluster member, and the
+    /// settings now describe a different member.
     #[error(
         "the data directory is empty, but it belonged to member {id} of cluster {cluster:016x}, \
-         and no other member is reachable; restart when one is up, or delete {} to bootstrap a \
+         which had a different id or address; restore the settings, or delete {} to bootstrap a \
          new, empty cluster", member_file.display()
     )]
     FormerMember {

@@ -1,5 +1,5 @@
 //! Decides what a starting replica does. The runtime and the simulator collect the [`Facts`] and
-//! carry out the [`Decision`]. `docs/explanation/` lists the same cases in a table.
+//! carry out the [`Decision`]. `docs/explanation/recovery.md` has a table of the cases.
 
 use little_raft_core::{Identity, InstanceId, Member, Membership, ReplicaId, SnapshotMeta};
 
@@ -137,13 +137,11 @@ impl Facts<'_> {
         } else {
             self.running_cluster()
         };
-        let expected = [self.configured_cluster(), self.former_cluster()];
+
         match running.and_then(|peer| peer.instance) {
             Some(instance) if instance != state => Decision::ForeignState,
-            _ if joins => self.empty_joining_member(),
-            Some(_) => Decision::Rejoin(state.cluster),
-            None if expected.contains(&Some(state.cluster)) => Decision::Rejoin(state.cluster),
-            None => Decision::ForeignState,
+            Some(_) if joins => Decision::Join,
+            _ => Decision::Rejoin(state.cluster),
         }
     }
 

@@ -184,9 +184,8 @@ fn state_without_log_never_bootstraps() {
     assert_eq!(own.decide(&[]), Rejoin(configured()));
     let restored = Case::state_of(RESTORED);
     assert_eq!(restored.decide(&[peer(RESTORED)]), Rejoin(RESTORED));
-    assert_eq!(restored.decide(&[]), ForeignState);
-    let with_file = restored.member_file(RESTORED, 1, 3);
-    assert_eq!(with_file.decide(&[]), Rejoin(RESTORED));
+    assert_eq!(restored.decide(&[]), Rejoin(RESTORED));
+    assert_eq!(restored.joining().decide(&[]), Rejoin(RESTORED));
 }
 
 #[test]

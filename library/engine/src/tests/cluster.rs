@@ -30,7 +30,18 @@ pub(super) struct Node {
 
 impl Node {
     fn new(id: u64) -> Self {
+        Self::in_directory(id, id)
+    }
+
+    /// Restarts the node with an empty data directory.
+    pub(super) fn wipe(&mut self) {
+        let id = self.engine.raft().config().id.0;
+        *self = Self::in_directory(id, 100 + id);
+    }
+
+    fn in_directory(id: u64, directory_id: u64) -> Self {
         let (mut config, restored) = initial_state(id);
+        config.directory_id = directory_id;
         config.timing.election = ELECTION;
         let storage = MemoryStorage::new();
         let engine = Engine::new(config, EngineConfig::default(), restored, 0, [], START);

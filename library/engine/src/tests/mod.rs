@@ -28,6 +28,7 @@ use crate::storage::Storage;
 mod backpressure;
 mod cluster;
 mod proposals;
+mod readmission;
 mod stall;
 
 pub(crate) struct Nothing;
