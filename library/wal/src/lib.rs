@@ -16,6 +16,7 @@
 //! - `log_state.rs` holds the in-memory state of the log.
 //! - `crash_recovery.rs` scans the segments at startup.
 //! - `maintenance.rs` preallocates and deletes segments.
+//! - `verify.rs` finds corrupt segments while the log is open.
 //! - `snapshot.rs` stores snapshots, independently of the log.
 //! - `survivor.rs` and `recovery_plan.rs` implement quorum-loss recovery.
 //! - `corrupt_dir.rs` inspects a corrupt directory before a repair.
@@ -37,6 +38,7 @@ mod segment;
 mod small_file;
 mod snapshot;
 mod survivor;
+mod verify;
 mod wal;
 
 #[cfg(test)]
@@ -52,6 +54,7 @@ pub use reader::Reader;
 pub use real_disk::RealDisk;
 pub use snapshot::{NewestSnapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
 pub use survivor::{OfflineWal, Rewrite};
+pub use verify::CorruptSegment;
 pub use wal::{Appended, Options, RecoveredLog, Wal};
 
 /// The format version of all files. Directories with a different version are rejected.

@@ -213,6 +213,7 @@ impl Wal {
                 segment: found.active.number,
                 offset: found.end,
             },
+            corrupt: None,
         };
         let manifest = &upkeep.manifest;
         let manifest = (manifest.file().clone(), manifest.path().to_path_buf());
@@ -260,7 +261,9 @@ impl Wal {
 
     /// Persists the writes in order, with one write system call and one fsync.
     ///
-    /// When this returns, all writes are durable and readable. An empty list is allowed.
+    /// When this returns, all writes are durable and readable. An empty list is allowed. If
+    /// [`Reader::verify`] has found corruption in the active segment, a new segment is started
+    /// first, which takes another write and fsync.
     ///
     /// If the disk is full and one of the writes contains snapshot metadata that frees a segment,
     /// that metadata is stored first. The metadata remains stored even if the writes are then
@@ -276,6 +279,7 @@ impl Wal {
     /// Panics if a write's entries are not contiguous with the log.
     pub fn append(&mut self, writes: &[&Write]) -> Result<Appended, AppendError> {
         self.shared.check_open()?;
+        self.leave_corrupt_segment()?;
         if writes.is_empty() {
             return Ok(self.shared.appended());
         }
@@ -289,6 +293,24 @@ impl Wal {
         };
         self.commit(writes, runs);
         Ok(self.shared.appended())
+    }
+
+    /// Starts a new segment if the active segment is corrupt, so that it can be dropped. The new
+    /// segment's opening record preserves the hard state and the snapshot metadata.
+    fn leave_corrupt_segment(&mut self) -> Result<(), AppendError> {
+        if !self.shared.is_corrupt(self.active.number) {
+            return Ok(());
+        }
+        let mut buffer = BytesMut::new();
+        self.with_log(|log| encode_batch(&mut buffer, SEGMENT_HEADER_BYTES, Some(log), &[]));
+        match self.write_next_segment(&mut buffer, self.shared.options.kept_bytes()) {
+            Ok(_) => self.commit(&[], Vec::new()),
+            // Continue in the corrupt segment, because rejecting writes would be worse. The next
+            // append tries again.
+            Err(AppendError::NoSpace { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// Stores the snapshot metadata from `writes` ahead of the writes themselves, and drops the
@@ -544,7 +566,7 @@ impl Drop for Wal {
     }
 }
 
-fn check_location(file: &dyn DiskFile, path: &Path) -> Result<(), ReadError> {
+pub(crate) fn check_location(file: &dyn DiskFile, path: &Path) -> Result<(), ReadError> {
     if !file
         .is_at(path)
         .map_err(|error| ReadError::io(path, error))?

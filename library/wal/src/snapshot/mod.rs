@@ -97,6 +97,8 @@ pub struct SnapshotStore {
     /// The id of the data directory. Each snapshot records it.
     directory_id: u64,
     temporaries: Arc<AtomicU64>,
+    /// The index of the last snapshot that was found to be corrupt after startup, or zero.
+    corrupt: Arc<AtomicU64>,
 }
 
 /// The snapshot to start from.
@@ -144,6 +146,7 @@ impl SnapshotStore {
             dir: dir.to_path_buf(),
             directory_id,
             temporaries: Arc::default(),
+            corrupt: Arc::default(),
         }
     }
 
@@ -211,11 +214,19 @@ impl SnapshotStore {
         if !self.list()?.contains(&position) {
             return Err(SnapshotError::Missing { dir, log_base });
         }
-        let opened = self.read(position)?;
-        opened.map_err(|corruption| SnapshotError::Unusable {
-            corruption,
-            log_base,
-        })
+        match self.read(position)? {
+            Ok(reader) => Ok(SnapshotReader {
+                corrupt: self.corrupt.clone(),
+                ..reader
+            }),
+            Err(corruption) => {
+                self.corrupt.store(position.index, Ordering::Relaxed);
+                Err(SnapshotError::Unusable {
+                    corruption,
+                    log_base,
+                })
+            }
+        }
     }
 
     fn read(
@@ -304,6 +315,17 @@ impl SnapshotStore {
         }
         let synced = self.disk.sync_dir(&self.dir);
         synced.map_err(|error| SnapshotError::io(&self.dir, error))
+    }
+
+    /// Removes the snapshot that is known to be corrupt if the one at `finished` supersedes it, so
+    /// that an older intact snapshot is kept instead.
+    fn remove_corrupt(&self, finished: Position) -> Result<(), SnapshotError> {
+        let corrupt = self.corrupt.swap(0, Ordering::Relaxed);
+        if corrupt == 0 || corrupt >= finished.index {
+            return Ok(());
+        }
+        let found = self.list()?.into_iter().find(|at| at.index == corrupt);
+        found.map_or(Ok(()), |position| self.remove(position))
     }
 
     fn remove_old(&self) -> Result<(), SnapshotError> {
@@ -430,8 +452,9 @@ impl SnapshotWriter {
         self.write_out()
     }
 
-    /// Syncs the snapshot, renames it into place, and removes all but the two newest snapshots.
-    /// Wait for this method to return before compacting the log up to the snapshot.
+    /// Syncs the snapshot, renames it into place, and removes all but the two newest snapshots that
+    /// are not known to be corrupt. Wait for this method to return before compacting the log up to
+    /// the snapshot.
     ///
     /// # Errors
     ///
@@ -449,6 +472,7 @@ impl SnapshotWriter {
         self.unfinished.path = None;
         let synced = store.disk.sync_dir(&store.dir);
         synced.map_err(|error| SnapshotError::io(&store.dir, error))?;
+        store.remove_corrupt(self.base.position)?;
         store.remove_old()?;
         Ok(self.base)
     }

@@ -8,3 +8,4 @@ mod harness;
 mod snapshots;
 mod survivor;
 mod truncation;
+mod verify;
