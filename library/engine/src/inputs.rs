@@ -14,6 +14,7 @@ use crate::raw::RawStateMachine;
 use crate::requests::changes::ChangeRequest;
 use crate::requests::reads::ReadTask;
 use crate::requests::submission::Submission;
+use crate::scrubber::Finding;
 use crate::snapshots::files::StoredChunk;
 use crate::snapshots::snapshot_sender::SnapshotRead;
 
@@ -41,6 +42,8 @@ pub enum EngineInput<M: RawStateMachine> {
     ChunkStored(StoredChunk),
     /// The result of reading from a snapshot that is being sent to the given follower.
     SnapshotRead(ReplicaId, SnapshotRead),
+    /// Corruption that a scan has found in the stored data.
+    Scrubbed(Finding),
     /// The address at which a replica was reached. For the local replica, the address at which
     /// peers reach it.
     Found(ReplicaId, String),

@@ -10,8 +10,8 @@
 //! calls [`Engine::wake`] at [`Engine::deadline`].
 //!
 //! To read the source, start with `engine/mod.rs`. `requests` tracks pending requests, `machine`
-//! applies entries, `snapshots` transfers snapshots, `startup` restores the stored state, and
-//! `telemetry` produces events.
+//! applies entries, `snapshots` transfers snapshots, `startup` restores the stored state,
+//! `scrubber` finds corruption, and `telemetry` produces events.
 
 pub mod context;
 pub mod encoding;
@@ -40,6 +40,7 @@ mod log_writer;
 mod machine;
 mod outputs;
 mod requests;
+mod scrubber;
 mod snapshots;
 mod startup;
 mod state_machine;
@@ -75,6 +76,7 @@ pub use requests::completions::Completions;
 pub use requests::outcome::{Outcome, ProposalResult, Waiter};
 pub use requests::reads::ReadTask;
 pub use requests::submission::Submission;
+pub use scrubber::{Finding, Scrubber};
 pub use snapshots::files::{FileWork, FileWorker, StoredChunk};
 pub use snapshots::snapshot_sender::SnapshotRead;
 pub use snapshots::source::{ChunkReader, SnapshotLabel, Source};

@@ -271,23 +271,46 @@ fn copy_of_running_member_is_not_readmitted() {
     );
 }
 
+/// Waits until `count` repairs have finished on running replicas, and then checks that replica `id`
+/// has kept running and can restart from its own data.
+fn assert_repaired_in_place(cluster: &mut TestCluster, id: u64, count: usize) {
+    until("the repairs to finish", || {
+        let events = cluster.told.lock().expect("lock should not be poisoned");
+        let finished = |event: &&String| event.starts_with("repaired corruption without a restart");
+        (events.iter().filter(finished).count() >= count).then_some(())
+    });
+    cluster.propose(id, "after the repair");
+    cluster.stop(id);
+    cluster.start(id);
+    assert_eq!(cluster.commands(id)[0], FIRST);
+    assert_eq!(cluster.at(id).status().repair, None);
+}
+
 #[test]
-fn scrub_detects_corrupt_log() {
+fn corrupt_log_is_repaired_in_place_while_a_member_is_down() {
     let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
     let mut cluster = TestCluster::with("heal-rot", 3, often);
-    cluster.propose(3, "the third");
-    // With replica 2 stopped, the cluster needs the corrupt member for a quorum, so that member
-    // keeps running.
     cluster.stop(2);
+    cluster.propose(3, "the third");
+    // Both remaining members are needed for a quorum, and one of them is the leader.
+    cluster.damage(1);
     cluster.damage(3);
-    until("a warning", || {
-        cluster.has_reported("is corrupt at byte").then_some(())
-    });
-    cluster.propose(3, "it still votes");
+    assert_repaired_in_place(&mut cluster, 3, 2);
+    assert!(!cluster.data(1).join(FIRST_SEGMENT).exists());
 
+    // The entries that this member lacks are gone, so it needs a snapshot.
     cluster.start(2);
-    until("a repair", || cluster.at(3).status().repair);
-    cluster.await_healthy(3);
+    assert!(cluster.commands(2).contains(&"the third".into()));
+}
+
+#[test]
+fn corrupt_segment_header_of_a_sole_member_is_repaired_in_place() {
+    let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
+    let mut cluster = TestCluster::with("heal-header", 1, often);
+    let path = cluster.data(1).join(FIRST_SEGMENT);
+    let file = fs::File::options().write(true).open(path).expect("opens");
+    file.write_all_at(b"X", 0).expect("writes");
+    assert_repaired_in_place(&mut cluster, 1, 1);
 }
 
 #[test]
@@ -488,9 +511,9 @@ fn outdated_state_is_rejected_and_corrupt_data_is_kept() {
 }
 
 #[test]
-fn scrub_detects_corrupt_snapshot() {
+fn corrupt_snapshots_are_repaired_in_place() {
     let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
-    let cluster = TestCluster::with("heal-rotten-snapshot", 3, often);
+    let mut cluster = TestCluster::with("heal-rotten-snapshot", 3, often);
     cluster.compact(3);
     let members = cluster.at(3).status().members_version;
     let [older, newest] = &cluster.snapshots(3)[..] else {
@@ -503,7 +526,7 @@ fn scrub_detects_corrupt_snapshot() {
     cluster.propose(3, "it runs on");
 
     flip_a_bit(newest);
-    until("a repair", || cluster.at(3).status().repair);
+    assert_repaired_in_place(&mut cluster, 3, 1);
     cluster.await_healthy(3);
     assert_eq!(cluster.commands(3), cluster.commands(1));
     assert_eq!(cluster.at(3).status().members_version, members);

@@ -276,15 +276,21 @@ impl Three {
             .expect("replica should not stop");
     }
 
+    /// Truncates the active segment, which cannot be repaired without a restart.
     fn corrupt_log(&self) {
+        let (file, at) = self.first_command();
+        file.set_len(at).expect("truncates");
+    }
+
+    /// Returns the third replica's first segment, and the offset of the first command in it.
+    fn first_command(&self) -> (fs::File, u64) {
         let path = self.dir.0.join("3/0000000000000001.log");
         let bytes = fs::read(&path).expect("reads");
         let at = bytes
             .windows(FIRST.len())
             .position(|window| window == FIRST.as_bytes());
         let file = fs::File::options().write(true).open(path).expect("opens");
-        file.write_all_at(b"X", at.expect("log should contain the command") as u64)
-            .expect("writes");
+        (file, at.expect("log should contain the command") as u64)
     }
 }
 
@@ -319,13 +325,27 @@ fn corrupt_state_is_repaired_behind_the_same_handle() {
 
 #[test]
 fn corrupt_log_is_repaired_behind_the_same_handle() {
-    let three = Three::with("supervisor-log", |_, builder| scrub_often(builder));
+    let three = Three::new("supervisor-log");
     three.corrupt_log();
     let cause = three.await_repair();
     assert!(
         cause.contains("is corrupt at byte") && !cause.contains("backup"),
         "{cause}"
     );
+}
+
+#[test]
+fn corrupt_applied_entry_is_dropped_without_reopening_the_state() {
+    let mut three = Three::with("supervisor-in-place", |_, builder| scrub_often(builder));
+    let (file, at) = three.first_command();
+    file.write_all_at(b"X", at).expect("writes");
+    let segment = three.dir.0.join("3/0000000000000001.log");
+    until("the deletion", || (!segment.exists()).then_some(()));
+    assert_eq!(three.probe.opened.load(Ordering::SeqCst), 1);
+    stop(three.replicas.pop());
+    three.replicas.push(three.start(3).expect("starts"));
+    three.await_intact();
+    assert_eq!(three.third().status().repair, None);
 }
 
 /// A custom transport that counts its starts and drops.
@@ -369,7 +389,7 @@ fn repair_reuses_custom_transport() {
     let probe = transports.clone();
     let three = Three::with("supervisor-custom", move |id, builder| {
         let (cluster, probe) = (hub.link(id), probe.clone());
-        scrub_often(builder).cluster(Counted { cluster, probe })
+        builder.cluster(Counted { cluster, probe })
     });
     three.corrupt_log();
     assert!(three.await_repair().contains("is corrupt at byte"));

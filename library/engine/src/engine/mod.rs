@@ -103,6 +103,7 @@ impl<M: RawStateMachine> Engine<M> {
             EngineInput::SnapshotSaved(base) => self.snapshot_saved(now, base),
             EngineInput::ChunkStored(chunk) => self.chunk_stored(now, chunk),
             EngineInput::SnapshotRead(to, reading) => self.handle_snapshot_read(now, to, reading),
+            EngineInput::Scrubbed(finding) => self.repair_in_place(now, finding),
             EngineInput::Found(id, address) => {
                 self.address_changes.found(now, &self.raft, id, address)
             }

@@ -111,6 +111,9 @@ pub enum ApplyWork<M: RawStateMachine> {
     Fetch(SourceRequest, mpsc::Sender<Source<M::Snapshot>>),
     /// Take a snapshot of the applied state, at a user's request.
     Snapshot(Answer<u64, ReadError>),
+    /// Store the state so that it replaces corrupt data up to the given index: take a new snapshot,
+    /// or report the durable index of a durable state machine.
+    Persist(u64),
     /// Report the result of saving a snapshot, so that the next snapshot can be taken.
     Saved(Result<SnapshotMeta, Arc<str>>),
     /// Export entries or a view of the state.
@@ -295,6 +298,12 @@ impl<M: RawStateMachine> Applier<M> {
                 self.asked.push((self.state.position().index, answer));
                 done.job = self.snapshot_if_due();
             }
+            // The request is repeated for as long as it is needed.
+            ApplyWork::Persist(index) if self.saving || self.applied().index < index => {}
+            ApplyWork::Persist(_) if self.state.is_durable() => {
+                done.applied = Some(self.report_durable());
+            }
+            ApplyWork::Persist(_) => done.job = self.take_snapshot(),
             ApplyWork::Saved(saved) => {
                 self.saving = false;
                 match saved {
@@ -544,8 +553,28 @@ impl<M: RawStateMachine> Applier<M> {
         (self.since_count, self.since_bytes) = (0, 0);
         self.covered = base.position.index;
         self.installed = base.position.index;
-        Ok(Applied {
-            index: base.position.index,
+        Ok(self.progress())
+    }
+
+    /// Polls a durable state machine, and removes the snapshots that it no longer needs.
+    fn report_durable(&mut self) -> Applied {
+        let durable = M::Kind::durable(&self.state.machine).map(|(at, _)| at.index);
+        // Directly after an installation, the snapshot is still needed. See `remove_received`.
+        if let Some(durable) = durable.filter(|_| self.applied().index > self.installed) {
+            // A snapshot that was received but never installed is obsolete too.
+            self.received.get_or_insert(durable);
+            self.remove_received(durable);
+        }
+        Applied {
+            durable,
+            ..self.progress()
+        }
+    }
+
+    /// Returns a progress report that is not the result of a batch.
+    fn progress(&self) -> Applied {
+        Applied {
+            index: self.applied().index,
             bytes: 0,
             durable: None,
             free_bytes: self.reader.free_bytes(),
@@ -553,7 +582,7 @@ impl<M: RawStateMachine> Applier<M> {
             is_comparison_due: self.state.is_comparison_due(),
             wake_at: self.state.wake_at(),
             skipped: self.state.last_skipped(),
-        })
+        }
     }
 
     /// Returns a snapshot for another replica, or logs a warning if none is available. A saved
@@ -655,6 +684,10 @@ impl<M: RawStateMachine> Applier<M> {
         if self.state.is_durable() || self.saving || !due {
             return None;
         }
+        self.take_snapshot()
+    }
+
+    fn take_snapshot(&mut self) -> Option<Job<M::Snapshot>> {
         (self.since_count, self.since_bytes) = (0, 0);
         self.covered = self.state.position().index;
         match unless_panicking(|| self.state.snapshot()) {

@@ -127,6 +127,22 @@ impl Compaction {
         self.cut_at(self.cut.max(index));
     }
 
+    /// Records that the snapshot at `index` is corrupt, so that the log is not compacted up to it.
+    pub fn forget(&mut self, index: u64) {
+        self.saved.retain(|saved| *saved != index);
+    }
+
+    /// Returns whether the log can be compacted up to `index` immediately, regardless of the
+    /// retained tail and the followers. This requires that the durable index or the `verified`
+    /// snapshot covers `index`.
+    pub fn discard(&mut self, index: u64, verified: Option<u64>) -> bool {
+        let is_covered = index <= self.stored.max(verified.unwrap_or(0));
+        if is_covered {
+            self.cut_at(self.cut.max(index));
+        }
+        is_covered
+    }
+
     /// Returns the index up to which the log should be compacted now, if enough entries can be
     /// removed.
     ///
@@ -196,6 +212,8 @@ impl Compaction {
     }
 
     fn remember(&mut self, snapshot: u64) {
+        // A snapshot replaces an earlier one at the same index.
+        self.forget(snapshot);
         self.saved.push_back(snapshot);
         while self.saved.len() > 2 {
             self.saved.pop_front();

@@ -13,10 +13,11 @@ use crate::log_writer::LogWriter;
 use crate::machine::applier::{Applier, ApplierConfig};
 use crate::machine::replicated::Replicated;
 use crate::raw::RawStateMachine;
+use crate::scrubber::Scrubber;
 use crate::snapshots::files::FileWorker;
 use crate::startup::reconcile::{Reconciled, newest_membership, recover};
 use crate::startup::{validate, version};
-use crate::storage::{LogReader, Opened, SnapshotFiles, Storage};
+use crate::storage::{Opened, SnapshotFiles, Storage};
 
 /// A starting replica whose storage is open and whose state machine has been restored.
 pub struct StartingReplica {
@@ -36,8 +37,8 @@ pub struct ReplicaParts<M: RawStateMachine> {
     pub files: FileWorker,
     /// Applies committed entries.
     pub applier: Applier<M>,
-    /// Reads the log.
-    pub reader: Arc<dyn LogReader>,
+    /// Scans the log and the snapshots for corruption.
+    pub scrubber: Scrubber,
     /// Stores snapshots.
     pub snapshots: Arc<dyn SnapshotFiles>,
 }
@@ -118,8 +119,8 @@ impl StartingReplica {
         Ok(ReplicaParts {
             engine,
             files: FileWorker::new(reader.clone(), snapshots.clone()),
-            applier: Applier::new(state, applier, reader.clone(), snapshots.clone(), newest),
-            reader,
+            scrubber: Scrubber::new(reader.clone(), snapshots.clone(), state.is_durable()),
+            applier: Applier::new(state, applier, reader, snapshots.clone(), newest),
             snapshots,
             log: LogWriter::new(self.storage),
         })

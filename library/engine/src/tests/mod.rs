@@ -28,6 +28,7 @@ use crate::storage::Storage;
 mod backpressure;
 mod cluster;
 mod proposals;
+mod scrub;
 mod stall;
 
 pub(crate) struct Nothing;

@@ -180,7 +180,8 @@ impl Storage for WalStorage {
             _ => {}
         }
         open.upkeep.run_with_checkpoint();
-        // An empty append performs no I/O, but reports an earlier maintenance failure.
+        // An empty append reports an earlier maintenance failure, and lets an idle log leave a
+        // corrupt segment.
         open.wal.append(&[]).map_err(|error| open.failure(error))?;
         Ok(())
     }
@@ -246,6 +247,14 @@ impl LogReader for WalReader {
 
     fn free_bytes(&self) -> Option<u64> {
         self.0.free_bytes()
+    }
+
+    fn verify(
+        &self,
+        pause: &mut dyn FnMut(usize) -> bool,
+    ) -> Result<Option<(String, u64)>, StorageError> {
+        let found = self.0.verify(pause).map_err(StorageError::fatal)?;
+        Ok(found.map(|segment| (segment.corruption.to_string(), segment.last_index)))
     }
 }
 

@@ -136,7 +136,7 @@ impl<M: RawStateMachine> Runtime<M> {
             mut applier,
             log,
             mut files,
-            reader,
+            mut scrubber,
             snapshots,
         } = begun;
         let AuxWriters {
@@ -144,10 +144,10 @@ impl<M: RawStateMachine> Runtime<M> {
             notes,
             member_file,
         } = aux_writers;
+        scrubber.observer = Some(observer.clone());
         let scrub = member_file.as_ref().map(|member_file| Scrub {
             healing: member_file.healing.clone(),
-            log: reader,
-            snapshots: snapshots.clone(),
+            scrubber,
         });
         applier.observer = Some(observer.clone());
         files.observer = Some(observer.clone());
@@ -373,6 +373,7 @@ fn reject<M: RawStateMachine>(rejected: Rejected<EngineInput<M>>, status: &Share
         EngineInput::TransferLeadership(request) => drop(request),
         EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::ChunkStored(_) => {}
         EngineInput::SnapshotRead(..) | EngineInput::Found(..) | EngineInput::Rejected(_) => {}
+        EngineInput::Scrubbed(_) => {}
         EngineInput::Skip(_) | EngineInput::Versions(_) | EngineInput::Raft(_) => {}
     }
 }

@@ -197,8 +197,6 @@ struct Inner {
     contact: u64,
     /// The offset of the cluster time from the monotonic clock, in nanoseconds.
     time_ahead: u64,
-    /// The index that precedes the first entry of the log.
-    log_base: u64,
     /// The number of status updates for which the waiters' conditions have been evaluated.
     updates: u64,
     conditions: Vec<Condition>,
@@ -249,7 +247,6 @@ impl SharedStatus {
                 status,
                 contact: raft.last_contact(),
                 time_ahead,
-                log_base: raft.base().index,
                 updates: 0,
                 conditions: Vec::new(),
                 latency: LatencyTracker::default(),
@@ -261,11 +258,6 @@ impl SharedStatus {
 
     pub(crate) fn get(&self) -> Status {
         self.status_in(&self.lock())
-    }
-
-    /// Returns the index that precedes the first entry of the log.
-    pub(crate) fn log_base(&self) -> u64 {
-        self.lock().log_base
     }
 
     pub(crate) fn set_repair(&self, repair: Option<Repair>) {
@@ -365,7 +357,6 @@ impl SharedStatus {
         let mut inner = self.lock();
         inner.contact = raft.last_contact();
         inner.time_ahead = time_ahead;
-        inner.log_base = raft.base().index;
         if raft.state() != State::Leader {
             inner.latency.round_trips.clear();
         }

@@ -223,14 +223,6 @@ fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
 }
 
 #[test]
-fn corruption_in_running_server_is_detected_and_repaired() {
-    let three = three(&["--scrub-interval", "200ms"]);
-    soon(&three[2].client_url, &["put", "later", "x"]);
-    assert!(rot(&data(&three[2]).join("raft/0000000000000001.log")));
-    await_repaired(&three[2]);
-}
-
-#[test]
 fn wiped_member_needs_no_initial_flags() {
     let mut three = three(&[]);
     wipe(&mut three[2]);

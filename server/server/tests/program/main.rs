@@ -47,6 +47,7 @@ mod range_stream;
 mod recover;
 mod replay;
 mod reserve;
+mod scrub;
 mod serve;
 mod skip;
 mod stale_state;

@@ -239,6 +239,7 @@ fn for_witness<M: RawStateMachine<Response: Debug>>(
         EngineInput::SnapshotSaved(base) => EngineInput::SnapshotSaved(base),
         EngineInput::ChunkStored(chunk) => EngineInput::ChunkStored(chunk),
         EngineInput::SnapshotRead(to, reading) => EngineInput::SnapshotRead(to, reading),
+        EngineInput::Scrubbed(finding) => EngineInput::Scrubbed(finding),
         EngineInput::Found(id, address) => EngineInput::Found(id, address),
         EngineInput::Rejected(refused) => EngineInput::Rejected(refused),
         EngineInput::Skip(command) => EngineInput::Skip(command),

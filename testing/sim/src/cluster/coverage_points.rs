@@ -21,6 +21,8 @@ const REACHED: &[&str] = &[
     "command retried",
     "replica stopped by a disk failure",
     "progress despite a permanently hung disk",
+    "corrupt log repaired in place",
+    "corrupt snapshot repaired in place",
     "write blocked by a full disk",
     "forged message delivered",
     "fetched entries no longer in the log",

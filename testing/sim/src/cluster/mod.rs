@@ -43,6 +43,7 @@ mod real_threads;
 mod repeat;
 mod replica;
 mod restored_member;
+mod scrub;
 mod service;
 mod settled;
 mod simulation;

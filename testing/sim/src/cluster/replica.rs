@@ -21,7 +21,7 @@ use little_raft_engine::storage::save;
 use little_raft_engine::{
     Applier, ApplierConfig, ApplyWork, ChunkReader, Engine, EngineConfig, EngineInput, FileWork,
     FileWorker, FullSnapshot, Job, LogWork, LogWriter, ReadTask, RecordingChunk, ReplicaParts,
-    SnapshotLabel, SnapshotRead, Source, SourceRequest, StartingReplica, StoredChunk,
+    Scrubber, SnapshotLabel, SnapshotRead, Source, SourceRequest, StartingReplica, StoredChunk,
 };
 use little_raft_tools::record::player::Player;
 use little_raft_wal::Options;
@@ -87,6 +87,7 @@ pub(super) struct Replica<M: RawStateMachine> {
     pub(super) engine: Engine<M>,
     log: LogWriter,
     files: FileWorker,
+    pub(super) scrubber: Scrubber,
     applier: Applier<M>,
     snapshots: Arc<dyn SnapshotFiles>,
     chunk_bytes: usize,
@@ -194,7 +195,7 @@ impl<M: RawStateMachine> Replica<M> {
             files,
             applier,
             snapshots,
-            ..
+            scrubber,
         } = begun.map_err(|error| error.to_string())?;
         // Enable the flight recorder on only some replicas, because replaying a recording costs as
         // much CPU time as running the core.
@@ -205,6 +206,7 @@ impl<M: RawStateMachine> Replica<M> {
             engine,
             log,
             files,
+            scrubber,
             applier,
             snapshots,
             chunk_bytes: setup.chunk_bytes,
