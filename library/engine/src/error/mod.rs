@@ -431,9 +431,6 @@ pub enum StopReason {
     /// The log is corrupt, and was not repaired.
     #[error("{0}; {CORRUPTION_HINT}")]
     Corrupt(Arc<str>),
-    /// The newest snapshot is corrupt, and was not repaired. The log is intact.
-    #[error("{0}; {CORRUPTION_HINT}")]
-    CorruptSnapshot(Arc<str>),
     /// The state machine reported that its state is corrupt, and the state was not repaired.
     #[error("the state is corrupt: {0}")]
     CorruptState(Arc<str>),

@@ -72,11 +72,10 @@ impl<M: RawStateMachine> Builder<M> {
         };
         let healing = state.into_iter().fold(Healing::new(dir), Healing::state);
         let version = self.release.clone().unwrap_or(M::VERSION.to_string());
-        let mut healing = healing
+        let healing = healing
             .log_dir(data_dir)
             .version(version)
             .options(self.healing_options.clone());
-        healing.peers = Some(self.peers());
         Some(healing)
     }
 

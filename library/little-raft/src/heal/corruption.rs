@@ -22,9 +22,7 @@ impl Corruption {
     pub(crate) fn of(reason: &StopReason) -> Option<Self> {
         match reason {
             StopReason::Corrupt(text) => Some(Self::Log(text.to_string())),
-            StopReason::CorruptSnapshot(text) | StopReason::CorruptState(text) => {
-                Some(Self::State(text.to_string()))
-            }
+            StopReason::CorruptState(text) => Some(Self::State(text.to_string())),
             StopReason::Diverged { index } => Some(Self::Diverged(format!(
                 "at index {index} its state was not the same as that of a majority"
             ))),

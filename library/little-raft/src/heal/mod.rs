@@ -11,7 +11,7 @@
 //! `builder/supervisor.rs` runs these repairs, both at startup and when a running replica detects
 //! corruption. It also retries them, because the code here never sleeps: it receives the disk, the
 //! peers and the time from its caller, which may be the simulator. `runtime/scrub.rs` scans for
-//! corruption once a week.
+//! corruption once a week. What it finds is repaired in place by the engine, without a restart.
 
 mod corruption;
 mod error;
@@ -64,7 +64,6 @@ pub struct Healing {
     state: Vec<PathBuf>,
     pub(crate) options: HealingOptions,
     pub(crate) version: String,
-    pub(crate) peers: Option<RemotePeers>,
 }
 
 impl Healing {
@@ -86,7 +85,6 @@ impl Healing {
             state: Vec::new(),
             options: HealingOptions::default(),
             version: String::new(),
-            peers: None,
         }
     }
 
@@ -115,15 +113,6 @@ impl Healing {
     pub fn version(mut self, version: impl Into<String>) -> Self {
         self.version = version.into();
         self
-    }
-
-    /// Returns whether the other members that have a leader form a majority.
-    pub(crate) fn can_be_spared(&self, file: &MemberFile) -> bool {
-        let about = |peer| file.about(self.peers.as_ref()?, peer).ok();
-        let others = file.others();
-        let led = others.filter(|peer| about(peer).is_some_and(|about| about.has_leader));
-        let ids: Vec<_> = led.map(|peer| peer.id).collect();
-        file.members.has_quorum(|id| ids.contains(&id))
     }
 }
 

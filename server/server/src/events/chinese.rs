@@ -165,7 +165,7 @@ fn stopped(reason: &StopReason) -> String {
             at
         ),
         StopReason::Storage(error) => format!("它的存储出错：{error}"),
-        StopReason::Corrupt(damage) | StopReason::CorruptSnapshot(damage) | StopReason::CorruptState(damage) => format!("它的数据已损坏：{damage}"),
+        StopReason::Corrupt(damage) | StopReason::CorruptState(damage) => format!("它的数据已损坏：{damage}"),
         StopReason::RestartFailed { error, .. } => format!("修复后未能重新启动：{error}"),
         StopReason::Machine(error) => format!("它的状态机出错：{error}"),
         StopReason::Diverged { index } => format!(

@@ -116,11 +116,7 @@ impl ServeError {
         match self {
             Self::Config(_) | Self::Tls(_) | Self::Jwt(_) => ExitCode::from(2),
             Self::Store(StoreError::Corrupt { .. })
-            | Self::Stopped(
-                StopReason::Corrupt(_)
-                | StopReason::CorruptSnapshot(_)
-                | StopReason::CorruptState(_),
-            )
+            | Self::Stopped(StopReason::Corrupt(_) | StopReason::CorruptState(_))
             | Self::Start(
                 StartError::Storage(StorageError::Corrupt(_))
                 | StartError::Corrupt(_)
