@@ -29,10 +29,11 @@ impl<M: RawStateMachine> Builder<M> {
     /// Changes how the replica repairs lost or corrupt data, in the same way as
     /// [`options`](Self::options).
     ///
-    /// When a replica detects that its log, a snapshot or its state is corrupt, or that its state
-    /// has diverged, it drops the state machine, moves the affected data aside, calls the factory
-    /// again and catches up from the other members. Its [`Replica`](crate::Replica) handles stay
-    /// valid. During the repair, requests fail with
+    /// A running replica repairs corrupt applied entries and snapshots from its own state, and only
+    /// reports warnings. When it detects other corruption, or that its state has diverged, it drops
+    /// the state machine, moves the affected data aside, calls the factory again and catches up
+    /// from the other members. Its [`Replica`](crate::Replica) handles stay valid. During such a
+    /// repair, requests fail with
     /// [`Repairing`](crate::error::ProposeError::Repairing), and
     /// [`Status::repair`](crate::status::Status::repair) shows the cause.
     ///
