@@ -81,12 +81,15 @@ spec:
             - serve
             - --name=$(POD)
             - --data-dir=/data/little-raft
+            # A pod with a new volume must rejoin the cluster instead of bootstrapping another one.
             - --wait-for-all-initial-members
             - --listen-client-urls=http://0.0.0.0:2379
             - --advertise-client-urls=http://$(POD).$(PEERS):2379
             - --listen-peer-urls=http://0.0.0.0:2380
             - --initial-advertise-peer-urls=http://$(POD).$(PEERS):2380
-            - --initial-cluster=little-raft-0=http://little-raft-0.$(PEERS):2380,little-raft-1=http://little-raft-1.$(PEERS):2380,little-raft-2=http://little-raft-2.$(PEERS):2380
+            # The last entry is for pods that are added later, and is redundant in the first three.
+            # Do not change this list when you scale the cluster.
+            - --initial-cluster=little-raft-0=http://little-raft-0.$(PEERS):2380,little-raft-1=http://little-raft-1.$(PEERS):2380,little-raft-2=http://little-raft-2.$(PEERS):2380,$(POD)=http://$(POD).$(PEERS):2380
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}

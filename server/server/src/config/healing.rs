@@ -34,7 +34,7 @@ pub struct HealingArgs {
     #[arg(long, default_value = "168h", value_parser = seconds)]
     pub scrub_interval: Duration,
     /// With an empty data directory, bootstrap only once all initial members are reachable. Use
-    /// this if a member can lose its entire disk.
+    /// this if a member can lose its entire disk, or cannot write DIR.member next to --data-dir.
     #[arg(long)]
     pub wait_for_all_initial_members: bool,
 }

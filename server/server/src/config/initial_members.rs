@@ -116,6 +116,10 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigErr
     let mut by_id = BTreeMap::new();
     for entry in listed(text) {
         let member = initial_member_in(entry)?;
+        // An identical entry may be repeated, so that a template can append the member's own entry.
+        if by_id.get(&member.id) == Some(&member) {
+            continue;
+        }
         let is_called_so = |other: &InitialMember| other.name == member.name;
         if !member.name.is_empty() && by_id.values().any(is_called_so) {
             return Err(ConfigError::Twice { what: member.name });
