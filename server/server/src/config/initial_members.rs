@@ -11,6 +11,9 @@ use little_raft::storage::Identity;
 use super::addresses::{is_same, is_same_endpoint, usual};
 use super::{ConfigError, authority, listed, single};
 
+/// The default value of `--initial-cluster-token`.
+pub(crate) const DEFAULT_TOKEN: &str = "etcd-cluster";
+
 /// The member's identity and the initial cluster.
 #[derive(Args, Clone, Debug)]
 pub struct MemberArgs {
@@ -31,7 +34,7 @@ pub struct MemberArgs {
     pub initial_cluster: Option<String>,
     /// Token that prevents initial members of different clusters from bootstrapping together. Not a
     /// secret, and not needed with --join.
-    #[arg(long, default_value = "etcd-cluster", help_heading = "Clustering")]
+    #[arg(long, default_value = DEFAULT_TOKEN, help_heading = "Clustering")]
     pub initial_cluster_token: String,
 }
 

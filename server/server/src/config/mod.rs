@@ -51,7 +51,7 @@ pub use error::ConfigError;
 pub use etcd_flags::EtcdFlags;
 pub use healing::HealingArgs;
 pub use initial_members::{InitialMember, MemberArgs};
-pub(crate) use initial_members::{names, replica_id};
+pub(crate) use initial_members::{DEFAULT_TOKEN, names, replica_id};
 pub use peer_certificates::PeerCertificateArgs;
 pub use retention::{CompactionMode, Retention};
 pub use traces::{TraceArgs, TraceConfig};
@@ -280,8 +280,6 @@ pub struct Config {
     /// Whether the data directory is already initialized. If so, it determines the member's
     /// identity and cluster, and the `--initial-*` flags are ignored.
     pub is_initialized: bool,
-    /// The member that previously used the data directory, according to the member file.
-    pub former_id: Option<ReplicaId>,
     /// Whether this member joins, or has joined, an existing cluster instead of bootstrapping one.
     pub joins: bool,
     /// The `host:port` of the member to contact when joining on first start.
@@ -363,7 +361,6 @@ impl Config {
         let data_dir = data_dir.unwrap_or_else(|| args.member.default_data_dir());
         let former = args.healing.former_member(&data_dir);
         let former = former.map_err(|error| ConfigError::NoVolume(error.to_string()))?;
-        let former_id = former.as_ref().map(|identity| identity.replica);
         let recorded =
             recorded(&data_dir).or(former.filter(|identity| !args.is_first_start_of(identity)));
         let (own, mut initial_members) = match &recorded {
@@ -414,7 +411,6 @@ impl Config {
             name: own.name,
             peer_url: own.peer_url,
             is_initialized,
-            former_id,
             joins,
             join_at: address_in("--join", args.join.as_ref())?,
             moved_to: address_in("--advertise-peer-url", args.advertise_peer_url.as_ref())?,

@@ -111,7 +111,8 @@ impl ServeError {
         }
     }
 
-    /// Returns the exit code: 2 for a usage error, 3 for corrupt data, and 1 otherwise.
+    /// Returns the exit code: 2 for a usage error, 3 for corrupt data or data of another cluster,
+    /// and 1 otherwise. Our systemd unit restarts the server only after exit code 1.
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Config(_) | Self::Tls(_) | Self::Jwt(_) => ExitCode::from(2),
@@ -119,12 +120,14 @@ impl ServeError {
             | Self::Stopped(
                 StopReason::Corrupt(_)
                 | StopReason::CorruptSnapshot(_)
-                | StopReason::CorruptState(_),
+                | StopReason::CorruptState(_)
+                | StopReason::ClusterConflict { .. },
             )
             | Self::Start(
                 StartError::Storage(StorageError::Corrupt(_))
                 | StartError::Corrupt(_)
-                | StartError::CorruptState(_),
+                | StartError::CorruptState(_)
+                | StartError::ForeignState,
             )
             | Self::Restart {
                 is_corrupt: true, ..

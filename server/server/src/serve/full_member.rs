@@ -11,6 +11,7 @@ use little_raft::error::{StartError, StopReason, StorageError};
 use little_raft::{Builder, Replica};
 use tokio::sync::{oneshot, watch};
 
+use super::member_id::IdWatcher;
 use super::process::api_runtime;
 use super::startup::StartupGuard;
 use super::{
@@ -49,6 +50,7 @@ pub(super) fn serve(
     config: &Config,
     monitoring: &Monitoring,
     open: impl FnMut() -> Result<Store, ServeError> + Send + 'static,
+    watcher: &mut IdWatcher,
     stopping: &watch::Receiver<bool>,
 ) -> Result<Option<StopReason>, ServeError> {
     let mut runtime = api_runtime()?;
@@ -59,6 +61,7 @@ pub(super) fn serve(
     let shared = Shared::default();
     let builder = archive::keep_log(config, replica_builder(config, monitoring));
     let replica = runtime.block_on(start(builder, open, &shared, stopping.clone()))?;
+    watcher.start(config, &replica)?;
     let ended = loop {
         let opened = lock(&shared);
         if let Some(reader) = opened.reader.as_ref().filter(|_| !replica.is_repairing()) {

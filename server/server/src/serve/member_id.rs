@@ -1,73 +1,164 @@
-//! Determines the ID of a newly added member on its first start.
+//! Determines the ID of a member whose data directory is empty.
 //!
-//! The ID is derived from the URL passed to `member add`. The member's own flags may use a host
-//! name where that URL used an IP address, or vice versa, and would then yield a different ID. The
-//! member therefore requests its ID from the cluster. DNS is used only to match the member's
-//! address against the registered addresses, never to derive an ID.
+//! The flags yield an ID that is derived from the peer URL. The cluster may list another ID at that
+//! address, because the member was moved with `member update`, or was added under another spelling
+//! of the address. The member therefore takes its ID from a running cluster if there is one. DNS is
+//! used only to match the member's address against the listed addresses, never to derive an ID.
 
-use std::time::Duration;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, UNIX_EPOCH};
 
-use little_raft::Client;
 use little_raft::cluster::{Member, Witness};
+use little_raft::internals::{Corruption, Healing, PeerReply, RemotePeers, token_hash};
+use little_raft::raw::RawStateMachine;
+use little_raft::{Client, Replica};
 
-use crate::config::{Config, is_same_endpoint};
+use super::ServeError;
+use crate::config::{Config, DEFAULT_TOKEN, authority, is_same_endpoint};
+use crate::data_dir::log_dir;
 
-/// The timeout for fetching the member list.
-const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a joining member waits for a peer that has a leader.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// The maximum time by which unresponsive peers delay the first start of an initial member.
+const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(200);
+/// The interval between later probes, which is also their timeout.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Assigns a joining member the ID that the cluster has registered for its address. Keeps the ID
-/// derived from the flags if the cluster does not respond or has no such member yet.
-pub(super) fn take_id(config: &mut Config) {
-    if config.is_initialized || !config.joins {
-        return;
+/// Returns the entry that a running cluster has for this member, if the member is starting empty.
+pub(super) fn find(config: &Config) -> Option<Member> {
+    if config.is_initialized {
+        return None;
     }
-    let members = members(config);
-    if members.iter().any(|member| member.id == config.id) {
-        return;
+    if !config.joins {
+        return probe(config, FIRST_PROBE_TIMEOUT, true);
     }
-    let Some(own) = config
-        .initial_members
-        .iter_mut()
-        .find(|member| member.id == config.id)
-    else {
-        return;
-    };
-    // Skip members that are already bound to a data directory, unless the member file shows that
-    // the member used this directory.
-    let mut expected = members
-        .iter()
-        .filter(|member| member.directory_id.is_none() || Some(member.id) == config.former_id);
-    let places = [Some(&own.peer_address), config.moved_to.as_ref()];
-    let is_here = |member: &&Member| {
-        places
-            .iter()
-            .flatten()
-            .any(|place| is_same_endpoint(&member.address, place))
-    };
-    if let Some(member) = expected.find(is_here) {
-        let (id, address) = (member.id, &member.address);
-        tracing::info!("using member ID {id}, which was added with address {address}");
-        (config.id, own.id) = (id, id);
-        own.peer_address.clone_from(address);
-    }
-}
-
-fn members(config: &Config) -> Vec<Member> {
-    let others = config
-        .initial_members
-        .iter()
-        .filter(|member| member.id != config.id);
-    let addresses = config
-        .join_at
-        .iter()
-        .chain(others.map(|member| &member.peer_address));
+    let addresses = peer_addresses(config);
     let client = match &config.peer_tls {
         Some(tls) => Client::<Witness>::with_tls(addresses, tls.clone()),
         None => Client::new(addresses),
     };
-    // If no member responds, the error is reported when the replica starts.
-    let membership = client.timeout(MEMBER_LIST_TIMEOUT).members().wait();
-    membership
-        .map(|membership| membership.members)
-        .unwrap_or_default()
+    // This read barrier ensures that a peer has applied a recent `member add`. If no peer responds,
+    // the error is reported when the replica starts.
+    client.timeout(JOIN_TIMEOUT).members().wait().ok()?;
+    probe(config, JOIN_TIMEOUT, true)
+}
+
+/// Replaces the ID derived from the flags with the ID of `listed`.
+pub(super) fn adopt(config: &mut Config, listed: &Member) {
+    let (derived, Member { id, address, .. }) = (config.id, listed);
+    if derived == *id {
+        return;
+    }
+    tracing::info!("using member ID {id}, which the cluster lists at {address}");
+    let members = &mut config.initial_members;
+    members.retain(|member| member.id != *id);
+    for own in members.iter_mut().filter(|member| member.id == derived) {
+        own.id = *id;
+        own.peer_address.clone_from(address);
+    }
+    config.id = *id;
+    // A member file, if there is one, describes the previous member at this address.
+    config.is_initialized = false;
+}
+
+/// Keeps probing while the replica's log is empty, because its peers may have been down at startup.
+#[derive(Default)]
+pub(super) struct IdWatcher(Option<JoinHandle<Option<Member>>>);
+
+impl IdWatcher {
+    /// Starts a thread that stops the replica if a cluster lists another ID at its address.
+    pub(super) fn start<M: RawStateMachine>(
+        &mut self,
+        config: &Config,
+        replica: &Replica<M>,
+    ) -> Result<(), ServeError> {
+        if replica.status().last > 0 || !config.healing.enabled {
+            return Ok(());
+        }
+        let (config, replica) = (config.clone(), replica.clone());
+        let thread = thread::Builder::new().name("member-id".into());
+        let spawned = thread.spawn(move || stop_if_misidentified(&config, &replica));
+        self.0 = Some(spawned.map_err(|source| ServeError::System {
+            action: "start the runtime",
+            source,
+        })?);
+        Ok(())
+    }
+
+    /// Returns the entry to restart with, if the watcher has stopped the replica. The replica's
+    /// empty log is then discarded, because it records the wrong ID.
+    pub(super) fn finish(self, config: &Config) -> Option<Member> {
+        let listed = self.0?.join().expect("watcher thread should not panic")?;
+        let healing = Healing::new(&config.data_dir).log_dir(log_dir(&config.data_dir));
+        let (peers, now) = (peers(config), UNIX_EPOCH.elapsed().unwrap_or_default());
+        let old = healing.inspect();
+        let reset = old.and_then(|old| healing.repair(&old, &Corruption::WrongCluster, &peers, now));
+        if let Err(error) = reset {
+            tracing::error!("cannot restart as member {}: {error}", listed.id);
+            return None;
+        }
+        Some(listed)
+    }
+}
+
+fn stop_if_misidentified<M: RawStateMachine>(
+    config: &Config,
+    replica: &Replica<M>,
+) -> Option<Member> {
+    let is_unused = || {
+        let status = replica.status();
+        status.last == 0 && status.leader.is_none() && status.stopped.is_none()
+    };
+    while is_unused() {
+        let listed = probe(config, PROBE_INTERVAL, false);
+        if let Some(listed) = listed.filter(|listed| listed.id != config.id && is_unused()) {
+            return replica.stop().wait().ok().map(|()| listed);
+        }
+        thread::sleep(PROBE_INTERVAL);
+    }
+    None
+}
+
+/// Returns the member that a cluster with a leader lists at this member's address. An entry with
+/// the configured ID takes precedence.
+fn probe(config: &Config, timeout: Duration, is_first: bool) -> Option<Member> {
+    let replies = peers(config).probe(peer_addresses(config), timeout);
+    let address = match &config.moved_to {
+        Some(address) => address,
+        None => authority("--initial-advertise-peer-urls", &config.peer_url).ok()?,
+    };
+    let is_here = |member: &&Member| is_same_endpoint(&member.address, address);
+    let with_leader = replies.iter().filter(|peer| peer.has_leader);
+    let listed = with_leader.filter_map(|peer| Some((peer, peer.members.iter().find(is_here)?)));
+    let (ours, foreign): (Vec<_>, Vec<_>) =
+        listed.partition(|(peer, member)| may_take(config, peer, member));
+    if is_first && config.healing.enabled && ours.is_empty() && !foreign.is_empty() {
+        tracing::warn!(
+            "a running cluster lists a member at {address}, but has a different \
+             --initial-cluster-token; to rejoin that cluster, use its token"
+        );
+    }
+    let members = ours.into_iter().map(|(_, member)| member);
+    members.max_by_key(|member| member.id == config.id).cloned()
+}
+
+/// Returns whether this member may take the ID of `listed`, which `peer` has reported. A joining
+/// member needs no token, but replaces an earlier data directory only if it has no other token.
+fn may_take(config: &Config, peer: &PeerReply, listed: &Member) -> bool {
+    let is_expected = config.joins && listed.directory_id.is_none();
+    let needs_no_token = config.joins && config.token == DEFAULT_TOKEN;
+    let has_token = peer.token_hash == token_hash(&config.token);
+    is_expected || config.healing.enabled && (has_token || needs_no_token)
+}
+
+fn peer_addresses(config: &Config) -> impl Iterator<Item = &String> {
+    let members = config.initial_members.iter();
+    let others = members.filter(|member| member.id != config.id);
+    let others = others.map(|member| &member.peer_address);
+    config.join_at.iter().chain(others)
+}
+
+fn peers(config: &Config) -> RemotePeers {
+    let tls = config.peer_tls.clone();
+    tls.map_or_else(RemotePeers::tcp, RemotePeers::tls)
 }

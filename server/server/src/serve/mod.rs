@@ -44,6 +44,7 @@ use crate::traces::Traces;
 use crate::views::Views;
 use crate::watch::Hub;
 use announce::announce;
+use member_id::IdWatcher;
 
 pub use error::ServeError;
 use little_raft::config::Timing;
@@ -274,6 +275,7 @@ async fn serve_api(
 async fn witness(
     config: &Config,
     monitoring: &Monitoring,
+    watcher: &mut IdWatcher,
     stopping: watch::Receiver<bool>,
 ) -> Result<Option<StopReason>, ServeError> {
     let ports = open_ports(config).await?;
@@ -281,6 +283,7 @@ async fn witness(
     data_dir::claim(&config.data_dir, true)?;
     let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
     let replica = replica_builder(config, monitoring).start_witness()?;
+    watcher.start(config, &replica)?;
     announce::save_names(config);
     let members = config.initial_members.iter();
     let names = members.map(|member| (member.id, member.name.clone()));

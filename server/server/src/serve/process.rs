@@ -1,10 +1,12 @@
 //! Process lifecycle: signal handling and tokio runtimes.
 
+use little_raft::error::StopReason;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
+use super::member_id::{self, IdWatcher};
 use super::{
-    Monitoring, ServeError, certificate_expiry, conclude, full_member, log_settings, member_id,
+    Monitoring, ServeError, certificate_expiry, conclude, full_member, log_settings,
     parent, witness,
 };
 use crate::config::{Config, ServeArgs};
@@ -19,25 +21,43 @@ pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
     // Unlike the API's runtime, this runtime lives as long as the process.
     let outer = runtime(1)?;
     let stopping = outer.block_on(async { stop_signal() })?;
-    let mut config = Config {
-        partition,
-        ..Config::new(args)?
-    };
-    member_id::take_id(&mut config);
-    log_settings(&config);
-    let monitoring = Monitoring::new(&config);
-    outer.block_on(async { certificate_expiry::watch(&config, &monitoring.metrics) });
-    let ended = if config.is_witness {
-        api_runtime()?.block_on(witness(&config, &monitoring, stopping))?
+    let mut listed = None;
+    loop {
+        let mut config = Config {
+            partition: partition.clone(),
+            ..Config::new(args)?
+        };
+        if let Some(listed) = listed.take().or_else(|| member_id::find(&config)) {
+            member_id::adopt(&mut config, &listed);
+        }
+        let mut watcher = IdWatcher::default();
+        let ended = run(&config, &outer, &mut watcher, &stopping)?;
+        // Only the watcher stops the replica without a signal.
+        if ended == Some(StopReason::Requested) {
+            listed = watcher.finish(&config);
+        }
+        if listed.is_none() {
+            return conclude(&config, ended);
+        }
+    }
+}
+
+/// Runs the member with one ID, and returns the reason why its replica stopped, if any.
+fn run(
+    config: &Config,
+    outer: &Runtime,
+    watcher: &mut IdWatcher,
+    stopping: &watch::Receiver<bool>,
+) -> Result<Option<StopReason>, ServeError> {
+    log_settings(config);
+    let monitoring = Monitoring::new(config);
+    outer.block_on(async { certificate_expiry::watch(config, &monitoring.metrics) });
+    if config.is_witness {
+        api_runtime()?.block_on(witness(config, &monitoring, watcher, stopping.clone()))
     } else {
-        full_member::serve(
-            &config,
-            &monitoring,
-            full_member::opener(&config),
-            &stopping,
-        )?
-    };
-    conclude(&config, ended)
+        let open = full_member::opener(config);
+        full_member::serve(config, &monitoring, open, watcher, stopping)
+    }
 }
 
 /// Returns a runtime for serving clients.

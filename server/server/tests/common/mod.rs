@@ -157,6 +157,18 @@ impl Server {
         Self::start(Path::new("/bin/sh"), &["-c", &limited, program, "serve"])
     }
 
+    /// Starts a Little Raft server with only the given arguments.
+    pub fn ours_exactly(args: Vec<String>, client_url: String, folder: TestDir) -> Self {
+        let program = PathBuf::from(env!("CARGO_BIN_EXE_little-raft"));
+        Self {
+            child: spawn(&program, &args, &folder),
+            client_url,
+            folder,
+            program,
+            args,
+        }
+    }
+
     pub fn etcd(program: &Path) -> Self {
         Self::etcd_with(program, &[])
     }
@@ -255,8 +267,13 @@ impl Server {
 
     /// Starts a server that joins the cluster of the member with this peer URL.
     pub fn joining_at(name: &str, peer_url: &str, member: &str) -> Self {
+        Self::joining_with(name, peer_url, member, &[])
+    }
+
+    /// Like [`joining_at`](Self::joining_at), but with additional flags.
+    pub fn joining_with(name: &str, peer_url: &str, member: &str, flags: &[&str]) -> Self {
         let program = Path::new(env!("CARGO_BIN_EXE_little-raft"));
-        let first = ["serve", "--name", name, "--join", member];
+        let first = [&["serve", "--name", name, "--join", member], flags].concat();
         Self::start_member(program, &first, peer_url, &format!("{name}={peer_url}"))
     }
 
