@@ -5,6 +5,7 @@
 pub use little_raft_core::{Campaign, IgnoreReason, StepDown, VoteRejection};
 pub use little_raft_engine::context::{from_unix_nanos, to_unix_nanos};
 pub use little_raft_engine::identity::cluster_id;
+pub use little_raft_engine::startup_decision::{PeerReply, token_hash};
 pub use little_raft_engine::stopwatch::Stopwatch;
 
 #[cfg(feature = "wal")]

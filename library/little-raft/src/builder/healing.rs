@@ -69,6 +69,7 @@ impl<M: RawStateMachine> Builder<M> {
             .log_dir(data_dir)
             .version(version)
             .options(self.healing_options.clone());
+        healing.waits_for_all = self.bootstrap.wait_for_all;
         healing.peers = Some(self.peers());
         Some(healing)
     }

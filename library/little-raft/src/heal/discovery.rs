@@ -20,13 +20,17 @@ pub(crate) struct Discovery {
     pub(crate) peers: RemotePeers,
 }
 
-impl Discovery {
-    /// Queries all peers concurrently, and returns the replies that arrive in time.
-    pub(crate) fn probe(&self) -> Vec<PeerReply> {
-        let deadline = Instant::now() + PROBE_TIMEOUT;
+impl RemotePeers {
+    /// Queries all addresses concurrently, and returns the replies that arrive in time.
+    pub fn probe<'a>(
+        &self,
+        addresses: impl IntoIterator<Item = &'a String>,
+        timeout: Duration,
+    ) -> Vec<PeerReply> {
+        let deadline = Instant::now() + timeout;
         let (sender, replies) = mpsc::channel();
-        for address in &self.addresses {
-            let client = BlockingClient::new(self.peers.0.clone(), [address]);
+        for address in addresses {
+            let client = BlockingClient::new(self.0.clone(), [address]);
             let (sender, thread) = (sender.clone(), thread::Builder::new());
             let query = move || client.about().map(|about| sender.send(about.into()));
             if let Err(error) = thread.name("raft-probe".into()).spawn(query) {
@@ -36,6 +40,12 @@ impl Discovery {
         drop(sender);
         let time_left = || deadline.saturating_duration_since(Instant::now());
         std::iter::from_fn(|| replies.recv_timeout(time_left()).ok()).collect()
+    }
+}
+
+impl Discovery {
+    pub(crate) fn probe(&self) -> Vec<PeerReply> {
+        self.peers.probe(&self.addresses, PROBE_TIMEOUT)
     }
 
     pub(crate) fn facts<'a>(

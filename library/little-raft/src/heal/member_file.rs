@@ -148,8 +148,8 @@ impl Healing {
         outer.unwrap_or_else(|| self.inner_path())
     }
 
-    /// Updates both copies, and returns a warning for each one that cannot be written. A member
-    /// without peers has no outer copy.
+    /// Updates both copies, and returns a warning for each one that cannot be written. The
+    /// outer copy is optional if the member waits for all, and absent if it has no peers.
     pub(super) fn write_member_file(&self, file: &MemberFile) -> Vec<String> {
         let mut paths = vec![self.inner_path()];
         match file.others().next() {
@@ -160,7 +160,11 @@ impl Healing {
         let bytes = [HEADER, &crc32c::crc32c(&content).to_le_bytes(), &content].concat();
         paths.retain(|path| self.disk.read_file(path, BYTES_MAX).ok().as_ref() != Some(&bytes));
         let warnings = paths.iter().filter_map(|path| {
-            let (error, path) = (self.disk.replace_file(path, &bytes).err()?, path.display());
+            let error = self.disk.replace_file(path, &bytes).err()?;
+            if self.waits_for_all && *path != self.inner_path() {
+                return None;
+            }
+            let path = path.display();
             Some(format!(
                 "cannot write the member file {path}: {error}; if the data directory is lost, this \
                  member may start as a new one"

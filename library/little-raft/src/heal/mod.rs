@@ -66,6 +66,8 @@ pub struct Healing {
     state: Vec<PathBuf>,
     pub(crate) options: HealingOptions,
     pub(crate) version: String,
+    /// Whether the member waits for all initial members even without the outer member file.
+    pub(crate) waits_for_all: bool,
     pub(crate) peers: Option<RemotePeers>,
 }
 
@@ -88,6 +90,7 @@ impl Healing {
             state: Vec::new(),
             options: HealingOptions::default(),
             version: String::new(),
+            waits_for_all: false,
             peers: None,
         }
     }

@@ -41,6 +41,12 @@ impl RemotePeers {
         Self(Arc::new(crate::builtin::Dialer::default()))
     }
 
+    /// Connects over TCP, with TLS.
+    #[cfg(all(feature = "internals", feature = "tls"))]
+    pub fn tls(tls: little_raft_net::Tls) -> Self {
+        Self(Arc::new(crate::builtin::Dialer::new(Some(tls))))
+    }
+
     fn client(&self, peer: &Member) -> BlockingClient {
         BlockingClient::new(self.0.clone(), [&peer.address])
     }

@@ -145,6 +145,9 @@ fn ignored(reason: IgnoreReason) -> &'static str {
         IgnoreReason::StaleIncarnation => {
             "它的消息来自它上一次启动之前，或者另一个副本正在使用它的数据目录的拷贝：请停止那个拷贝"
         }
+        IgnoreReason::OtherInstance => {
+            "它属于另一个设置相同的集群，该集群是在成员丢失数据后新建的；请保留所有数据目录，并决定保留哪个集群"
+        }
         IgnoreReason::DistantTerm => {
             "它的任期超前了一百万次选举，这个副本正在逐步接近；如果这里没有发生过这样的事，就是有人在冒用它的名义发送消息"
         }

@@ -46,6 +46,7 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
         IgnoreReason::RecipientDirectoryId,
         IgnoreReason::StaleIncarnation,
         IgnoreReason::DistantTerm,
+        IgnoreReason::OtherInstance,
     ];
     let mut all = vec![
         leadership(State::Leader, Some(ReplicaId(1))),

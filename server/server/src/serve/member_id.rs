@@ -92,7 +92,8 @@ impl IdWatcher {
         let healing = Healing::new(&config.data_dir).log_dir(log_dir(&config.data_dir));
         let (peers, now) = (peers(config), UNIX_EPOCH.elapsed().unwrap_or_default());
         let old = healing.inspect();
-        let reset = old.and_then(|old| healing.repair(&old, &Corruption::WrongCluster, &peers, now));
+        let reset =
+            old.and_then(|old| healing.repair(&old, &Corruption::WrongCluster, &peers, now));
         if let Err(error) = reset {
             tracing::error!("cannot restart as member {}: {error}", listed.id);
             return None;

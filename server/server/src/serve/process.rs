@@ -6,8 +6,8 @@ use tokio::sync::watch;
 
 use super::member_id::{self, IdWatcher};
 use super::{
-    Monitoring, ServeError, certificate_expiry, conclude, full_member, log_settings,
-    parent, witness,
+    Monitoring, ServeError, certificate_expiry, conclude, full_member, log_settings, parent,
+    witness,
 };
 use crate::config::{Config, ServeArgs};
 

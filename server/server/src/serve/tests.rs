@@ -70,6 +70,7 @@ fn corruption_found_by_a_read_stops_the_server() {
             &config,
             &Monitoring::new(&config),
             open,
+            &mut IdWatcher::default(),
             &stopping,
         ))
     });
