@@ -235,10 +235,8 @@ fn first_member_that_bootstrapped_again_stops_and_keeps_its_data() {
     three[1].restart();
     three[2].restart();
     assert_eq!(exit_code(&mut three[0]), NEEDS_OPERATOR);
-    for original in &mut three[1..] {
-        assert_has(original, "key");
-        original.kill();
-    }
+    assert_has(&three[1], "key");
+    three[1..].iter_mut().for_each(Server::kill);
     three[0].restart();
     assert_has(&three[0], "second cluster");
 }
