@@ -124,7 +124,8 @@ impl Bootstrap {
         let as_before =
             self.cluster == former.cluster && given == describe(&former.initial_members);
         let as_left = !given.is_empty() && given == describe(&recorded.initial_members);
-        recorded.replica == self.replica && (as_before || as_left)
+        let as_joined = given.is_empty() && self.cluster == recorded.cluster;
+        recorded.replica == self.replica && (as_before || as_left || as_joined)
     }
 }
 
