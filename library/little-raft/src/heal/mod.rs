@@ -68,6 +68,8 @@ pub struct Healing {
     state: Vec<PathBuf>,
     pub(crate) options: HealingOptions,
     pub(crate) version: String,
+    /// Whether the member waits for all initial members even without the outer member file.
+    pub(crate) waits_for_all: bool,
 }
 
 impl Healing {
@@ -89,6 +91,7 @@ impl Healing {
             state: Vec::new(),
             options: HealingOptions::default(),
             version: String::new(),
+            waits_for_all: false,
         }
     }
 

@@ -11,6 +11,9 @@ use little_raft::storage::Identity;
 use super::addresses::{is_same, is_same_endpoint, usual};
 use super::{ConfigError, authority, listed, single};
 
+/// The default value of `--initial-cluster-token`.
+pub(crate) const DEFAULT_TOKEN: &str = "etcd-cluster";
+
 /// The member's identity and the initial cluster.
 #[derive(Args, Clone, Debug)]
 pub struct MemberArgs {
@@ -31,7 +34,7 @@ pub struct MemberArgs {
     pub initial_cluster: Option<String>,
     /// Token that prevents initial members of different clusters from bootstrapping together. Not a
     /// secret, and not needed with --join.
-    #[arg(long, default_value = "etcd-cluster", help_heading = "Clustering")]
+    #[arg(long, default_value = DEFAULT_TOKEN, help_heading = "Clustering")]
     pub initial_cluster_token: String,
 }
 
@@ -116,6 +119,10 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigErr
     let mut by_id = BTreeMap::new();
     for entry in listed(text) {
         let member = initial_member_in(entry)?;
+        // An identical entry may be repeated, so that a template can append the member's own entry.
+        if by_id.get(&member.id) == Some(&member) {
+            continue;
+        }
         let is_called_so = |other: &InitialMember| other.name == member.name;
         if !member.name.is_empty() && by_id.values().any(is_called_so) {
             return Err(ConfigError::Twice { what: member.name });
