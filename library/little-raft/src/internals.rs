@@ -3,6 +3,7 @@
 //! They are not part of the public API, and may change in any release.
 
 pub use little_raft_core::{Campaign, IgnoreReason, StepDown, VoteRejection};
+pub use little_raft_engine::SkipCommand;
 pub use little_raft_engine::context::{from_unix_nanos, to_unix_nanos};
 pub use little_raft_engine::identity::cluster_id;
 pub use little_raft_engine::stopwatch::Stopwatch;

@@ -8,6 +8,7 @@ mod http;
 mod point_in_time;
 mod restores;
 mod retention;
+mod skips;
 mod store;
 mod timelines;
 

@@ -11,7 +11,9 @@ use std::thread;
 use std::time::Instant;
 
 use little_raft::error::ReadError;
+use little_raft::internals::SkipCommand;
 use little_raft::raw::RawStateMachine;
+use little_raft_core::{Codec, Entry, EntryKind};
 
 use super::snapshots::Snapshots;
 use super::{Job, POLL_INTERVAL};
@@ -139,7 +141,13 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         let applied = job.replica.status().applied;
         let entries = match job.entries(self.end.last.0.index + 1, SEGMENT_BYTES_MAX) {
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
-                return self.skip().map(|()| false);
+                let cause = "the next log entries were compacted before they were archived";
+                return self.skip(cause).map(|()| false);
+            }
+            // The skipped entry may already be in the archive, if it was applied successfully at
+            // first. A replay would apply that entry too, and then fail at the decision.
+            Ok(entries) if entries.iter().any(is_skip_decision) => {
+                return self.skip("the cluster skipped an entry").map(|()| false);
             }
             entries => entries?,
         };
@@ -185,15 +193,14 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         Ok(())
     }
 
-    /// Records a gap, and resumes after the entries that were compacted.
-    fn skip(&mut self) -> Result<()> {
+    /// Records a gap, and resumes at the applied index with a new snapshot.
+    fn skip(&mut self, cause: &str) -> Result<()> {
         let since = Utc(system_time(self.end.restorable_until()));
         self.end = self
             .job
             .mark_gap(&self.timeline, self.end.next(), self.clock.latest)?;
         tracing::warn!(
-            "the archive has a gap after {since}, because the next log entries were compacted \
-             before they were archived; resuming with a snapshot"
+            "the archive has a gap after {since}, because {cause}; resuming with a snapshot"
         );
         self.snapshots = Snapshots::default();
         Ok(())
@@ -219,4 +226,13 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         self.checked = Instant::now();
         Ok(())
     }
+}
+
+/// Returns whether `entry` records the cluster's decision to skip an earlier entry.
+fn is_skip_decision(entry: &Entry) -> bool {
+    entry.kind == EntryKind::Skip
+        && matches!(
+            SkipCommand::from_bytes(entry.payload.clone()),
+            Ok(SkipCommand::Decide(_))
+        )
 }
