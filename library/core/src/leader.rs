@@ -119,7 +119,7 @@ impl Leader {
             Body::RequestVoteReply(_) | Body::ForwardRejected(..) => {}
             Body::ReadIndexReply { .. } | Body::Answer(..) => {}
             // `raft.rs` handles these in any term.
-            Body::RequestVote(_) | Body::LaterIncarnation(_) => {}
+            Body::RequestVote(_) | Body::LaterIncarnation(_) | Body::ReleaseEntries(_) => {}
             Body::Removed(_) | Body::Replaced(_) | Body::Renew { .. } => {}
         }
     }

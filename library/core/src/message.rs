@@ -109,6 +109,9 @@ pub enum Body {
         /// The sender's last entry.
         last: Position,
     },
+    /// Allows a witness whose disk is full to drop its entries up to this index. The entries are
+    /// committed and durable on the sender, and the member that lacks them has lost its data.
+    ReleaseEntries(u64),
 }
 
 /// The RequestVote RPC (Raft Figure 2).
@@ -372,6 +375,6 @@ codec_enum! {
         ForwardRejected(number, rejection) = 8, ReadIndex(number) = 9, ReadIndexReply { number, index } = 10,
         TimeoutNow = 11, Removed(version) = 12, Heartbeat(heartbeat) = 13,
         BeginLogAfter(base) = 14, Replaced(version) = 15, LaterIncarnation(incarnation) = 16, Query(number, query) = 17,
-        Answer(number, answer) = 18, Renew { of, last } = 19,
+        Answer(number, answer) = 18, Renew { of, last } = 19, ReleaseEntries(index) = 20,
     }
 }

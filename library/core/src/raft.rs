@@ -327,6 +327,7 @@ impl Raft {
                 self.common.handle_later_incarnation(incarnation)
             }
             Body::Replaced(version) => self.common.handle_replaced(version),
+            Body::ReleaseEntries(index) => self.common.handle_release_entries(index),
             // The sender's data directory has already been bound.
             Body::Renew { .. } => {}
             // All other messages are valid only in the sender's term (Raft §5.1).
@@ -352,7 +353,11 @@ impl Raft {
             (IgnoreReason::SenderDirectoryId, Body::RequestVote(_)) => {
                 common.notify_if_replaced(from, message.from_directory_id);
             }
-            (IgnoreReason::SenderDirectoryId, _) => {
+            // A delayed request must not displace a directory that was bound in the meantime.
+            (IgnoreReason::SenderDirectoryId, Body::Renew { of, .. })
+                if common.directory_id_of(from) == Some(*of) =>
+            {
+                common.release_witness_entries(from);
                 self.if_leader(|leader, common| leader.handle_renew(common, message));
             }
             (IgnoreReason::RecipientDirectoryId, _) => common.request_readmission(message),
@@ -417,7 +422,7 @@ impl Raft {
             Body::AppendEntriesReply(_) | Body::InstallSnapshotReply(_) => {}
             Body::Forward(_) | Body::ReadIndex(_) | Body::Query(..) => {}
             // `handle_message` handles these in any term.
-            Body::RequestVote(_) | Body::LaterIncarnation(_) => {}
+            Body::RequestVote(_) | Body::LaterIncarnation(_) | Body::ReleaseEntries(_) => {}
             Body::Removed(_) | Body::Replaced(_) | Body::Renew { .. } => {}
         }
     }

@@ -11,6 +11,7 @@
 use alloc::vec::Vec;
 
 use crate::leader::Leader;
+use crate::message::Body;
 use crate::raft::Common;
 use crate::{Membership, RaftEvent, ReplicaId};
 
@@ -82,6 +83,33 @@ impl Common {
         if self.config.witness && index > self.log.base().index {
             self.skip_apply();
             self.compact(index.min(self.log.applied));
+        }
+    }
+
+    /// Releases the entries that witnesses retain only for `lost`, a member that has requested
+    /// re-admission.
+    ///
+    /// Witnesses normally drop these entries after the member's demotion. A witness with a full
+    /// disk can persist neither the demotion nor a vote, so the cluster may have no leader, and any
+    /// full voter must be able to release the entries that it has stored itself.
+    pub(crate) fn release_witness_entries(&mut self, lost: ReplicaId) {
+        let (own, members) = (self.config.id, self.log.membership());
+        let stored = self.committed.min(self.log.durable());
+        let value = |id| if id == own || id == lost { stored } else { 0 };
+        let index = members.reached_by_enough_full_replicas(value);
+        if index == 0 || !members.may_lead(own) {
+            return;
+        }
+        let witnesses = members.members.iter().filter(|member| member.witness);
+        for witness in Vec::from_iter(witnesses.map(|member| member.id)) {
+            self.send(witness, Body::ReleaseEntries(index));
+        }
+    }
+
+    /// Drops released entries only if the disk is full, because they are a second copy.
+    pub(crate) fn handle_release_entries(&mut self, index: u64) {
+        if !self.has_disk_space {
+            self.compact_if_witness(index);
         }
     }
 

@@ -200,7 +200,7 @@ impl Any {
     }
 
     fn body(&mut self) -> Body {
-        match self.below(19) {
+        match self.below(20) {
             0 => Body::RequestVote(RequestVote {
                 number: self.number(),
                 kind: self.vote_kind(),
@@ -264,6 +264,7 @@ impl Any {
             15 => Body::LaterIncarnation(self.number()),
             13 => Body::Query(self.number(), self.payload()),
             14 => Body::Answer(self.number(), self.payload()),
+            18 => Body::ReleaseEntries(self.number()),
             17 => Body::Renew {
                 of: self.number(),
                 last: self.position(),

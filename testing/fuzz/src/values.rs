@@ -313,7 +313,7 @@ fn snapshot_outcome(u: &mut Unstructured<'_>) -> Result<SnapshotOutcome> {
 }
 
 pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
-    Ok(match u.int_in_range(0..=18)? {
+    Ok(match u.int_in_range(0..=19)? {
         0 => Body::RequestVote(RequestVote {
             number: number(u)?,
             kind: vote_kind(u)?,
@@ -358,6 +358,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
         15 => Body::Replaced(number(u)?),
         16 => Body::LaterIncarnation(number(u)?),
         17 => Body::BeginLogAfter(base(u)?.into()),
+        19 => Body::ReleaseEntries(number(u)?),
         18 => Body::Renew {
             of: number(u)?,
             last: position(u)?,

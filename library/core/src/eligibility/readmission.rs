@@ -37,7 +37,12 @@ impl Common {
         if let MemberStatus::Bootstrapping { .. } = self.status {
             self.handle_replaced(self.log.membership().version);
         }
-        if !self.config.asks_for_renewal || !message.body.is_from_leader() {
+        // A candidate cannot re-admit this replica, but it can unblock a witness whose disk is full
+        // (see `witness.rs`).
+        let is_candidate = matches!(message.body, Body::RequestVote(_));
+        let is_replaced = self.status.replaced_in().is_some();
+        let can_help = message.body.is_from_leader() || (is_candidate && is_replaced);
+        if !self.config.asks_for_renewal || !can_help {
             return;
         }
         let last = self.log.last();
@@ -56,11 +61,10 @@ impl Common {
 impl Leader {
     /// Takes the next step of a re-admission. The replica repeats its request after each heartbeat.
     pub(crate) fn handle_renew(&mut self, common: &mut Common, message: &Message) {
-        let (id, Body::Renew { of, last }) = (message.from, &message.body) else {
+        let (id, Body::Renew { last, .. }) = (message.from, &message.body) else {
             return;
         };
-        // A delayed request must not displace a directory that was bound in the meantime.
-        if common.directory_id_of(id) != Some(*of) || self.transfer.is_some() {
+        if self.transfer.is_some() {
             return;
         }
         let mut changes = Vec::from([Change::Renew(id, *last)]);

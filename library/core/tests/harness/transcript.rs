@@ -119,6 +119,7 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         Body::ForwardRejected(_, reason) => format!("Forward rejected: {}", rejection(reason)),
         Body::Removed(version) => format!("Removed in membership v{version}"),
         Body::Renew { .. } => "Renew".into(),
+        Body::ReleaseEntries(index) => format!("ReleaseEntries up to {index}"),
         Body::LaterIncarnation(_) => "LaterIncarnation".into(),
         Body::ReadIndex(_) => "ReadIndex".into(),
         Body::ReadIndexReply { index, .. } => format!("ReadIndex is {index}"),

@@ -134,5 +134,6 @@ fn kind(body: &Body) -> &'static str {
         Body::Replaced(_) => "Replaced",
         Body::LaterIncarnation(_) => "LaterIncarnation",
         Body::Renew { .. } => "Renew",
+        Body::ReleaseEntries(_) => "ReleaseEntries",
     }
 }
