@@ -135,20 +135,16 @@ fn command_with_lost_outcome_is_not_applied_again() {
 #[test]
 fn leader_answers_client_queries() {
     let mut cluster = TestCluster::new("questions", 3);
-    let (leader, term) = (
-        cluster.leader(),
-        cluster
-            .running()
-            .next()
-            .map(|replica| replica.status().term),
-    );
+    let leader = cluster.leader();
     let client = Client::<Journal>::new([cluster.address(leader)]);
-    let answer = outcome(client.query_leader("who leads")).expect("leader should respond");
-    let expected = format!(
-        "{leader} asks who leads in term {}",
-        term.expect("replica should be running")
-    );
-    assert_eq!(answer, expected);
+    // A follower may not know the leader's term yet, and an election may start a new term.
+    until("the answer names the current term", || {
+        let answer = outcome(client.query_leader("who leads")).expect("leader should respond");
+        let terms = cluster.running().map(|replica| replica.status().term);
+        let term = terms.max()?;
+        let expected = format!("{leader} asks who leads in term {term}");
+        (answer == expected).then_some(())
+    });
     let too_long = outcome(client.query_leader(vec![0; (16 << 10) + 1]));
     assert!(
         matches!(too_long, Err(ClientError::Rejected(_))),

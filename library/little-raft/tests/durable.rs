@@ -192,6 +192,8 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
     for number in 0..50 {
         outcome(replica.propose(format!("b {number}").into())).expect("proposal should succeed");
     }
+    // Stopping cancels a snapshot that is still being saved, so wait for one.
+    outcome(replica.take_snapshot()).expect("snapshot should succeed");
     stop([replica]);
 
     let foreign = snapshots(&dirs[1].0)

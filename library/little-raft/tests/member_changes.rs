@@ -214,9 +214,12 @@ fn follower_can_remove_itself() {
         test_cluster.at(follower).status().stopped
     });
     assert_eq!(reason, StopReason::Removed);
-    let members = test_cluster.at(others[0]).status().members;
-    let stay: Vec<u64> = members.iter().map(|member| member.id.0).collect();
-    assert_eq!(stay, others);
+    // A replica may acknowledge the change before it publishes its status.
+    until("the status lists only the remaining members", || {
+        let members = test_cluster.at(others[0]).status().members;
+        let stay: Vec<u64> = members.iter().map(|member| member.id.0).collect();
+        (stay == others).then_some(())
+    });
 }
 
 #[test]

@@ -72,9 +72,11 @@ fn proposal_waits_for_leader_until_timeout() {
         outcome(cluster.at(leader).read(|_| ())),
         Err(ReadError::NoLeader)
     );
-    let waiting = cluster.at(leader).propose("found".into());
+    // The restart and the election may take longer than the short default timeout.
+    let patient = ProposeOptions::new().within(common::TIMEOUT);
+    let waiting = cluster.at(leader).propose_with("found".into(), patient);
     cluster.start(others[0]);
-    assert_eq!(outcome(waiting), Ok(1));
+    assert_eq!(response(waiting), Ok(1));
 }
 
 #[test]

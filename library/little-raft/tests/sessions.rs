@@ -118,6 +118,8 @@ fn p56_sessions_survive_restart() {
     for count in 2..=40 {
         assert_eq!(outcome(cluster.at(1).propose("more".into())), Ok(count));
     }
+    // Stopping cancels a snapshot that is still being saved, so wait for one.
+    outcome(cluster.at(1).take_snapshot()).expect("snapshot should succeed");
     assert_eq!(
         response(cluster.at(1).propose_with("late".into(), under(late))),
         Ok(41)

@@ -156,9 +156,12 @@ fn snapshot_threshold_grows_with_state_size() {
         outcome(replica.propose(vec![0; 10_000].into())).expect("proposal should succeed");
     }
     // The first snapshot is due after 20 kB of commands, and each later snapshot after another 100
-    // kB.
-    let taken = taken.load(Ordering::SeqCst);
-    assert!((2..=4).contains(&taken), "{taken} snapshots");
+    // kB. The second snapshot is taken only after a background thread has saved the first.
+    let taken = until("a second snapshot", || {
+        let taken = taken.load(Ordering::SeqCst);
+        (taken >= 2).then_some(taken)
+    });
+    assert!(taken <= 4, "{taken} snapshots");
 }
 
 /// An in-memory storage whose writes block while `hangs` is set.

@@ -80,6 +80,10 @@ fn at_most_eight_guests_are_accepted() {
             guest
         })
         .collect();
+    // One connection of the last guest may deliver while the other is still evicting the first.
+    until("the first guest is evicted", || {
+        !two.tcp.peers().contains(&ReplicaId(10))
+    });
     let dropped = two.tcp.counts().dropped;
     two.tcp.send(ReplicaId(10), read(2, 10, 1));
     assert_eq!(two.tcp.counts().dropped, dropped + 1, "the first gave way");

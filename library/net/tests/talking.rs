@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use common::*;
 use little_raft_core::{Message, ReplicaId};
-use little_raft_net::{BindError, Options, Tcp};
+use little_raft_net::{BindError, Handler, Options, Tcp};
 
 #[test]
 fn a_message_and_its_reply_arrive() {
@@ -95,7 +95,7 @@ fn a_message_above_the_limit_is_dropped_and_reported() {
 fn a_full_queue_drops_its_appends_and_reports_the_peer() {
     // A peer that does the handshake and then reads nothing, because its handler is blocked.
     struct Stuck(std::sync::Mutex<()>);
-    impl little_raft_net::Handler for Stuck {
+    impl Handler for Stuck {
         fn deliver(&self, _: little_raft_core::Message) {
             drop(self.0.lock());
         }
@@ -233,22 +233,40 @@ fn p53_entries_do_not_delay_messages() {
 }
 
 fn urgent_overtakes(big: impl Fn(u64, Bytes) -> Message) {
+    const URGENT: u64 = 1000;
+    // Blocks the large messages until the urgent one arrives, so that they form a backlog even if
+    // the receiver is faster than the sender.
+    struct Gate(Arc<Recorder>);
+    impl Handler for Gate {
+        fn deliver(&self, message: Message) {
+            if number(&message) != URGENT {
+                self.0.wait("the urgent message", |record| {
+                    (!record.messages.is_empty()).then_some(())
+                });
+            }
+            self.0.deliver(message);
+        }
+        fn unreachable(&self, _: ReplicaId) {}
+    }
     let options = Options {
         max_queue_bytes: 200 << 20,
+        stall_timeout: Duration::from_secs(60),
         ..Options::default()
     };
-    let (one, two) = pair(options);
+    let (one, two) = (listen_with(options), listen());
+    let (first, second) = (address(&one), address(&two));
+    let recorder = Arc::new(Recorder::default());
+    let gate = Arc::new(Gate(recorder.clone()));
+    let _two = two.start(hello(2), peers([(1, &first)]), gate).unwrap();
+    let one = start(one, hello(1), peers([(2, &second)]));
     let data = Bytes::from(vec![1; 1 << 20]);
     for number in 0..100 {
         one.tcp.send(ReplicaId(2), big(number, data.clone()));
     }
-    one.tcp.send(ReplicaId(2), read(1, 2, 1000));
-    let before = two.recorder.wait("the message", |record| {
-        record.messages.iter().position(|it| number(it) == 1000)
-    });
-    assert!(before < 90, "{before} big ones came first");
-    let all = two.recorder.wait_messages(101);
-    assert!(all.iter().map(number).filter(|it| *it < 1000).eq(0..100));
+    one.tcp.send(ReplicaId(2), read(1, 2, URGENT));
+    let all = recorder.wait_messages(101);
+    assert_eq!(number(&all[0]), URGENT);
+    assert!(all[1..].iter().map(number).eq(0..100));
 }
 
 /// A link to replica 2 that carries nothing before the test says so.

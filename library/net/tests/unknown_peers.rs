@@ -12,6 +12,8 @@ use common::*;
 use little_raft_core::{Codec, ReplicaId};
 use little_raft_net::{Caller, Callers, Hello, Options, WIRE_VERSION};
 
+/// Returns short timeouts. Only tests of these timeouts use them, because they can also end a valid
+/// handshake on a loaded host.
 fn strict() -> Options {
     Options {
         handshake_timeout: Duration::from_millis(300),
@@ -72,7 +74,14 @@ fn ends(mut stream: TcpStream) {
 
 /// Returns replica 2, which knows replicas 1 and 3, and replica 3, which is a good peer of it.
 fn host() -> (End, End) {
-    let (two, three) = (listen_with(strict()), listen());
+    host_with(Options {
+        max_frame_bytes: 1 << 20,
+        ..Options::default()
+    })
+}
+
+fn host_with(options: Options) -> (End, End) {
+    let (two, three) = (listen_with(options), listen());
     let (second, third) = (address(&two), address(&three));
     let two = start(two, hello(2), peers([(1, "127.0.0.1:1"), (3, &third)]));
     let three = start(three, hello(3), peers([(2, &second)]));
@@ -162,7 +171,7 @@ fn faulty_frames_end_their_connection_only() {
 
 #[test]
 fn a_half_sent_greeting_and_a_half_sent_frame_time_out() {
-    let host = host();
+    let host = host_with(strict());
     let mut stream = TcpStream::connect(&host.0.address).unwrap();
     stream
         .write_all(&greeting(WIRE_VERSION, CLUSTER, 1, 2)[..20])
@@ -178,7 +187,7 @@ fn a_half_sent_greeting_and_a_half_sent_frame_time_out() {
 
 #[test]
 fn dripping_bytes_time_out() {
-    let host = host();
+    let host = host_with(strict());
     for (mut stream, bytes) in [
         (
             TcpStream::connect(&host.0.address).unwrap(),

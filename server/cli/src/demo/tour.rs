@@ -314,6 +314,8 @@ impl Tour {
         }
     }
 
+    /// Returns the number of writes acknowledged during `time`. The measurement is repeated if
+    /// there were none, because an election or a slow sync can last the whole interval.
     async fn write_for(&self, time: Duration) -> Result<usize, DemoError> {
         let total = || -> u64 {
             let writer = self.stage.writer();
@@ -321,13 +323,14 @@ impl Tour {
                 .as_ref()
                 .map_or(0, |writer| writer.acknowledged_by().iter().sum())
         };
-        let before = total();
-        tokio::time::sleep(time).await;
+        let measure = async || {
+            let before = total();
+            tokio::time::sleep(time).await;
+            let written = total() - before;
+            (written > 0).then_some(written)
+        };
+        let written = self.until("an acknowledged write", measure).await?;
         self.all_live()?;
-        let written = total() - before;
-        if written == 0 {
-            return Err(self.broken("no write was acknowledged".into()));
-        }
         Ok(usize::try_from(written).unwrap_or(usize::MAX))
     }
 

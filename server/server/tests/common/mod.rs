@@ -133,6 +133,13 @@ impl Server {
         Self::ours_with(&[])
     }
 
+    /// Starts a server whose request timeout is long enough for expensive requests on a busy host.
+    /// The request timeout is derived from the election timeout, which does not delay the election
+    /// of a single member.
+    pub fn ours_with_long_timeout(flags: &[&str]) -> Self {
+        Self::ours_with(&[&["--election-timeout", "20000"], flags].concat())
+    }
+
     pub fn ours_with(flags: &[&str]) -> Self {
         let program = Path::new(env!("CARGO_BIN_EXE_little-raft"));
         Self::start(program, &[&["serve"], flags].concat())

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::bound::output;
+use crate::bound::{BOUND, output};
 use crate::terminal::terminal;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -57,10 +57,14 @@ impl Demo {
 
     /// Waits for a line that contains `text`, and returns the output up to that line.
     fn tells(&self, text: &str) -> String {
+        self.tells_within(text, TIMEOUT)
+    }
+
+    fn tells_within(&self, text: &str, timeout: Duration) -> String {
         let begun = Instant::now();
         let mut told = String::new();
         while !told.contains(text) {
-            let left = TIMEOUT.saturating_sub(begun.elapsed());
+            let left = timeout.saturating_sub(begun.elapsed());
             match self.lines.recv_timeout(left) {
                 Ok(line) => told = told + &line + "\n",
                 Err(error) => panic!("waiting for {text:?}: {error}; output: {told}"),
@@ -150,7 +154,8 @@ fn signal_shuts_demo_down_cleanly() {
 #[test]
 fn keys_control_replicas_after_the_tour() {
     let (mut demo, mut keyboard) = Demo::start_in_terminal();
-    demo.tells("q quits");
+    // This waits for the whole tour, in which a single step may take as long as `TIMEOUT`.
+    demo.tells_within("q quits", BOUND);
     for (keys, told) in [
         ("k1", "Replica 1 was killed"),
         ("r1", "Replica 1 was restarted"),

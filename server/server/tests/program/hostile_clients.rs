@@ -51,7 +51,7 @@ async fn with_users(server: &Server) -> Channel {
 
 #[test]
 fn p82_wrong_passwords_use_few_threads_and_do_not_block_logins() {
-    let server = Server::ours();
+    let server = Server::ours_with_long_timeout(&[]);
     block_on(async {
         with_users(&server).await;
         let (hostile, threads) = (server.channel().await, count(&server, "task"));
@@ -225,9 +225,7 @@ fn rejected_handshakes_do_not_flood_the_log() {
 
 #[test]
 fn p82_nested_transaction_is_cheap_with_or_without_permission() {
-    // Set a long election timeout, because the request timeout is twice that value and must be long
-    // enough for a busy host.
-    let server = Server::ours_with(&["--election-timeout", "20000"]);
+    let server = Server::ours_with_long_timeout(&[]);
     block_on(async {
         let channel = server.channel().await;
         fill(&channel, 5000).await;
@@ -337,7 +335,8 @@ fn leases_count_toward_the_quota() {
 #[test]
 fn retained_values_count_toward_the_quota() {
     const QUOTA_MIB: usize = 8;
-    let server = Server::ours_with(&["--quota-backend-bytes", &(QUOTA_MIB << 20).to_string()]);
+    let quota = (QUOTA_MIB << 20).to_string();
+    let server = Server::ours_with_long_timeout(&["--quota-backend-bytes", &quota]);
     block_on(async {
         let kv = server.kv().await;
         let put = async |bytes| {
@@ -361,8 +360,8 @@ fn lagging_member_enforces_newly_enabled_authentication() {
     let three = Server::three();
     block_on(async {
         let [near, far] = [three[0].channel().await, three[1].channel().await];
-        fill(&near, 1).await;
         disable_elections(three.iter().map(Server::client)).await;
+        fill(&near, 1).await;
         let status = three[0]
             .client()
             .status(BOUND)

@@ -125,7 +125,7 @@ fn put_latency_during_long_requests_is_comparable_to_etcd() {
         // Other load on the host can only increase latency, so the test passes if any one run is
         // fast enough.
         for _ in 0..3 {
-            let ours = longest_waits(Server::ours()).await;
+            let ours = longest_waits(Server::ours_with_long_timeout(&[])).await;
             println!("maximum latency during reads and deletion: etcd {etcd:?}, ours {ours:?}");
             // Allow extra time, because tests use an unoptimized build.
             if (0..2).all(|at| ours[at] <= 3 * etcd[at].max(NOISE)) {

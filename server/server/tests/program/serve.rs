@@ -582,14 +582,18 @@ fn unread_responses_are_bounded() {
         sent.extend(frame(DATA, END_STREAM, stream, &message));
     }
     let mut stream = sends(&server, &sent);
+    // Wait for the first response before shortening the timeout, because a busy host may take
+    // longer than that to prepare it.
+    let first = std::iter::from_fn(|| next_frame(&mut stream)).find(|(kind, _)| *kind == HEADERS);
+    first.expect("server should respond");
     let silence = Some(Duration::from_secs(2));
     stream
         .set_read_timeout(silence)
         .expect("timeout should be set");
     let made = std::iter::from_fn(|| next_frame(&mut stream)).filter(|(kind, _)| *kind == HEADERS);
-    let made = made.count();
+    let made = 1 + made.count();
     println!("{made} responses of {MEGABYTES} MB were prepared in advance");
-    assert!((1..=16).contains(&made), "{made} responses");
+    assert!(made <= 16, "{made} responses");
     // A client that does read gets all of its responses.
     block_on(async {
         let kv = server.kv().await;

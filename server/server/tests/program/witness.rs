@@ -78,7 +78,11 @@ fn bytes_in(dir: &Path) -> u64 {
     let entries = std::fs::read_dir(dir).expect("path should be readable");
     let bytes = entries.map(|entry| {
         let entry = entry.expect("path should be readable");
-        let about = entry.metadata().expect("path should exist");
+        let about = match entry.metadata() {
+            // The running server may delete a log segment after it has been listed.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return 0,
+            about => about.expect("metadata should be readable"),
+        };
         if about.is_dir() {
             bytes_in(&entry.path())
         } else {
