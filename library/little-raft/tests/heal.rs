@@ -392,14 +392,11 @@ fn wiped_sole_initial_member_does_not_bootstrap_again() {
     (1..=3).for_each(|id| cluster.stop(id));
 
     fs::remove_dir_all(cluster.data(1)).expect("delete should succeed");
-    let alone = cluster.try_to_start(1).map(drop);
-    assert!(
-        matches!(alone, Err(StartError::FormerMember { .. })),
-        "{alone:?}"
-    );
+    // The member starts before its peers, and waits for them instead of bootstrapping.
+    cluster.start(1);
+    assert_eq!(cluster.at(1).status().members.len(), 0);
     cluster.replicas[1] = join(&cluster, 2);
     cluster.replicas[2] = join(&cluster, 3);
-    cluster.start(1);
     cluster.await_healthy(1);
     cluster.stop(1);
     cluster.start(1);

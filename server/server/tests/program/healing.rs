@@ -269,7 +269,7 @@ fn two_wiped_members_wait_but_three_bootstrap_again() {
     soon(&both, &["put", "new", "x"]);
     assert_eq!(soon(&both, &["get", "key"]), "");
     until("a warning", || {
-        three[0].logged().contains("belongs to a new group now")
+        three[0].logged().contains("now belongs to a new cluster")
     });
 }
 
