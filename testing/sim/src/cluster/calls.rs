@@ -87,6 +87,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 ProposeError::UpgradeRequired { min_version, .. } => then.version < min_version,
                 ProposeError::DiskFull => self.faults.allows(Fault::FullDisk),
                 ProposeError::Busy => self.environment.has_little_room(),
+                ProposeError::Repairing => self.checks.has_lost_directory(then.incarnation.id),
                 // Simulated commands are never too large and never skipped.
                 _ => false,
             };

@@ -98,10 +98,11 @@ impl Changes {
             if let Some((_, before)) = self.committed.range(..position.index).next_back() {
                 check_directories(position, before, &membership)?;
             }
-            if self.seen.insert(position, membership).is_some() {
+            let before = log.change_before(position.index);
+            let is_first = only_adds_instance(log.membership_before(position.index), &membership);
+            if self.seen.insert(position, membership).is_some() || is_first {
                 continue;
             }
-            let before = log.change_before(position.index);
             ensure(committed.has(before), "one change at a time", || {
                 format!("{position} changes the membership at {before}, which is not committed")
             })?;
@@ -125,6 +126,15 @@ impl Changes {
             )
         })
     }
+}
+
+/// Returns whether `now` sets a new instance id without changing any role, so that all quorums stay
+/// the same. A leader may append such a membership at the start of its term.
+fn only_adds_instance(before: &Membership, now: &Membership) -> bool {
+    let roles = |member: &Member| (member.id, member.role, member.next_role);
+    let cluster = |membership: &Membership| membership.instance.map(|instance| instance.cluster);
+    let has_same_roles = (before.members.iter().map(roles)).eq(now.members.iter().map(roles));
+    cluster(before) != cluster(now) && has_same_roles
 }
 
 /// Checks that only a learner is bound to a new data directory.

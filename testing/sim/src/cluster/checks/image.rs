@@ -131,6 +131,12 @@ impl LogImage {
         newest.map_or(&self.base.membership, |(_, membership)| membership)
     }
 
+    /// Returns the membership in effect just before `index`.
+    pub(super) fn membership_before(&self, index: u64) -> &Membership {
+        let before = self.changes.range(..index).next_back();
+        before.map_or(&self.base.membership, |(_, membership)| membership)
+    }
+
     /// Returns the position of the membership in effect just before `index`.
     pub(super) fn change_before(&self, index: u64) -> Position {
         let before = self.changes.range(..index).next_back();

@@ -143,6 +143,12 @@ impl Checks {
             .is_some_and(|replica| replica.is_lost)
     }
 
+    /// Returns whether this replica has ever lost its data, so that it may need to be re-admitted.
+    pub(super) fn has_lost_directory(&self, id: u64) -> bool {
+        let replica = self.replicas.get(&ReplicaId(id));
+        replica.is_none_or(|replica| replica.is_lost || replica.is_successor)
+    }
+
     /// Records that the cluster has re-admitted a replica with a new data directory.
     pub(super) fn renewed(&mut self, id: u64, directory_id: u64) {
         let known = self.replicas.get_mut(&ReplicaId(id));
