@@ -19,7 +19,7 @@ pub(super) struct PendingRepair<M> {
 pub(super) enum Work<M> {
     /// Move the corrupt data aside. The directory is read once, by the first attempt.
     #[cfg(feature = "wal")]
-    MoveAside(Option<little_raft_wal::CorruptDirectory>),
+    MoveAside(Option<Box<little_raft_wal::CorruptDirectory>>),
     #[cfg(not(feature = "wal"))]
     MoveAside(Option<()>),
     /// Fetch a snapshot for the given state machine, which stages it.
@@ -46,7 +46,8 @@ impl<M: RawStateMachine> Builder<M> {
         match &mut repair.work {
             Work::MoveAside(Some(old)) => healing.repair(old, corruption, &peers, now),
             Work::MoveAside(old) => {
-                healing.repair(old.insert(healing.inspect()?), corruption, &peers, now)
+                let old = old.insert(Box::new(healing.inspect()?));
+                healing.repair(old, corruption, &peers, now)
             }
             Work::Fetch(missing, _) => {
                 healing.fetch_state(missing, &corruption.to_string(), &peers, now)
