@@ -222,11 +222,6 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let dir = Dir::new("panic");
     let members = members(1);
     let replica = start(1, &members, &dir.0);
-    // Wait for the entry that records the replica's data directory in the membership. Otherwise,
-    // that entry could be appended between the test's commands.
-    until("the data directory is bound", || {
-        replica.status().members[0].directory_id.map(drop)
-    });
     assert_eq!(outcome(replica.propose("one".into())), Ok(1));
     assert_eq!(outcome(replica.propose("two".into())), Ok(2));
     let panics = outcome(replica.propose("panic".into()));
@@ -234,7 +229,7 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let reason = until("the replica stops", || replica.status().stopped);
     assert!(reason.is_failure());
     let checksum = crc32c::crc32c(b"panic");
-    let text = format!("the state machine panicked at entry 5@1:{checksum:08x}: injected panic");
+    let text = format!("the state machine panicked at entry 4@1:{checksum:08x}: injected panic");
     assert_eq!(reason.to_string(), text);
     stop([replica]);
     // The command is still in the log, so the state machine panics again after a restart.

@@ -151,11 +151,11 @@ fn version_zero_appends_no_entries() {
     let cluster = Cluster::new(1);
     let replica = cluster.start::<App<0>>(1);
     let bound = wait_for(&replica, |status| {
-        status.members_version == 2 && status.applied >= 2
+        status.members_version == 2 && status.applied >= 1
     });
     let committed = outcome(replica.propose_with(0, ProposeOptions::new())).unwrap();
-    // Each term starts with a no-op, and one entry binds the data directory.
-    assert_eq!(committed.index, bound.term + 2);
+    // Each term starts with one entry: the first membership, or a no-op.
+    assert_eq!(committed.index, bound.term + 1);
 }
 
 #[test]

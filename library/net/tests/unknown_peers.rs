@@ -342,8 +342,12 @@ fn another_version_is_refused_with_text() {
     stream.read_to_end(&mut answer).unwrap();
     assert_eq!((&answer[..4], answer[8]), (&b"LRan"[..], 1));
     let text = String::from_utf8_lossy(&answer[9..answer.len() - 4]).into_owned();
-    assert!(text.contains("wire version 6, this replica 5"), "{text}");
-    two.recorder.wait_refusal("wire version 6, this replica 5");
+    let expected = format!(
+        "wire version {}, this replica {WIRE_VERSION}",
+        WIRE_VERSION + 1
+    );
+    assert!(text.contains(&expected), "{text}");
+    two.recorder.wait_refusal(&expected);
 }
 
 /// Fails if a message reaches the replica that has the wanted one's address, or if the wanted one is not found.

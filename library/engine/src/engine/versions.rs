@@ -5,7 +5,7 @@ use little_raft_core::{Codec, EntryKind, Now, State};
 
 use super::Engine;
 use crate::after;
-use crate::machine::versions::{Report, VersionCommand, Versions};
+use crate::machine::versions::{FIRST_MEMBERSHIP, Report, VersionCommand, Versions};
 use crate::raw::RawStateMachine;
 
 /// The version that this replica supports, and its progress in reporting that version.
@@ -43,7 +43,7 @@ impl<M: RawStateMachine> Engine<M> {
             reporter.initial_term = raft.term();
             // Once the log contains a membership change, the initial version can no longer be set,
             // even if this replica has not applied that entry yet.
-            if reporter.applied.is_unset() && raft.membership().version == 1 {
+            if reporter.applied.is_unset() && raft.membership().version <= FIRST_MEMBERSHIP {
                 let command = VersionCommand::Initial(reporter.binary);
                 self.propose_internal(now, EntryKind::Version, command.to_bytes());
             }

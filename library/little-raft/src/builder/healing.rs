@@ -55,7 +55,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// Returns the paths and settings for repairs, which require the built-in storage.
     #[cfg(feature = "wal")]
     pub(super) fn plan_healing(&self) -> Option<Healing> {
-        if !self.healing_options.enabled || self.storage.is_some() {
+        if !self.healing_options.enabled || self.has_custom_storage {
             return None;
         }
         let data_dir = self.chosen_data_dir();

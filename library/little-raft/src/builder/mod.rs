@@ -92,7 +92,9 @@ pub struct Builder<M> {
     timing: Timing,
     engine: EngineConfig,
     applier: ApplierConfig,
+    /// The custom storage, until it is opened.
     storage: Option<Box<dyn Storage>>,
+    has_custom_storage: bool,
     cluster: Option<Arc<dyn Cluster>>,
     #[cfg(feature = "internals")]
     partition: Option<Partition>,
@@ -130,6 +132,7 @@ impl<M: RawStateMachine> Builder<M> {
             engine: EngineConfig::default(),
             applier: ApplierConfig::default(),
             storage: None,
+            has_custom_storage: false,
             cluster: None,
             #[cfg(feature = "internals")]
             partition: None,
@@ -270,6 +273,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// Uses a custom [`Storage`] instead of the built-in write-ahead log.
     pub fn storage(mut self, storage: impl Storage) -> Self {
         self.storage = Some(Box::new(storage));
+        self.has_custom_storage = true;
         self
     }
 
@@ -464,7 +468,7 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     fn has_data_dir(&self) -> bool {
-        self.storage.is_none() || self.data_dir.is_some()
+        !self.has_custom_storage || self.data_dir.is_some()
     }
 
     fn chosen_data_dir(&self) -> PathBuf {

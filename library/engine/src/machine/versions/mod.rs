@@ -2,8 +2,8 @@
 //!
 //! The version is derived only from the log, so it changes at the same index on every replica:
 //!
-//! 1. The first leader appends its own version before any other entry except no-ops. Without that
-//!    entry, the cluster starts at version 0.
+//! 1. The first leader appends its own version before any other entry except no-ops and the first
+//!    membership. Without that entry, the cluster starts at version 0.
 //! 2. A member that restarts with a different binary reports the version that it now supports.
 //! 3. Once all members except witnesses support a higher version, each member confirms by repeating
 //!    its report, and the last confirmation raises the cluster version. The earlier report is not
@@ -16,6 +16,9 @@ mod tests;
 use std::collections::BTreeMap;
 
 use little_raft_core::{Codec, Entry, EntryKind, Membership, ReplicaId, codec_enum, codec_struct};
+
+/// The version of the membership with which the first leader starts its term.
+pub(crate) const FIRST_MEMBERSHIP: u64 = 2;
 
 /// The payload of an entry of kind [`EntryKind::Version`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +41,7 @@ pub(crate) struct Report {
 /// The cluster version and the progress of an upgrade. It is part of the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Versions {
-    /// `None` while the log contains only no-ops.
+    /// `None` while the log contains only no-ops and the first membership.
     cluster: Option<u32>,
     /// All members except witnesses. The members are stored here because the initial membership is
     /// not available while the log is being replayed.
@@ -125,7 +128,13 @@ impl Versions {
         let index = entry.position.index;
         match entry.kind {
             EntryKind::Noop => return Some(()),
-            EntryKind::Membership => self.set_members(index, &entry.membership()?),
+            EntryKind::Membership => {
+                let membership = entry.membership()?;
+                self.set_members(index, &membership);
+                if membership.version == FIRST_MEMBERSHIP {
+                    return Some(());
+                }
+            }
             EntryKind::Version => match VersionCommand::from_bytes(entry.payload.clone()).ok()? {
                 VersionCommand::Initial(version) => self.cluster = self.cluster.or(Some(version)),
                 VersionCommand::Report(report) => self.record(index, report),
