@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use little_raft_core::{Change, Leases, Member, Membership, ReplicaId, Role, Timing};
+use little_raft_core::{Change, InstanceId, Leases, Member, Membership, ReplicaId, Role, Timing};
 
 use crate::replica::SharedConfig;
 
@@ -223,7 +223,17 @@ impl Setting {
                 ..Member::voter(id, id.to_string())
             }
         });
-        Membership::initial(members)
+        // With a fixed instance id, each leader starts its term with a no-op entry. A random id
+        // would multiply the number of states.
+        let instance = InstanceId {
+            cluster: 1,
+            created: 0,
+            random: 0,
+        };
+        Membership {
+            instance: Some(instance),
+            ..Membership::initial(members)
+        }
     }
 
     /// Returns the membership changes that may be proposed. The steps of each inner list are
