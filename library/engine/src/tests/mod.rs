@@ -29,6 +29,7 @@ mod backpressure;
 mod cluster;
 mod proposals;
 mod readmission;
+mod scrub;
 mod stall;
 
 pub(crate) struct Nothing;

@@ -11,7 +11,7 @@
 //! `builder/supervisor.rs` runs these repairs, both at startup and when a running replica detects
 //! corruption. It also retries them, because the code here never sleeps: it receives the disk, the
 //! peers and the time from its caller, which may be the simulator. `runtime/scrub.rs` scans for
-//! corruption once a week.
+//! corruption once a week. What it finds is repaired in place by the engine, without a restart.
 
 mod corruption;
 mod discovery;
@@ -70,7 +70,6 @@ pub struct Healing {
     pub(crate) version: String,
     /// Whether the member waits for all initial members even without the outer member file.
     pub(crate) waits_for_all: bool,
-    pub(crate) peers: Option<RemotePeers>,
 }
 
 impl Healing {
@@ -93,7 +92,6 @@ impl Healing {
             options: HealingOptions::default(),
             version: String::new(),
             waits_for_all: false,
-            peers: None,
         }
     }
 
@@ -134,15 +132,6 @@ impl Healing {
     pub fn clear_divergence(&self) {
         // If the file remains, this member only waits for another match after its next start.
         let _ = self.disk.remove(&self.log_dir.join(DIVERGED));
-    }
-
-    /// Returns whether the other members that have a leader form a majority.
-    pub(crate) fn can_be_spared(&self, file: &MemberFile) -> bool {
-        let about = |peer| file.about(self.peers.as_ref()?, peer).ok();
-        let others = file.others();
-        let led = others.filter(|peer| about(peer).is_some_and(|about| about.has_leader));
-        let ids: Vec<_> = led.map(|peer| peer.id).collect();
-        file.members.has_quorum(|id| ids.contains(&id))
     }
 }
 

@@ -119,7 +119,6 @@ impl ServeError {
             Self::Store(StoreError::Corrupt { .. })
             | Self::Stopped(
                 StopReason::Corrupt(_)
-                | StopReason::CorruptSnapshot(_)
                 | StopReason::CorruptState(_)
                 | StopReason::ClusterConflict { .. },
             )

@@ -5,6 +5,7 @@
 //! of the address. The member therefore takes its ID from a running cluster if there is one. DNS is
 //! used only to match the member's address against the listed addresses, never to derive an ID.
 
+use std::sync::Once;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -30,7 +31,7 @@ pub(super) fn find(config: &Config) -> Option<Member> {
         return None;
     }
     if !config.joins {
-        return probe(config, FIRST_PROBE_TIMEOUT, true);
+        return probe(config, FIRST_PROBE_TIMEOUT);
     }
     let addresses = peer_addresses(config);
     let client = match &config.peer_tls {
@@ -40,7 +41,7 @@ pub(super) fn find(config: &Config) -> Option<Member> {
     // This read barrier ensures that a peer has applied a recent `member add`. If no peer responds,
     // the error is reported when the replica starts.
     client.timeout(JOIN_TIMEOUT).members().wait().ok()?;
-    probe(config, JOIN_TIMEOUT, true)
+    probe(config, JOIN_TIMEOUT)
 }
 
 /// Replaces the ID derived from the flags with the ID of `listed`.
@@ -111,7 +112,7 @@ fn stop_if_misidentified<M: RawStateMachine>(
         status.last == 0 && status.leader.is_none() && status.stopped.is_none()
     };
     while is_unused() {
-        let listed = probe(config, PROBE_INTERVAL, false);
+        let listed = probe(config, PROBE_INTERVAL);
         if let Some(listed) = listed.filter(|listed| listed.id != config.id && is_unused()) {
             return replica.stop().wait().ok().map(|()| listed);
         }
@@ -122,7 +123,7 @@ fn stop_if_misidentified<M: RawStateMachine>(
 
 /// Returns the member that a cluster with a leader lists at this member's address. An entry with
 /// the configured ID takes precedence.
-fn probe(config: &Config, timeout: Duration, is_first: bool) -> Option<Member> {
+fn probe(config: &Config, timeout: Duration) -> Option<Member> {
     let replies = peers(config).probe(peer_addresses(config), timeout);
     let address = match &config.moved_to {
         Some(address) => address,
@@ -133,11 +134,14 @@ fn probe(config: &Config, timeout: Duration, is_first: bool) -> Option<Member> {
     let listed = with_leader.filter_map(|peer| Some((peer, peer.members.iter().find(is_here)?)));
     let (ours, foreign): (Vec<_>, Vec<_>) =
         listed.partition(|(peer, member)| may_take(config, peer, member));
-    if is_first && config.healing.enabled && ours.is_empty() && !foreign.is_empty() {
-        tracing::warn!(
-            "a running cluster lists a member at {address}, but has a different \
+    if config.healing.enabled && ours.is_empty() && !foreign.is_empty() {
+        static WARNING: Once = Once::new();
+        WARNING.call_once(|| {
+            tracing::warn!(
+                "a running cluster lists a member at {address}, but has a different \
              --initial-cluster-token; to rejoin that cluster, use its token"
-        );
+            );
+        });
     }
     let members = ours.into_iter().map(|(_, member)| member);
     members.max_by_key(|member| member.id == config.id).cloned()

@@ -50,6 +50,7 @@ mod recover;
 mod rejoining;
 mod replay;
 mod reserve;
+mod scrub;
 mod serve;
 mod skip;
 mod stale_state;
