@@ -11,7 +11,7 @@
 //! `builder/supervisor.rs` runs these repairs, both at startup and when a running replica detects
 //! corruption. It also retries them, because the code here never sleeps: it receives the disk, the
 //! peers and the time from its caller, which may be the simulator. `runtime/scrub.rs` scans for
-//! corruption once a week.
+//! corruption once a week. What it finds is repaired in place by the engine, without a restart.
 
 mod corruption;
 mod discovery;
@@ -43,6 +43,8 @@ use crate::options::HealingOptions;
 
 /// The subdirectory of the log directory that holds the old data until a repair completes.
 const DAMAGED: &str = "damaged";
+/// An empty file in the log directory, which records that the state was found to have diverged.
+const DIVERGED: &str = "diverged";
 
 /// Self-healing requires the built-in storage. Without it, this trait has no implementation, so a
 /// [`Healing`] cannot be created.
@@ -66,7 +68,8 @@ pub struct Healing {
     state: Vec<PathBuf>,
     pub(crate) options: HealingOptions,
     pub(crate) version: String,
-    pub(crate) peers: Option<RemotePeers>,
+    /// Whether the member waits for all initial members even without the outer member file.
+    pub(crate) waits_for_all: bool,
 }
 
 impl Healing {
@@ -88,7 +91,7 @@ impl Healing {
             state: Vec::new(),
             options: HealingOptions::default(),
             version: String::new(),
-            peers: None,
+            waits_for_all: false,
         }
     }
 
@@ -119,13 +122,16 @@ impl Healing {
         self
     }
 
-    /// Returns whether the other members that have a leader form a majority.
-    pub(crate) fn can_be_spared(&self, file: &MemberFile) -> bool {
-        let about = |peer| file.about(self.peers.as_ref()?, peer).ok();
-        let others = file.others();
-        let led = others.filter(|peer| about(peer).is_some_and(|about| about.has_leader));
-        let ids: Vec<_> = led.map(|peer| peer.id).collect();
-        file.members.has_quorum(|id| ids.contains(&id))
+    /// Returns whether the state was found to have diverged, and has not been replaced since. Until
+    /// its digest matches again, such a member must not provide its state to others.
+    pub fn has_diverged(&self) -> bool {
+        self.disk.device(&self.log_dir.join(DIVERGED)).is_some()
+    }
+
+    /// Records that the state's digest has matched that of a majority.
+    pub fn clear_divergence(&self) {
+        // If the file remains, this member only waits for another match after its next start.
+        let _ = self.disk.remove(&self.log_dir.join(DIVERGED));
     }
 }
 

@@ -41,6 +41,12 @@ impl RemotePeers {
         Self(Arc::new(crate::builtin::Dialer::default()))
     }
 
+    /// Connects over TCP, with TLS.
+    #[cfg(all(feature = "internals", feature = "tls"))]
+    pub fn tls(tls: little_raft_net::Tls) -> Self {
+        Self(Arc::new(crate::builtin::Dialer::new(Some(tls))))
+    }
+
     fn client(&self, peer: &Member) -> BlockingClient {
         BlockingClient::new(self.0.clone(), [&peer.address])
     }
@@ -108,4 +114,17 @@ impl MemberFile {
         }
         Err(HealError::Waiting(reasons.join("; ")))
     }
+}
+
+/// Checks that a peer can provide a state that includes the entry at `index`.
+pub(super) fn check_source(about: &About, index: u64) -> Result<(), HealError> {
+    if about.has_diverged {
+        return Err(HealError::Waiting("its state has diverged".into()));
+    }
+    if about.applied < index {
+        return Err(HealError::Waiting(format!(
+            "it has not applied entry {index}"
+        )));
+    }
+    Ok(())
 }

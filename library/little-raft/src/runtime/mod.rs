@@ -112,6 +112,8 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     pub(crate) version: String,
     /// A hash of the cluster token, which is reported to empty members.
     pub(crate) token_hash: u64,
+    /// Whether the state had diverged before this runtime started, and was not repaired.
+    pub(crate) had_diverged: bool,
     downloads: downloads::Downloads,
     /// The size of outgoing snapshot chunks.
     chunk_bytes: usize,
@@ -140,7 +142,7 @@ impl<M: RawStateMachine> Runtime<M> {
             mut applier,
             log,
             mut files,
-            reader,
+            mut scrubber,
             snapshots,
         } = begun;
         let AuxWriters {
@@ -149,10 +151,10 @@ impl<M: RawStateMachine> Runtime<M> {
             token_hash,
             member_file,
         } = aux_writers;
+        scrubber.observer = Some(observer.clone());
         let scrub = member_file.as_ref().map(|(keeper, _)| Scrub {
             healing: keeper.healing.clone(),
-            log: reader,
-            snapshots: snapshots.clone(),
+            scrubber,
         });
         applier.observer = Some(observer.clone());
         files.observer = Some(observer.clone());
@@ -177,6 +179,9 @@ impl<M: RawStateMachine> Runtime<M> {
                 .as_ref()
                 .map_or_else(String::new, |scrub| scrub.healing.version.clone()),
             token_hash,
+            had_diverged: member_file
+                .iter()
+                .any(|(keeper, _)| keeper.healing.has_diverged()),
             downloads: downloads::Downloads::new(),
             status: Arc::new(SharedStatus::new(
                 engine.raft(),
@@ -381,6 +386,7 @@ fn reject<M: RawStateMachine>(rejected: Rejected<EngineInput<M>>, status: &Share
         EngineInput::TransferLeadership(request) => drop(request),
         EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::ChunkStored(_) => {}
         EngineInput::SnapshotRead(..) | EngineInput::Found(..) | EngineInput::Rejected(_) => {}
+        EngineInput::Scrubbed(_) => {}
         EngineInput::Skip(_) | EngineInput::Versions(_) | EngineInput::Raft(_) => {}
     }
 }

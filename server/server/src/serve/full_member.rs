@@ -11,11 +11,13 @@ use little_raft::error::{StartError, StopReason, StorageError};
 use little_raft::{Builder, Replica};
 use tokio::sync::{oneshot, watch};
 
+use super::member_id::IdWatcher;
 use super::process::api_runtime;
 use super::startup::StartupGuard;
 use super::{
     Monitoring, Port, ServeError, api, archive, open_ports, replica_builder, serve_api, tokens,
 };
+use crate::api::repairing;
 use crate::config::Config;
 use crate::data_dir::{self, store_file};
 use crate::node::until;
@@ -49,6 +51,7 @@ pub(super) fn serve(
     config: &Config,
     monitoring: &Monitoring,
     open: impl FnMut() -> Result<Store, ServeError> + Send + 'static,
+    watcher: &mut IdWatcher,
     stopping: &watch::Receiver<bool>,
 ) -> Result<Option<StopReason>, ServeError> {
     let mut runtime = api_runtime()?;
@@ -59,6 +62,7 @@ pub(super) fn serve(
     let shared = Shared::default();
     let builder = archive::keep_log(config, replica_builder(config, monitoring));
     let replica = runtime.block_on(start(builder, open, &shared, stopping.clone()))?;
+    watcher.start(config, &replica)?;
     let ended = loop {
         let opened = lock(&shared);
         if let Some(reader) = opened.reader.as_ref().filter(|_| !replica.is_repairing()) {
@@ -83,6 +87,8 @@ pub(super) fn serve(
             (early, ports) = runtime.block_on(open_ports_early(config))?;
         }
         drop(opened);
+        let for_status = replica.clone();
+        early.serve_during_repair(repairing::router(move || for_status.status()));
         if !runtime.block_on(is_repaired(&replica, stopping.clone())) {
             break None;
         }
@@ -103,7 +109,7 @@ async fn open_ports_early(config: &Config) -> Result<(StartupGuard, Vec<Port>), 
     Ok((early, ports))
 }
 
-/// Starts the replica, which first repairs the store and the log if they are corrupt.
+/// Starts the replica, which first attempts to repair the store and the log if they are corrupt.
 async fn start(
     builder: Builder<Store>,
     open: impl FnMut() -> Result<Store, ServeError> + Send + 'static,

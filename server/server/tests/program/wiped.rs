@@ -1,5 +1,6 @@
-//! When self-healing is disabled, the other members ignore a replica whose data was wiped. Both the
-//! wiped replica and the other members log the reason and the remedy.
+//! When self-healing is disabled, the other members ignore a replica whose data was wiped. The
+//! wiped replica logs the reason and the remedy. So do the other members if it contacts them, which
+//! it does only until it receives the leader's first message.
 
 use std::fs;
 
@@ -32,11 +33,8 @@ fn p51_wiped_replica_logs_a_remedy_that_works() {
     three[2].kill();
     fs::remove_dir_all(&data).expect("path should exist");
     three[2].restart();
-    until("all members to log the remedy", || {
-        let others_do = three[..2]
-            .iter()
-            .all(|server| count_logged(server, OF_ANOTHER) > 0);
-        others_do && count_logged(&three[2], OF_ITSELF) > 0
+    until("the wiped member to log the remedy", || {
+        count_logged(&three[2], OF_ITSELF) > 0
     });
     // These writes take many heartbeats.
     for number in 0..30 {
@@ -55,7 +53,7 @@ fn p51_wiped_replica_logs_a_remedy_that_works() {
     assert!(
         three[..2]
             .iter()
-            .all(|server| count_logged(server, OF_ANOTHER) == 1)
+            .all(|server| count_logged(server, OF_ANOTHER) <= 1)
     );
 
     three[2].kill();
