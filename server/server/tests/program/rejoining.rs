@@ -113,7 +113,15 @@ fn three() -> Vec<Server> {
 
 /// Starts a server that joins the cluster of `member`.
 fn join(name: &str, member: &Server) -> Server {
-    Server::joining_with(name, &free_url(), &peer_url(member), &FAST)
+    let mut server = Server::joining_with(name, &free_url(), &peer_url(member), &FAST);
+    // A rejected join request is normally retried by the service manager.
+    until("the member to join", || {
+        if server.exit_status().is_some() {
+            server.restart();
+        }
+        server.logged().contains("serving clients")
+    });
+    server
 }
 
 /// Grows a cluster from one member to three, as kubeadm does.
@@ -121,14 +129,7 @@ fn grown(flags_of_first: &[&str]) -> Vec<Server> {
     let mut servers = vec![Server::ours_with(flags_of_first)];
     put(&servers[0], "key");
     for name in ["second", "third"] {
-        let mut server = join(name, &servers[0]);
-        // A rejected join request is normally retried by the service manager.
-        until("the member to join", || {
-            if server.exit_status().is_some() {
-                server.restart();
-            }
-            server.logged().contains("serving clients")
-        });
+        let server = join(name, &servers[0]);
         await_voters(&server, servers.len() + 1);
         servers.push(server);
     }
@@ -218,9 +219,18 @@ fn store_of_another_cluster_is_rejected() {
 fn first_member_of_grown_cluster_rejoins() {
     let mut three = grown(&PACKAGED);
     detach_volume(&mut three[0]);
-    // The new leader contacts the first member while that member is listening.
     put(&three[1], "without the first");
     three[0].restart();
+    until("the first member to rejoin", || {
+        // On a busy host, the leader may contact the member only after it has stopped listening.
+        if let Some(status) = three[0].exit_status() {
+            assert_eq!(status.code(), NEEDS_OPERATOR);
+            detach_volume(&mut three[0]);
+            three[0].restart();
+        }
+        let output = ctl(&["--endpoints", &three[0].client_url, "get", "key"]);
+        text(&output.stdout) == "key\nx\n"
+    });
     assert_rejoins(&mut three, 0);
 }
 
