@@ -50,6 +50,10 @@ pub(crate) struct Arguments {
     /// Perform a rolling upgrade between two versions during the faults
     #[arg(long)]
     upgrade: bool,
+    /// Corrupt, wipe, unmount and swap the disks of any number of members, instead of the usual
+    /// faults
+    #[arg(long, conflicts_with = "upgrade")]
+    disks: bool,
     /// Fail if any coverage point was never reached
     #[arg(long)]
     pub(crate) coverage: bool,
@@ -86,6 +90,7 @@ impl Arguments {
             trace: self.trace,
             record: self.record.is_some(),
             upgrade: self.upgrade,
+            disks: self.disks,
         }
     }
 
@@ -102,6 +107,9 @@ impl Arguments {
         let _ = write!(command, " --faults {faults} --rough-ms {rough_ms}");
         if options.upgrade {
             command.push_str(" --upgrade");
+        }
+        if options.disks {
+            command.push_str(" --disks");
         }
         command
     }

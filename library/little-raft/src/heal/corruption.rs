@@ -21,7 +21,7 @@ pub enum Corruption {
 impl Corruption {
     /// Returns the corruption that has ended a runtime. A panic does not count, because it would
     /// recur after a repair.
-    pub(crate) fn of(reason: &StopReason) -> Option<Self> {
+    pub fn of(reason: &StopReason) -> Option<Self> {
         match reason {
             StopReason::Corrupt(text) => Some(Self::Log(text.to_string())),
             StopReason::CorruptSnapshot(text) | StopReason::CorruptState(text) => {
@@ -48,7 +48,7 @@ impl Corruption {
 
     /// Returns the corrupt data that must be moved aside before a runtime can start. A missing
     /// state is not included, because it only has to be fetched.
-    pub(crate) fn of_start(error: &StartError) -> Option<Self> {
+    pub fn of_start(error: &StartError) -> Option<Self> {
         match error {
             StartError::Storage(StorageError::Corrupt(text)) => Some(Self::Log(text.to_string())),
             StartError::CorruptState(text) => Some(Self::State(text.clone())),

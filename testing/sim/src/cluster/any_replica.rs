@@ -6,16 +6,19 @@ use std::marker::PhantomData;
 
 use little_raft::Context;
 use little_raft::cluster::Membership;
-use little_raft::error::{ProposeError, ReadError};
+use little_raft::error::{ProposeError, ReadError, StartError, StopReason};
+use little_raft::internals::About;
 use little_raft::raw::Bytes;
 use little_raft::raw::{Encoding, RawStateMachine};
 use little_raft_core::message::Body;
-use little_raft_core::{Config, Now, Raft};
+use little_raft_core::{Config, Identity, Now, Raft};
 use little_raft_engine::raw::Kind;
+use little_raft_engine::startup_decision::token_hash;
 use little_raft_engine::{EngineInput, ReadTask};
 
 use super::checks::Durable;
 use super::disk::SimDisk;
+use super::identity::TOKEN;
 use super::leader_tasks::RunningTasks;
 use super::probe::Probe;
 use super::progress::Progress;
@@ -49,7 +52,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         setup: &Setup,
         config: impl FnOnce(Config) -> Config,
         now: Now,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, StartError> {
         let config = |defaults| Config {
             witness: true,
             ..config(defaults)
@@ -73,13 +76,32 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         machine: Probe<M>,
         config: impl FnOnce(Config) -> Config,
         now: Now,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, StartError> {
         let started = Replica::start(disk, durable, setup, machine, config, now)?;
         Ok(Self::Full(Box::new(started)))
     }
 
     pub(super) fn raft(&self) -> &Raft {
         each!(self, replica => replica.engine.raft())
+    }
+
+    pub(super) fn identity(&self) -> &Identity {
+        each!(self, replica => &replica.identity)
+    }
+
+    /// Returns the description that the replica gives to its peers.
+    pub(super) fn about(&self) -> About {
+        let raft = self.raft();
+        About {
+            cluster: raft.config().cluster,
+            instance: raft.instance(),
+            token_hash: token_hash(TOKEN),
+            members: raft.membership().members.clone(),
+            version: String::new(),
+            has_leader: raft.leader().is_some(),
+            applied: self.applied(),
+            has_diverged: false,
+        }
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -195,7 +217,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         part: Part,
         now: Now,
         random: &mut Random,
-    ) -> Result<StepOutput, String> {
+    ) -> Result<StepOutput, StopReason> {
         let witness = match self {
             Self::Full(replica) => return replica.run(part, now, random),
             Self::Witness(replica) => replica,

@@ -46,10 +46,10 @@ impl Call {
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Captures the current state of a replica, or returns `None` if it is not running.
+    /// Captures the current state of a replica, or returns `None` if it does not serve clients.
     pub(super) fn call(&self, id: u64) -> Option<Call> {
         let seat = self.hosts.get(&id)?;
-        let running = seat.running.as_ref()?;
+        let running = seat.running.as_ref().filter(|_| self.serves_clients(id))?;
         Some(Call {
             incarnation: Incarnation {
                 id,
@@ -87,7 +87,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 ProposeError::UpgradeRequired { min_version, .. } => then.version < min_version,
                 ProposeError::DiskFull => self.faults.allows(Fault::FullDisk),
                 ProposeError::Busy => self.environment.has_little_room(),
-                ProposeError::Repairing => self.checks.has_lost_directory(then.incarnation.id),
+                ProposeError::Repairing => {
+                    self.disks.is_some() || self.checks.has_lost_directory(then.incarnation.id)
+                }
                 // Simulated commands are never too large and never skipped.
                 _ => false,
             };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::checks::SITUATIONS;
 use super::corruption::Corruption;
+use super::disk_faults::{self, DiskFault};
 use super::fault::Fault;
 use crate::coverage::Coverage;
 
@@ -52,6 +53,7 @@ const REACHED: &[&str] = &[
     "corrupted disk wiped before repair",
     "disk corrupted during repair",
     "member repaired",
+    "power failure during a repair",
     "snapshot fetched before startup",
     "quorum with a member re-admitted while a peer was offline",
     "write issued during sync",
@@ -75,13 +77,16 @@ const REACHED: &[&str] = &[
     "stale reads",
 ];
 
-/// Returns the count of every coverage point.
-pub(super) fn coverage(reached: &BTreeMap<&'static str, u64>) -> Coverage {
-    let faults = Fault::ALL.into_iter().map(Fault::name);
-    let damage = Corruption::ALL.into_iter().map(Corruption::name);
-    let others = [REACHED, SITUATIONS].concat();
-    let all = faults.chain(damage).chain(others);
-    let mut coverage = Coverage::of(all);
+/// Returns the count of every coverage point of the default mode, or of the disk-fault mode.
+pub(super) fn coverage(reached: &BTreeMap<&'static str, u64>, has_disk_faults: bool) -> Coverage {
+    let mut coverage = if has_disk_faults {
+        let faults = DiskFault::ALL.into_iter().map(DiskFault::name);
+        Coverage::of(faults.chain(disk_faults::REACHED.iter().copied()))
+    } else {
+        let faults = Fault::ALL.into_iter().map(Fault::name);
+        let damage = Corruption::ALL.into_iter().map(Corruption::name);
+        Coverage::of(faults.chain(damage).chain([REACHED, SITUATIONS].concat()))
+    };
     let counts = reached.iter();
     counts.for_each(|(name, count)| coverage.count(name, *count));
     coverage
@@ -97,7 +102,7 @@ mod tests {
     /// `--coverage` only enforces the listed points.
     #[test]
     fn all_coverage_points_are_listed() {
-        let listed = coverage(&BTreeMap::new());
+        let listed = coverage(&BTreeMap::new(), false);
         let listed: BTreeSet<&str> = listed.counts().map(|(name, _)| name).collect();
         let command = |chance: &mut crate::Chance<'_>| vec![chance.below(200) as u8];
         let passed = Simulation::new(Histogram::default, command).run_all(1..=20);

@@ -20,6 +20,10 @@ pub(super) const SECTOR_BYTES: usize = 512;
 /// The directory for the state machine's files.
 pub(super) const MACHINE_DIR: &str = "machine";
 
+/// The mount point of the volume that holds the log and the state machine's files. It determines
+/// the path of the outer member file, which is not on that volume.
+pub(super) const DATA_DIR: &str = "/data";
+
 /// A kind of disk failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
@@ -37,6 +41,10 @@ struct State {
     /// holds the entries that would survive a power failure.
     live: BTreeMap<PathBuf, usize>,
     durable: BTreeMap<PathBuf, usize>,
+    /// The renames of directories, and those across directories, that are not durable yet.
+    moves: Vec<Move>,
+    /// Whether `DATA_DIR` is a file system of its own.
+    is_mounted: bool,
     locks: BTreeSet<PathBuf>,
     operations: u64,
     failure: Option<(u64, Failure)>,
@@ -50,6 +58,14 @@ struct State {
     has_failed_operation: bool,
     /// The duration of a sync, in real time.
     flush_time: Duration,
+}
+
+/// A rename that affects more than one directory. As on a journaling file system, it is atomic, and
+/// it becomes durable when any of these directories is synced.
+struct Move {
+    directories: BTreeSet<PathBuf>,
+    /// The old path, the new path and the id of each file.
+    files: Vec<(PathBuf, PathBuf, usize)>,
 }
 
 /// A file, with its content in the page cache and on disk.
@@ -122,9 +138,51 @@ impl SimDisk {
             files: state.files.iter().map(file).collect(),
             live: state.live.clone(),
             durable: state.live.clone(),
+            is_mounted: state.is_mounted,
             ..State::default()
         };
         Self(Arc::new(Mutex::new(copy)))
+    }
+
+    /// Removes these directories, bypassing fault injection, and returns a disk with their files.
+    pub(super) fn detach(&self, directories: &[&str]) -> Self {
+        let is_inside = |path: &Path| directories.iter().any(|dir| path.starts_with(dir));
+        let (detached, mut state) = (Self::default(), self.state());
+        state.commit_moves(usize::MAX);
+        for (path, id) in state.live.iter().filter(|(path, _)| is_inside(path)) {
+            detached.insert(path, &state.files[*id].bytes);
+        }
+        state.live.retain(|path, _| !is_inside(path));
+        state.durable.retain(|path, _| !is_inside(path));
+        detached
+    }
+
+    /// Adds copies of the files of another disk, bypassing fault injection.
+    pub(super) fn attach(&self, other: &Self) {
+        let other = other.state();
+        for (path, id) in &other.live {
+            self.insert(path, &other.files[*id].bytes);
+        }
+    }
+
+    fn insert(&self, path: &Path, bytes: &[u8]) {
+        let mut state = self.state();
+        let id = state.files.len();
+        state.files.push(File {
+            bytes: bytes.to_vec(),
+            durable: bytes.to_vec(),
+            dirty: BTreeSet::new(),
+        });
+        state.live.insert(path.to_path_buf(), id);
+        state.durable.insert(path.to_path_buf(), id);
+    }
+
+    pub(super) fn is_mounted(&self) -> bool {
+        self.state().is_mounted
+    }
+
+    pub(super) fn set_mounted(&self, is_mounted: bool) {
+        self.state().is_mounted = is_mounted;
     }
 
     /// Removes a file directly, bypassing fault injection. Open handles remain valid.
@@ -208,6 +266,7 @@ impl SimDisk {
             state.live = state.durable.clone();
         }
         state.durable = state.live.clone();
+        state.moves.clear();
         for file in &mut state.files {
             file.tear(random);
         }
@@ -313,6 +372,17 @@ impl State {
         self.locks.clear();
     }
 
+    /// Makes the oldest `count` pending moves durable.
+    fn commit_moves(&mut self, count: usize) {
+        let count = count.min(self.moves.len());
+        for (from, to, id) in self.moves.drain(..count).flat_map(|moved| moved.files) {
+            if self.durable.get(&from) == Some(&id) {
+                self.durable.remove(&from);
+            }
+            self.durable.insert(to, id);
+        }
+    }
+
     /// Counts an operation, and returns an error if it is scheduled to fail.
     fn begin(&mut self) -> io::Result<()> {
         self.operations += 1;
@@ -373,8 +443,25 @@ impl Disk for SimDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state();
         state.begin()?;
-        let id = state.live.remove(from).ok_or(io::ErrorKind::NotFound)?;
-        state.live.insert(to.to_path_buf(), id);
+        let inside = state.live.iter().filter(|(path, _)| path.starts_with(from));
+        let renamed = |(path, id): (&PathBuf, &usize)| {
+            let rest = path.iter().skip(from.iter().count());
+            (path.clone(), to.iter().chain(rest).collect(), *id)
+        };
+        let files: Vec<(PathBuf, PathBuf, usize)> = inside.map(renamed).collect();
+        if files.is_empty() {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        for (old, new, id) in &files {
+            state.live.remove(old);
+            state.live.insert(new.clone(), *id);
+        }
+        let paths = files.iter().flat_map(|(old, new, _)| [old, new]);
+        let paths = paths.map(PathBuf::as_path).chain([from, to]);
+        let directories = BTreeSet::from_iter(paths.filter_map(Path::parent).map(PathBuf::from));
+        if directories.len() > 1 {
+            state.moves.push(Move { directories, files });
+        }
         Ok(())
     }
 
@@ -397,6 +484,9 @@ impl Disk for SimDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
         state.begin()?;
+        let mut moves = state.moves.iter();
+        let latest = moves.rposition(|moved| moved.directories.contains(dir));
+        state.commit_moves(latest.map_or(0, |at| at + 1));
         let is_here = |path: &Path| path.parent() == Some(dir);
         let state = &mut *state;
         state.durable.retain(|path, _| !is_here(path));
@@ -408,6 +498,15 @@ impl Disk for SimDisk {
 
     fn create_dir(&self, _dir: &Path) -> io::Result<()> {
         Ok(())
+    }
+
+    fn device(&self, path: &Path) -> Option<u64> {
+        let state = self.state();
+        if path == Path::new(DATA_DIR) {
+            return Some(state.is_mounted.into());
+        }
+        let exists = state.live.keys().any(|file| file.starts_with(path));
+        (exists || path.parent().is_none()).then_some(0)
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {

@@ -1,5 +1,5 @@
 //! Data loss on one replica, caused by a wiped disk or a corrupted file. The replica either repairs
-//! itself (`healing.rs`) or is replaced by the operator, possibly under the same ID. Until the
+//! itself (`supervisor.rs`) or is replaced by the operator, possibly under the same ID. Until the
 //! repair or replacement is complete, no other replica loses data and no other member is removed.
 
 use std::ffi::OsStr;
@@ -7,12 +7,14 @@ use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
 use little_raft::cluster::{Membership, ReplicaId};
+use little_raft::internals::Corruption as Found;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Change, Member, Raft};
 
 use super::corruption::Corruption;
-use super::disk::SimDisk;
+use super::disk::{MACHINE_DIR, SimDisk};
 use super::fault::Fault;
+use super::supervisor::RepairStep;
 use super::world::{SimEvent, World, address};
 use crate::clock::{MILLI, SECOND};
 
@@ -29,12 +31,8 @@ const QUIET_NANOS: u64 = 2 * SECOND;
 pub(super) enum DataLoss {
     /// This file is corrupted. The replica may not have detected the corruption yet.
     Corrupted(u64, PathBuf),
-    /// The replica has detected corruption and is requesting re-admission. The flag is true if its
-    /// state machine's files are intact.
-    Corrupt(u64, bool),
-    /// Only the replica's state is corrupted, and the replica is fetching a snapshot. The flag is
-    /// true if its state machine's files are intact.
-    Stateless(u64, bool),
+    /// The replica has detected corruption, and its repair is in progress.
+    Corrupt(u64),
     /// The replica has restarted empty and has not been promoted to voter yet.
     Healing(u64),
     /// The replica is waiting to be removed.
@@ -46,7 +44,10 @@ pub(super) enum DataLoss {
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns whether a file of this replica is corrupted.
     pub(super) fn is_corrupted(&self, id: u64) -> bool {
-        matches!(&self.data_loss, Some(DataLoss::Corrupted(rotten, _)) if *rotten == id)
+        match self.data_loss {
+            Some(DataLoss::Corrupted(rotten, _) | DataLoss::Corrupt(rotten)) => rotten == id,
+            _ => self.has_bad_volume(id),
+        }
     }
 
     /// Returns whether this replica may have lost entries. This happens if the only local copy of
@@ -88,8 +89,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Replaces the disk with an empty one and restarts the replica.
     pub(super) fn wipe(&mut self, id: u64) {
-        if self.wipe_before_repair() {
-            return;
+        if let Some(DataLoss::Corrupt(corrupt)) = self.data_loss {
+            self.reach("corrupted disk wiped before repair");
+            return self.wipe_volume(corrupt);
         }
         if self.may_lose_again(id) {
             self.reach("disk wiped during repair");
@@ -97,11 +99,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         self.reach("disk wiped");
-        self.end(id);
         if self.hosts[&id].setup.heals {
-            return self.begin_healing(id, SimDisk::default());
+            return self.wipe_volume(id);
         }
-        self.give_new_directory(id, SimDisk::default());
+        self.end(id);
+        self.replace_disk(id, SimDisk::default());
+        self.give_new_directory(id);
         let seat = self.hosts.get_mut(&id).expect("replica should exist");
         if seat.setup.bootstrap.initial_members.len() == 1 {
             // If this replica is the only initial member, it would bootstrap the cluster again, so
@@ -113,23 +116,123 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(SECOND, SimEvent::Operate);
     }
 
-    /// Gives a stopped replica a new disk, on which the replica creates a new data directory at its
-    /// next startup.
-    pub(super) fn give_new_directory(&mut self, id: u64, disk: SimDisk) {
-        let directory_id = self.random.next() | 1;
-        self.replace_disk(id, disk);
+    /// Deletes all files of a self-healing replica except the outer member file, and restarts it.
+    fn wipe_volume(&mut self, id: u64) {
+        self.kill(id);
+        self.hosts[&id].disk.detach(&[LOG_DIR, MACHINE_DIR]);
+        self.give_new_directory(id);
+        self.data_loss = Some(DataLoss::Healing(id));
+    }
+
+    /// Chooses the id of the data directory that a replica creates if it starts without a log.
+    pub(super) fn prepare_directory(&mut self, id: u64) {
+        if self.disks.is_some() {
+            self.host(id).setup.bootstrap.directory_id = self.random.next() | 1;
+        } else if self.data_loss == Some(DataLoss::Corrupt(id)) && self.log_files(id).is_empty() {
+            self.give_new_directory(id);
+            self.data_loss = Some(DataLoss::Healing(id));
+        }
+    }
+
+    /// Records that a stopped replica has no log, and creates a new data directory at its next
+    /// startup.
+    fn give_new_directory(&mut self, id: u64) {
+        let (directory_id, cluster) = (self.random.next() | 1, self.cluster);
         self.checks.lose(id);
-        let seat = self.hosts.get_mut(&id).expect("replica should exist");
-        seat.setup.bootstrap.directory_id = directory_id;
-        seat.is_gone = false;
+        let host = self.host(id);
+        host.durable.forget();
+        host.setup.bootstrap.directory_id = directory_id;
+        host.setup.bootstrap.cluster = cluster;
+        host.is_gone = false;
+    }
+
+    /// Returns whether this member can safely lose its disk a second time. That is the case while
+    /// the member is being repaired and the cluster does not yet depend on its new disk.
+    fn may_lose_again(&self, id: u64) -> bool {
+        let votes = |membership: &Membership| membership.is_voter(ReplicaId(id));
+        let is_unbound = self.checks.is_lost(id) || !self.checks.memberships().iter().any(votes);
+        self.data_loss == Some(DataLoss::Healing(id)) && is_unbound
+    }
+
+    /// Corrupts the new data directory of a member that is being repaired.
+    fn corrupt_again(&mut self, id: u64) {
+        self.reach("disk corrupted during repair");
+        self.kill(id);
+        let manifest = Path::new(LOG_DIR).join("manifest");
+        self.hosts[&id].disk.lose(&manifest);
+        self.checks.lose(id);
+        self.data_loss = Some(DataLoss::Corrupted(id, manifest));
+    }
+
+    /// Deletes the snapshots and the state machine's files. The member keeps its log and its vote.
+    fn lose_state(&mut self, id: u64) {
+        let setup = &self.hosts[&id].setup;
+        let members = self.members();
+        let is_full = members.contains(&id) && !setup.is_witness;
+        let is_spared = is_full && survives(self.checks.members(), id, &members);
+        let is_calm = self.data_loss.is_none() && self.is_unchanging();
+        // The member finds its peers through the member file, which must be up to date.
+        let knows_peers = self.recorded_members(id) == Some(&self.checks.members().members);
+        if !is_spared || !is_calm || !knows_peers {
+            return;
+        }
+        self.log_event(format!("{id} loses its state"));
+        self.kill(id);
+        self.hosts[&id].disk.detach(&[SNAPSHOTS_DIR, MACHINE_DIR]);
+        self.checks.lose(id);
+        self.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
+    }
+
+    fn recorded_members(&self, id: u64) -> Option<&Vec<Member>> {
+        let (_, recorded) = self.hosts[&id].keeper.as_ref()?;
+        Some(&recorded.as_ref()?.members)
+    }
+
+    /// Records that a replica has started. If it had lost only its state, it has fetched a snapshot
+    /// or can rebuild the state from its log, and must again have every entry that it acknowledged.
+    pub(super) fn has_state(&mut self, id: u64) {
+        let lost_state = DataLoss::Corrupted(id, SNAPSHOTS_DIR.into());
+        if self.data_loss == Some(lost_state) || self.data_loss == Some(DataLoss::Corrupt(id)) {
+            self.checks.regain(id);
+            self.data_loss = None;
+        }
+    }
+
+    /// Detects the end of a repair. Called after each step.
+    pub(super) fn poll_repair(&mut self) {
+        let Some(DataLoss::Corrupt(id) | DataLoss::Healing(id)) = self.data_loss else {
+            return;
+        };
+        let members = self.checks.members();
+        let Some(own) = members.member(ReplicaId(id)) else {
+            // The member has been replaced in the meantime.
+            self.data_loss = None;
+            self.end(id);
+            self.host(id).is_gone = true;
+            return;
+        };
+        let directory_id = self.hosts[&id].setup.bootstrap.directory_id;
+        let is_healing = self.data_loss == Some(DataLoss::Healing(id));
+        if !is_healing || own.directory_id != Some(directory_id) {
+            return;
+        }
+        let is_complete = !own.promote_when_caught_up && !members.is_joint();
+        // From now on, the cluster depends only on the replica's new disk.
+        self.checks.renewed(id, directory_id);
+        if is_complete {
+            self.reach("member repaired");
+            self.log_event(format!("{id} has been repaired"));
+            self.data_loss = None;
+            self.last_change = self.now;
+        }
     }
 
     /// Corrupts a file immediately after a checkpoint. If more data were written between the
     /// checkpoint and the corruption, corruption of that data could be indistinguishable from a
     /// torn write.
     pub(super) fn rot(&mut self, id: u64) {
-        if self.damage_during_repair(id) {
-            return;
+        if self.may_lose_again(id) {
+            return self.corrupt_again(id);
         }
         if self.random.chance(300) {
             return self.lose_state(id);
@@ -173,16 +276,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Handles a replica that cannot start because of corruption. The error must name the corrupted
-    /// file.
-    pub(super) fn give_up(&mut self, id: u64, error: &str) {
-        let rotten = self.data_loss.take();
-        self.data_loss = Some(DataLoss::Lost(id));
-        let is_in =
-            |dir| matches!(&rotten, Some(DataLoss::Corrupted(_, path)) if path.starts_with(dir));
-        let has_state = is_in(LOG_DIR);
-        let has_log = !has_state || is_in(SNAPSHOTS_DIR);
-        if let Some(DataLoss::Corrupted(_, path)) = rotten
+    /// Handles a replica that has detected corruption. The error must name the corrupted file.
+    pub(super) fn found_corruption(&mut self, id: u64, error: &str, step: Option<RepairStep>) {
+        if let Some(DataLoss::Corrupted(_, path)) = self.data_loss.clone()
             && !error.contains(&*self.known_as(id, &path).to_string_lossy())
         {
             let text = format!(
@@ -192,14 +288,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.violate("corruption reporting", text);
         }
         self.reach("corruption detected");
-        self.log_event(format!("{id} cannot start because of corruption: {error}"));
-        let seat = self.hosts.get_mut(&id).expect("replica should exist");
-        seat.running = None;
-        seat.is_gone = true;
-        if seat.setup.heals {
-            self.found_damage(id, has_log, has_state)
-        } else {
-            self.at(MILLI, SimEvent::Operate)
+        self.log_event(format!("{id} has detected corruption: {error}"));
+        if self.hosts[&id].running.is_some() {
+            self.note_fault();
+        }
+        match step.filter(|_| self.hosts[&id].setup.heals) {
+            Some(step) if self.disks.is_some() => self.begin_repair(id, step),
+            Some(step) => {
+                self.data_loss = Some(DataLoss::Corrupt(id));
+                // Simulated states never diverge, so occasionally treat a lost state as diverged.
+                let diverged = RepairStep::MoveAside(Found::Diverged(error.into()));
+                let is_diverged = matches!(step, RepairStep::Fetch(_)) && self.random.chance(200);
+                self.begin_repair(id, if is_diverged { diverged } else { step });
+            }
+            None => {
+                self.data_loss = Some(DataLoss::Lost(id));
+                let host = self.host(id);
+                (host.running, host.is_gone) = (None, true);
+                self.at(MILLI, SimEvent::Operate);
+            }
         }
     }
 
@@ -224,9 +331,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let is_busy = !self.changes.is_empty() || members.is_empty();
         match self.data_loss {
-            None | Some(DataLoss::Corrupted(..) | DataLoss::Healing(_)) => return,
-            Some(DataLoss::Corrupt(id, _)) => self.ask_for_renewal(id),
-            Some(DataLoss::Stateless(id, has_state)) => self.fetch_state(id, has_state),
+            None | Some(DataLoss::Corrupted(..) | DataLoss::Corrupt(_) | DataLoss::Healing(_)) => {
+                return;
+            }
             _ if is_busy => {}
             Some(DataLoss::Lost(id)) if members.contains(&id) => {
                 self.change(id, vec![Change::Remove(ReplicaId(id))]);
@@ -271,7 +378,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// ID from its address would.
     fn return_under_old_id(&mut self, id: u64) -> u64 {
         self.reach("replica ID reused");
-        self.give_new_directory(id, SimDisk::default());
+        self.replace_disk(id, SimDisk::default());
+        self.give_new_directory(id);
         let bootstrap = &mut self
             .hosts
             .get_mut(&id)
@@ -314,7 +422,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 /// Returns whether the cluster can tolerate the loss of `id`. All members must be bound to a data
 /// directory, and enough other voters must remain, at least one of which is eligible to become the
 /// leader.
-pub(super) fn survives(settled: &Membership, id: u64, members: &[u64]) -> bool {
+fn survives(settled: &Membership, id: u64, members: &[u64]) -> bool {
     let member = |id: &u64| settled.member(ReplicaId(*id));
     let is_bound = |id: &u64| member(id).is_some_and(|member| member.directory_id.is_some());
     let mut others = settled.voters().filter(|other| other.0 != id);

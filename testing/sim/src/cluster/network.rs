@@ -44,6 +44,12 @@ pub(super) struct Joining {
 }
 
 impl Network {
+    /// Returns the address at which a replica currently listens.
+    pub(super) fn address_of(&self, id: u64) -> String {
+        let home = self.homes.get(&id);
+        home.map_or_else(|| address(id), |home| home.address.clone())
+    }
+
     fn home(&mut self, id: u64) -> &mut Endpoint {
         let home = || Endpoint {
             address: address(id),

@@ -18,6 +18,9 @@ use super::stored::Stored;
 /// reaches the user's state machine.
 const TAG_BYTES: usize = 8;
 
+/// The tag of a command that is sent to another cluster. The ledger does not record it.
+pub(super) const FOREIGN_TAG: u64 = u64::MAX;
+
 pub(super) struct Probe<M> {
     machine: M,
     /// The highest version that the simulated binary supports.
@@ -76,19 +79,23 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
 
     fn apply(&mut self, tagged: Bytes, context: &Context) -> io::Result<M::Response> {
         let (place, term) = (context.index, context.term);
-        if std::mem::take(&mut self.is_restored) {
-            let digest = self.machine.digest();
-            self.ledger.open().compare(self.incarnation, place, digest);
-        }
         let tag = u64::from_le_bytes(
             *tagged
                 .first_chunk()
                 .expect("command should start with a tag"),
         );
+        let command = tagged.slice(TAG_BYTES..);
+        if tag == FOREIGN_TAG {
+            let command = (M::COMMAND_ENCODING.decode)(&command)?;
+            return self.machine.apply(command, context);
+        }
+        if std::mem::take(&mut self.is_restored) {
+            let digest = self.machine.digest();
+            self.ledger.open().compare(self.incarnation, place, digest);
+        }
         self.ledger
             .open()
             .check_version(self.incarnation, self.version, tag, context);
-        let command = tagged.slice(TAG_BYTES..);
         let response = self
             .machine
             .apply((M::COMMAND_ENCODING.decode)(&command)?, context)?;

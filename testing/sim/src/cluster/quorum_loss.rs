@@ -36,6 +36,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                     .is_gone = true;
             }
         }
+        self.recover_from(survivor);
+    }
+
+    /// Recovers the cluster from this replica, and restarts it.
+    pub(super) fn recover_from(&mut self, survivor: u64) {
         self.end(survivor);
         self.hosts[&survivor].disk.cut_power(&mut self.random);
         self.log_event(format!("{survivor} is the only survivor"));
@@ -46,7 +51,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Returns the leader of a settled cluster, if it is a full replica and its whole log is
     /// durable.
-    fn survivor(&self) -> Option<u64> {
+    pub(super) fn survivor(&self) -> Option<u64> {
         let leader = self
             .leader()
             .filter(|id| !self.hosts[id].setup.is_witness)?;

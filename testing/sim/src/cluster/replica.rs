@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use bytes::Bytes;
 use little_raft::cluster::{Message, ReplicaId};
-use little_raft::error::StopReason;
+use little_raft::error::{StartError, StopReason, StorageError};
 use little_raft::internals::{Campaign, WalStorage};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::{Event, RaftEvent, State};
@@ -51,9 +51,8 @@ pub(super) struct Setup {
     pub(super) is_witness: bool,
     /// Whether self-healing is enabled. If not, the operator replaces a replica that loses data.
     pub(super) heals: bool,
-    /// Whether a member file exists, which shows that the directory was previously used by a
-    /// member.
-    pub(super) is_marked: bool,
+    /// Whether an initial member without data waits for all others before it bootstraps a cluster.
+    pub(super) waits_for_all: bool,
     /// Whether its flight recording is kept.
     pub(super) is_recorded: bool,
     pub(super) engine: EngineConfig,
@@ -85,6 +84,7 @@ impl Setup {
 
 pub(super) struct Replica<M: RawStateMachine> {
     pub(super) engine: Engine<M>,
+    pub(super) identity: Identity,
     log: LogWriter,
     files: FileWorker,
     applier: Applier<M>,
@@ -182,11 +182,11 @@ impl<M: RawStateMachine> Replica<M> {
         mut machine: M,
         config: impl FnOnce(Config) -> Config,
         now: Now,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, StartError> {
         let storage = setup.storage(disk, durable);
-        let opening = StartingReplica::open(storage, &setup.bootstrap, &mut machine, now)
-            .map_err(|error| error.to_string())?;
-        let config = config(Config::new(opening.identity()));
+        let opening = StartingReplica::open(storage, &setup.bootstrap, &mut machine, now)?;
+        let identity = opening.identity().clone();
+        let config = config(Config::new(&identity));
         let begun = opening.begin(machine, config, setup.engine, setup.applier, now);
         let ReplicaParts {
             mut engine,
@@ -195,7 +195,7 @@ impl<M: RawStateMachine> Replica<M> {
             applier,
             snapshots,
             ..
-        } = begun.map_err(|error| error.to_string())?;
+        } = begun?;
         // Enable the flight recorder on only some replicas, because replaying a recording costs as
         // much CPU time as running the core.
         if setup.is_recorded || setup.bootstrap.replica.0.is_multiple_of(3) {
@@ -203,6 +203,7 @@ impl<M: RawStateMachine> Replica<M> {
         }
         Ok(Self {
             engine,
+            identity,
             log,
             files,
             applier,
@@ -300,10 +301,10 @@ impl<M: RawStateMachine> Replica<M> {
         part: Part,
         now: Now,
         random: &mut Random,
-    ) -> Result<StepOutput, String> {
+    ) -> Result<StepOutput, StopReason> {
         match part {
             Part::Core => return Ok(self.run_core(now)),
-            Part::Log => return self.run_log(random),
+            Part::Log => return Ok(self.run_log(random)?),
             Part::Store => {
                 if let Some(fetched) = self.fetched.take() {
                     return Ok(self.end_read(fetched));
@@ -463,7 +464,7 @@ impl<M: RawStateMachine> Replica<M> {
         output
     }
 
-    fn run_log(&mut self, random: &mut Random) -> Result<StepOutput, String> {
+    fn run_log(&mut self, random: &mut Random) -> Result<StepOutput, StorageError> {
         // Defer some of the newest writes to the next sync, as if they had arrived while this sync
         // was running.
         let waiting = self.writes.len() as u64;
@@ -472,11 +473,11 @@ impl<M: RawStateMachine> Replica<M> {
             .split_off(random.between(waiting.min(1), waiting) as usize);
         let noted = (!later.is_empty()).then_some("write issued during sync");
         let writes = mem::replace(&mut self.writes, later);
-        let outcome = self.log.run(writes).map_err(|error| error.to_string())?;
+        let outcome = self.log.run(writes)?;
         self.is_full = outcome.retry;
         outcome.for_each_input(|input| self.give(EngineInput::Raft(input)));
         if random.chance(50) {
-            self.log.maintain().map_err(|error| error.to_string())?;
+            self.log.maintain()?;
         }
         Ok(StepOutput {
             messages: Vec::from_iter(outcome.acknowledgement.map(|reply| *reply)),
@@ -486,12 +487,11 @@ impl<M: RawStateMachine> Replica<M> {
         })
     }
 
-    fn run_applier(&mut self, random: &mut Random) -> Result<(), String> {
+    fn run_applier(&mut self, random: &mut Random) -> Result<(), StopReason> {
         let Some(work) = self.to_apply.pop_front() else {
             return Ok(());
         };
-        let done = self.applier.run_until(work, &mut || random.chance(50));
-        let done = done.map_err(|error| error.to_string())?;
+        let done = self.applier.run_until(work, &mut || random.chance(50))?;
         if let Some(rest) = done.rest {
             self.to_apply.push_front(rest);
         }

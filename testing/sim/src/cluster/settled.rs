@@ -6,9 +6,10 @@ use little_raft::cluster::ReplicaId;
 use little_raft::error::StopReason;
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
-use little_raft_core::Config;
+use little_raft_core::{Config, Raft};
 
 use super::any_replica::AnyReplica;
+use super::disk_faults::is_foreign;
 use super::lost_data::DataLoss;
 use super::world::{SimEvent, World};
 use crate::clock::MILLI;
@@ -27,7 +28,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .filter_map(|replica| replica.running.as_ref());
         // Replicas left over from before a quorum-loss recovery may have higher terms.
         let ours = running.filter(|replica| replica.raft().config().cluster == self.cluster);
-        let ours: Vec<_> = ours.map(AnyReplica::raft).collect();
+        let is_ours = |raft: &&Raft| !is_foreign(self.disks.as_ref(), raft);
+        let ours: Vec<_> = ours.map(AnyReplica::raft).filter(is_ours).collect();
         let leaders = ours
             .iter()
             .filter(|replica| replica.state() == State::Leader);
@@ -138,10 +140,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(DataLoss::Lost(id) | DataLoss::Replaced(id)) = self.data_loss {
             return format!("replica {id} has not been removed or promoted yet");
         }
-        if let Some(DataLoss::Corrupt(id, _) | DataLoss::Stateless(id, _) | DataLoss::Healing(id)) =
-            self.data_loss
-        {
-            return format!("replica {id} has not been repaired");
+        if let Some(DataLoss::Corrupt(id) | DataLoss::Healing(id)) = self.data_loss {
+            let error = &self.hosts[&id].last_error;
+            return format!("replica {id} has not been repaired: {error}");
         }
         if !self.clients.open.is_empty() || !self.changes.is_empty() {
             let (operations, changes) = (self.clients.open.len(), self.changes.len());

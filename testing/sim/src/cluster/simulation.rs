@@ -37,6 +37,9 @@ pub struct Options {
     /// Whether the replicas go through a rolling upgrade between two simulated versions. The
     /// simulated versions override the state machine's own version.
     pub upgrade: bool,
+    /// Whether to corrupt, wipe, unmount and swap the disks of any number of members, instead of
+    /// injecting the usual faults. Of [`faults`](Self::faults), only `power-cut` applies.
+    pub disks: bool,
 }
 
 impl Default for Options {
@@ -48,6 +51,7 @@ impl Default for Options {
             trace: false,
             record: false,
             upgrade: false,
+            disks: false,
         }
     }
 }
@@ -113,8 +117,15 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     pub fn run_all(&mut self, mut seeds: RangeInclusive<u64>) -> Result<Passed, Failed> {
         let mut passed = Passed::default();
         if let Some((seed, options)) = repeat::wanted() {
-            let upgrade = self.options.upgrade;
-            (self.options, seeds) = (Options { upgrade, ..options }, seed..=seed);
+            let Options { upgrade, disks, .. } = self.options;
+            (self.options, seeds) = (
+                Options {
+                    upgrade,
+                    disks,
+                    ..options
+                },
+                seed..=seed,
+            );
         }
         for seed in seeds {
             let report = self.run(seed);
@@ -141,8 +152,10 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
             }))
         });
         let counts = world.clients.counts;
-        let mut coverage = coverage(&world.reached);
-        coverage.count("command retried", counts.retries);
+        let mut coverage = coverage(&world.reached, self.options.disks);
+        if counts.retries > 0 {
+            coverage.count("command retried", counts.retries);
+        }
         Report {
             seed,
             replicas,
@@ -175,9 +188,13 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         failed.options.trace = false;
         loop {
             let longer = failed.options.clone();
-            for kind in Fault::ALL {
+            let kinds: &[Fault] = match longer.disks {
+                true => &[Fault::PowerCut],
+                false => &Fault::ALL,
+            };
+            for kind in kinds {
                 self.shorten(&mut failed, |options| {
-                    options.faults.0.retain(|known| *known != kind);
+                    options.faults.0.retain(|known| known != kind);
                 });
             }
             self.shorten(&mut failed, |options| {

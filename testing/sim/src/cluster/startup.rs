@@ -3,27 +3,44 @@
 use little_raft_engine::raw::Kind;
 use std::fmt::Debug;
 use std::io;
+use std::time::Duration;
 
+use little_raft::error::StartError;
+use little_raft::internals::{Corruption, MemberFile, MemberFileKeeper, cluster_id};
 use little_raft::raw::RawStateMachine;
-use little_raft_core::{Config, Now};
+use little_raft_core::{Config, Identity, Now};
+use little_raft_engine::startup_decision::Directory;
 
 use super::any_replica::AnyReplica;
 use super::checks::Durable;
 use super::disk::{Failure, SimDisk};
 use super::fault::Fault;
+use super::identity::TOKEN;
 use super::ledger::Incarnation;
 use super::probe::Probe;
 use super::stall::Stall;
+use super::supervisor::RepairStep;
 use super::world::{SimEvent, World, time};
-use crate::clock::MILLI;
+use crate::clock::{MILLI, SECOND};
+
+/// A replica that has started, and its member file.
+type Opened<M> = (AnyReplica<M>, Option<MemberFile>);
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    /// Starts all replicas and the clients.
+    pub(super) fn start_all(&mut self) {
+        for id in self.hosts.keys().copied().collect::<Vec<_>>() {
+            self.start(id);
+        }
+        self.at(MILLI, SimEvent::Query);
+    }
+
     pub(super) fn start(&mut self, id: u64) {
         let seed = self.random.next();
         let Some(seat) = self.hosts.get_mut(&id) else {
             return;
         };
-        if seat.running.is_some() || seat.is_gone {
+        if seat.running.is_some() || seat.repair.is_some() || seat.is_gone {
             return;
         }
         seat.start += 1;
@@ -34,26 +51,37 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.note_failed_reads(id, "read error while running");
         self.maybe_fail_power(id);
         self.install_binary(id);
+        self.prepare_directory(id);
         let seat = &self.hosts[&id];
-        let now = time(self.now, seat);
-        let opened = self
-            .open(id, seed, &seat.disk, &seat.durable, now)
-            .and_then(|running| self.survived(id, running));
+        let opened = self.open(id, seed, &seat.disk, &seat.durable, time(self.now, seat));
+        // The power may have failed even if the replica did not detect it.
+        let has_power = seat.disk.cancel_power_failure();
         self.note_failed_reads(id, "read error during startup");
         match opened {
-            Ok(running) => self.started(id, running),
-            Err(error) if self.hosts[&id].disk.has_failed_operation() => {
-                self.stop_after_disk_failure(id, &error)
+            Ok(opened) if has_power => self.started(id, opened),
+            Ok(opened) => {
+                drop(opened);
+                self.stop_after_disk_failure(id, "simulated power failure");
             }
-            Err(error) if self.is_too_old(&error) => self.lock_out(id),
-            Err(error) if self.is_corrupted(id) => self.give_up(id, &error),
-            Err(error) => {
-                self.violate("restart", format!("replica {id} failed to start: {error}"));
-                self.hosts
-                    .get_mut(&id)
-                    .expect("replica should exist")
-                    .last_error = error;
-            }
+            Err(error) => self.failed_to_start(id, &error),
+        }
+    }
+
+    fn failed_to_start(&mut self, id: u64, error: &StartError) {
+        let text = error.to_string();
+        let step = match error {
+            StartError::Corrupt(cause) => Some(RepairStep::Fetch(cause.clone())),
+            _ => Corruption::of_start(error).map(RepairStep::MoveAside),
+        };
+        if self.hosts[&id].disk.has_failed_operation() {
+            self.stop_after_disk_failure(id, &text);
+        } else if self.is_too_old(&text) {
+            self.lock_out(id);
+        } else if step.is_some() && self.is_corrupted(id) {
+            self.found_corruption(id, &text, step);
+        } else if self.disks.is_none() || !self.check_refusal(id, error) {
+            self.violate("restart", format!("replica {id} failed to start: {text}"));
+            self.host(id).last_error = text;
         }
     }
 
@@ -72,15 +100,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Returns an error if the power failed during startup, even if the replica did not detect it.
-    fn survived(&self, id: u64, running: AnyReplica<M>) -> Result<AnyReplica<M>, String> {
-        if self.hosts[&id].disk.cancel_power_failure() {
-            Ok(running)
-        } else {
-            Err("simulated power failure".into())
-        }
-    }
-
     /// Opens this replica on its own disk or on a clone.
     pub(super) fn open(
         &self,
@@ -89,23 +108,40 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         disk: &SimDisk,
         durable: &Durable,
         now: Now,
-    ) -> Result<AnyReplica<M>, String> {
+    ) -> Result<Opened<M>, StartError> {
         let setup = &mut self.hosts[&id].setup.clone();
         setup.engine.random = (seed >> 32) as u32;
-        let (heals, is_marked) = (setup.heals, setup.is_marked);
+        let file = self.healing_on(id, disk).map(|it| it.member_file());
+        let mut file = file.transpose()?.flatten();
+        let waits_for_all = setup.waits_for_all || file.is_some();
+        let machine = (!setup.is_witness).then(|| self.machine(id, disk));
+        let machine = machine.transpose();
+        let machine = machine.map_err(|error| StartError::CorruptState(error.to_string()))?;
+        setup.bootstrap = match (setup.storage(disk, durable).identity()?, &machine) {
+            (Some(stored), _) => Identity {
+                replica: setup.bootstrap.replica,
+                ..stored
+            },
+            (None, Some(machine)) => self.identify(id, Directory::of(None, machine)?, &mut file)?,
+            (None, None) => self.identify(id, Directory::Empty, &mut file)?,
+        };
         let config = |config: Config| Config {
-            asks_for_renewal: heals,
-            bootstrap_wait: config.bootstrap_wait * if is_marked { 1_000_000 } else { 1 },
+            asks_for_renewal: setup.heals,
+            bootstrap_wait: match setup.bootstrap.initial_members.len() {
+                _ if !waits_for_all => config.bootstrap_wait,
+                1 => Duration::from_secs(3),
+                _ => config.bootstrap_wait * 1_000_000,
+            },
             timing: self.timing,
             leases: self.leases,
             seed,
             ..self.environment.limit(config)
         };
-        if setup.is_witness {
-            return AnyReplica::witness(disk, durable, setup, config, now);
-        }
-        let machine = self.machine(id, disk).map_err(|error| error.to_string())?;
-        AnyReplica::full(disk, durable, setup, machine, config, now)
+        let running = match machine {
+            Some(machine) => AnyReplica::full(disk, durable, setup, machine, config, now)?,
+            None => AnyReplica::witness(disk, durable, setup, config, now)?,
+        };
+        Ok((running, file))
     }
 
     fn machine(&self, id: u64, disk: &SimDisk) -> io::Result<Probe<M>> {
@@ -120,8 +156,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    fn started(&mut self, id: u64, running: AnyReplica<M>) {
+    fn started(&mut self, id: u64, (running, file): Opened<M>) {
         let may_forget = self.may_forget(id);
+        let identity = running.identity().clone();
+        let flags = &self.hosts[&id].setup.bootstrap.initial_members;
+        let ignores_flags = !flags.is_empty() && cluster_id(TOKEN, flags) != identity.cluster;
+        if self.disks.is_some() && ignores_flags && running.raft().last().index == 0 {
+            self.reach("empty member rejoined despite its flags");
+        }
+        let keeper = |healing| (MemberFileKeeper::new(healing, identity, file), None);
+        self.host(id).keeper = self.healing(id).map(keeper);
         let seat = self.hosts.get_mut(&id).expect("replica should exist");
         let difference = seat.durable.take_difference();
         seat.running = Some(running);
@@ -129,8 +173,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.violate("crash recovery", format!("replica {id}: {what}"));
         }
         self.checks.started(id);
+        self.check_started(id);
         self.has_state(id);
+        self.update_member_file(id);
         let start = self.hosts[&id].start;
+        self.at(SECOND, SimEvent::CheckCluster { id, start });
         self.log_event(format!("{id} starts (incarnation {start})"));
         self.reset_addresses(id);
         self.wake(id);
@@ -143,6 +190,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.log_event(format!("{id} stops: {error}"));
         let was_starting = self.hosts[&id].running.is_none();
         self.down(id);
+        self.note_fault();
         let disk = &self.hosts[&id].disk;
         if !disk.has_lost_power() {
             return disk.survive_kill();

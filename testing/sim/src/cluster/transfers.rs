@@ -69,7 +69,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.hosts[&id].disk.survive_kill();
                 self.down(id);
             }
-            Err(error) => self.handle_error(id, &error),
+            Err(error) => self.handle_error(id, &error, None),
         }
     }
 }

@@ -7,11 +7,13 @@ use std::fmt::Debug;
 
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::RawStateMachine;
-use little_raft_core::Now;
+use little_raft_core::{Change, Now};
+use little_raft_wal::CorruptDirectory;
 
 use super::any_replica::AnyReplica;
 use super::checks::Durable;
 use super::fault::Fault;
+use super::lost_data::LOG_DIR;
 use super::replica::Part;
 use super::world::{SimEvent, World, time};
 use crate::clock::{Clock, MILLI, SECOND};
@@ -37,7 +39,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let seat = &self.hosts[&id];
         let (disk, clock) = (seat.disk.copy(), seat.clock);
         let now = time(self.now, seat);
-        let Ok(running) = self.open(id, seed, &disk, &Durable::default(), now) else {
+        let Ok((running, _)) = self.open(id, seed, &disk, &Durable::default(), now) else {
             return;
         };
         self.checks.begin_twin();
@@ -58,7 +60,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn let_copy_ask(&mut self, id: u64) {
         if let Some(by) = self.other_member(id) {
             self.reach("clone requested re-admission");
-            self.propose_change(by, vec![self.renewal_of(id)], None);
+            let copy = CorruptDirectory::read(&self.hosts[&id].disk.copy(), LOG_DIR.as_ref());
+            let last = copy.expect("copied disk should be readable").last;
+            self.propose_change(by, vec![Change::Renew(ReplicaId(id), last)], None);
         }
     }
 

@@ -5,10 +5,10 @@ use std::fmt::Debug;
 use std::io;
 use std::time::Duration;
 
-use little_raft::cluster::{Member, Message, ReplicaId};
+use little_raft::cluster::{Member, Membership, Message, ReplicaId};
 use little_raft::config::Timing;
 use little_raft::error::StopReason;
-use little_raft::internals::cluster_id;
+use little_raft::internals::{Corruption, MemberFileKeeper, cluster_id};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft::storage::Identity;
@@ -22,9 +22,10 @@ use super::checks::{Checks, Durable, Step};
 use super::clients::{Clients, sessions_max};
 use super::conditions::Change;
 use super::disk::SimDisk;
+use super::disk_faults::{Disks, Layout, may_be_foreign};
 use super::environment::{Environment, draw_timing};
 use super::fault::{Fault, Faults};
-use super::healing::Renewal;
+use super::identity::TOKEN;
 use super::leader_tasks::TaskFactory;
 use super::ledger::SharedLedger;
 use super::lost_data::DataLoss;
@@ -33,6 +34,7 @@ use super::probe::Probe;
 use super::replica::{Part, Setup};
 use super::simulation::Options;
 use super::stall::Stall;
+use super::supervisor::{Repair, RepairStep};
 use super::transfers::Handover;
 use super::twin::Twin;
 use super::upgrade::Binary;
@@ -73,6 +75,16 @@ pub(super) enum SimEvent {
     /// A fault is injected into a replica that is receiving a snapshot.
     Interrupt(u64),
     Start(u64),
+    /// A stopped member makes the next attempt at its repair.
+    AttemptRepair {
+        id: u64,
+        start: u64,
+    },
+    /// An empty replica checks whether it was started for the right cluster.
+    CheckCluster {
+        id: u64,
+        start: u64,
+    },
     Strand(u64),
     CutOff(u64),
     /// Clients keep sending requests to this replica until the given time.
@@ -115,6 +127,10 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     pub(super) setup: Setup,
     pub(super) binary: Binary,
     pub(super) running: Option<AnyReplica<M>>,
+    /// The repair in progress, during which the replica is not running.
+    pub(super) repair: Option<Repair>,
+    /// The keeper of the member file, and the membership that it has last received.
+    pub(super) keeper: Option<(MemberFileKeeper, Option<Membership>)>,
     /// The incarnation number. Events for earlier incarnations are ignored.
     pub(super) start: u64,
     pub(super) busy: BTreeSet<Part>,
@@ -165,8 +181,8 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     /// The latest joint membership version for which a partition was scheduled.
     pub(super) endangered_change: u64,
     pub(super) data_loss: Option<DataLoss>,
-    /// The pending re-admission request of a corrupted replica.
-    pub(super) renewal: Option<Renewal>,
+    /// The state of the disk-fault mode, if it is enabled.
+    pub(super) disks: Option<Disks>,
     pub(super) twin: Option<Twin<M>>,
     /// The replicas that received a forged removal notice.
     pub(super) got_forged_removal: BTreeSet<u64>,
@@ -212,7 +228,11 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             None => random.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 7]),
             Some((low, high)) => random.between(low, high),
         };
-        let stored_every = random.pick(&[0, 0, 0, 1, 10]);
+        let layout = options
+            .disks
+            .then(|| Layout::draw(options.replicas, &mut random));
+        let replicas = layout.map_or(replicas, Layout::initial_members);
+        let stored_every = random.pick(&[0, 0, 0, 1, 10][2 * usize::from(options.disks)..]);
         let snapshot_entries = random.chance(500).then(|| random.pick(&SNAPSHOT_ENTRIES));
         let timing = draw_timing(&mut random);
         let drift = draw_drift(&mut random);
@@ -224,13 +244,18 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let mut other = Random::new(seed ^ WITNESSES_SEED);
         let mut witnesses = other.chance(250).then_some(other);
         let initial_members = initial_members(replicas, witnesses.as_mut());
-        let environment = Environment::draw(&mut Random::new(seed ^ ENVIRONMENT_SEED));
+        let mut environment = Environment::draw(&mut Random::new(seed ^ ENVIRONMENT_SEED));
         let mut faults = options.faults.some(&mut Random::new(!seed));
         if environment.is_symmetric {
             faults.0.retain(|fault| *fault == Fault::AllLosePower);
         }
+        if options.disks {
+            // Any other fault would be a legitimate reason for commits to pause.
+            faults.0.retain(|fault| *fault == Fault::PowerCut);
+            environment = environment.calm();
+        }
         let mut world = Self {
-            cluster: cluster_id("simulated", &initial_members),
+            cluster: cluster_id(TOKEN, &initial_members),
             now: 0,
             count: 0,
             due: BTreeMap::new(),
@@ -244,7 +269,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             cut: BTreeSet::new(),
             clients: Clients::new(ledger.clone(), sessions_max, options.upgrade),
             ledger,
-            checks: Checks::default(),
+            checks: Checks::new(options.disks),
             changes: Vec::new(),
             joins: Vec::new(),
             network: Network::default(),
@@ -254,7 +279,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             last_change: 0,
             endangered_change: 0,
             data_loss: None,
-            renewal: None,
+            disks: layout.map(Disks::new),
             twin: None,
             got_forged_removal: BTreeSet::new(),
             leaders: BTreeMap::new(),
@@ -285,16 +310,16 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     /// Runs the whole simulation: the fault phase, the repairs, and the final scenarios and checks.
     pub(super) fn run(&mut self, rough_nanos: u64) -> Result<(), Violation> {
+        if self.disks.is_some() {
+            return self.run_disk_faults(rough_nanos);
+        }
         if self.drift > 0 {
             self.reach("clock drift enabled");
         }
         if self.leases.is_some() {
             self.reach("lease reads enabled");
         }
-        for id in self.hosts.keys().copied().collect::<Vec<_>>() {
-            self.start(id);
-        }
-        self.at(MILLI, SimEvent::Query);
+        self.start_all();
         self.at(50 * MILLI, SimEvent::Fault);
         self.run_leader_tasks();
         self.continue_upgrade();
@@ -397,6 +422,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             SimEvent::Fault => self.next_fault(),
             SimEvent::Interrupt(id) => self.interrupt(id),
             SimEvent::Start(id) => self.start(id),
+            SimEvent::AttemptRepair { id, start } => self.attempt_repair(id, start),
+            SimEvent::CheckCluster { id, start } => self.check_cluster(id, start),
             SimEvent::Strand(id) => self.strand(id),
             SimEvent::CutOff(id) => self.cut_off(id),
             SimEvent::ReadOn { id, until } => self.read_on(id, until),
@@ -419,7 +446,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.check_errors();
         self.poll_changes();
         self.poll_joins();
-        self.poll_readmission();
+        self.poll_repair();
+        self.check_commit_pause();
         self.poll_transfers();
         self.check()
     }
@@ -465,8 +493,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let setup = Setup {
             bootstrap,
             is_witness,
-            heals: !directory_id.is_multiple_of(3),
-            is_marked: false,
+            heals: self.disks.is_some() || !directory_id.is_multiple_of(3),
+            waits_for_all: self.disks.is_some() && sizes.chance(500),
             is_recorded: self.is_recorded,
             engine: EngineConfig {
                 timeout: Duration::from_secs(2),
@@ -500,6 +528,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             setup,
             binary: Binary::default(),
             running: None,
+            repair: None,
+            keeper: None,
             start: 0,
             busy: BTreeSet::new(),
             wake_at: None,
@@ -528,6 +558,10 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     pub(super) fn election_nanos(&self) -> u64 {
         self.timing.election.as_nanos() as u64
+    }
+
+    pub(super) fn host(&mut self, id: u64) -> &mut Host<M> {
+        self.hosts.get_mut(&id).expect("replica should exist")
     }
 
     fn host_of(&mut self, id: u64, start: u64) -> Option<&mut Host<M>> {
@@ -570,7 +604,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let environment = self.environment;
         // Limit the transfer rate only during the fault phase. At a low rate, the log may be
         // compacted past each snapshot before its transfer completes.
-        let pause = if self.injects_faults {
+        let pause = if self.injects_faults && self.disks.is_none() {
             seat.setup.piece_pause_max
         } else {
             MILLI
@@ -634,7 +668,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         };
         let output = match running.run(part, now, &mut self.random) {
             Ok(output) => output,
-            Err(error) => return self.handle_error(id, &error),
+            Err(reason) => return self.failed(id, &reason),
         };
         if let Some(part) = output.record.filter(|_| self.is_recorded) {
             let record = self.records.entry(id);
@@ -653,6 +687,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         if let Some(reason) = output.stop {
             return self.ended(id, &reason);
         }
+        let is_foreign = may_be_foreign(self.disks.as_ref(), running.raft());
         if part == Part::Core && !self.ledger.open().is_closed {
             let step = Step {
                 now: self.now,
@@ -661,7 +696,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 sends: &output.messages,
                 write: output.write.as_ref(),
             };
-            if let Err(violation) = self.checks.stepped(&step) {
+            if is_foreign {
+                self.checks.skip(&step);
+            } else if let Err(violation) = self.checks.stepped(&step) {
                 return self.violate(violation.invariant, violation.what);
             }
         }
@@ -672,9 +709,13 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         {
             return self.violate(violation.invariant, violation.what);
         }
-        if progress.state == State::Leader {
+        if progress.state == State::Leader && !is_foreign {
             self.leads(id, progress.term);
             self.schedule_change_partition(id);
+        }
+        if part == Part::Core {
+            self.observe_volume(id);
+            self.update_member_file(id);
         }
         self.pause_in_round(id, &output.messages);
         output
@@ -692,6 +733,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     /// Handles a stop requested by the replica's engine.
     fn ended(&mut self, id: u64, reason: &StopReason) {
+        if self.is_corrupted(id) && Corruption::of(reason).is_some() {
+            return self.failed(id, reason);
+        }
         let is_removed = *reason == StopReason::Removed;
         if is_removed && self.got_forged_removal.remove(&id) {
             self.reach("replica stopped by a forged removal notice");
@@ -701,7 +745,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         seat.running = None;
         seat.last_error = reason.to_string();
         self.log_event(format!("{id} stops: {reason}"));
-        if is_removed {
+        if self.disks.is_some() {
+            self.check_stop(id, reason);
+        } else if is_removed {
             self.hosts
                 .get_mut(&id)
                 .expect("replica should exist")
@@ -717,11 +763,17 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     /// Handles a replica that stopped with an error. The stop is a violation unless it was caused
     /// by a disk failure, corruption or an outdated binary.
-    pub(super) fn handle_error(&mut self, id: u64, error: &str) {
+    fn failed(&mut self, id: u64, reason: &StopReason) {
+        let step = Corruption::of(reason).map(RepairStep::MoveAside);
+        self.handle_error(id, &reason.to_string(), step);
+    }
+
+    /// Like `failed`, with the `step` that would repair the error.
+    pub(super) fn handle_error(&mut self, id: u64, error: &str, step: Option<RepairStep>) {
         match self.hosts[&id].disk.has_failed_operation() {
             true => self.stop_after_disk_failure(id, error),
             false if self.is_too_old(error) => self.lock_out(id),
-            false if self.is_corrupted(id) => self.give_up(id, error),
+            false if self.is_corrupted(id) => self.found_corruption(id, error, step),
             false => self.violate(
                 "no unexpected stops",
                 format!("replica {id} stopped: {error}"),
@@ -793,7 +845,10 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         if !self.injects_faults {
             return;
         }
-        let ids: Vec<u64> = self.running().collect();
+        let ids: Vec<u64> = self
+            .running()
+            .filter(|id| self.serves_clients(*id))
+            .collect();
         if !ids.is_empty() {
             let id = self.random.pick(&ids);
             if self.random.chance(50) {

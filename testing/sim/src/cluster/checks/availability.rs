@@ -36,7 +36,9 @@ impl Checks {
             let durable = replica.durable.look().membership().clone();
             [durable, replica.logical.membership().clone()]
         });
-        let newer = logs.filter(|membership| membership.version > committed.version);
+        let is_foreign =
+            |it: &Membership| self.has_disk_faults && it.instance != committed.instance;
+        let newer = logs.filter(|it| it.version > committed.version && !is_foreign(it));
         let all = newer.chain([committed.clone()]);
         all.flat_map(promoted).collect()
     }

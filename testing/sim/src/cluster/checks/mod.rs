@@ -71,6 +71,9 @@ pub(super) struct Checks {
     changes: Changes,
     committed: Committed,
     leading: Leading,
+    /// Whether any number of disks may be lost or exchanged. This disables the checks that model a
+    /// single data directory for each replica.
+    has_disk_faults: bool,
     /// Whether a clone of a replica has run.
     has_twin: bool,
     /// Coverage counters. They do not check anything.
@@ -79,6 +82,19 @@ pub(super) struct Checks {
 }
 
 impl Checks {
+    pub(super) fn new(has_disk_faults: bool) -> Self {
+        Self {
+            has_disk_faults,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the highest index in any log.
+    pub(super) fn longest_log(&self) -> u64 {
+        let logs = self.replicas.values().map(|replica| &replica.logical);
+        logs.map(|log| log.last().index).max().unwrap_or(0)
+    }
+
     /// Returns the latest timestamp of any entry in any log.
     pub(super) fn newest_time(&self) -> u64 {
         self.matching.newest_time()
@@ -162,7 +178,10 @@ impl Checks {
     /// Records that all replicas except this one are lost. If the lost replicas restart later, they
     /// are no longer part of this replica's cluster.
     pub(super) fn recovered(&mut self, id: u64) {
-        self.replicas.retain(|other, _| other.0 == id);
+        // In the disk-fault mode, the other replicas are added again.
+        let keeps_others = self.has_disk_faults;
+        self.replicas
+            .retain(|other, _| other.0 == id || keeps_others);
         self.changes.recovered();
     }
 
@@ -184,12 +203,21 @@ impl Checks {
         }
     }
 
+    /// Records the step of a replica of another cluster, without checking it.
+    pub(super) fn skip(&mut self, step: &Step<'_>) {
+        if let Some((known, write)) = self.replicas.get_mut(&step.id).zip(step.write) {
+            known.logical.take(write);
+        }
+    }
+
     /// Checks a replica after a step.
     pub(super) fn stepped(&mut self, step: &Step<'_>) -> Result<(), Violation> {
         if !self.replicas.contains_key(&step.id) {
             return Ok(());
         }
-        self.check_dropped(step)?;
+        if !self.has_disk_faults {
+            self.check_dropped(step)?;
+        }
         let known = self
             .replicas
             .get_mut(&step.id)
@@ -216,7 +244,9 @@ impl Checks {
             self.committed.leader_is_complete(step)?;
         }
         for position in self.committed.advanced(step, known.incarnation)? {
-            durability::check(&self.replicas, &members, position)?;
+            if !self.has_disk_faults {
+                durability::check(&self.replicas, &members, position)?;
+            }
             if self.changes.committed(position) {
                 let what = "joint membership committed";
                 self.situations.reached.push(what);
@@ -225,7 +255,7 @@ impl Checks {
         }
         self.changes
             .stepped(step, &known.logical, &self.committed)?;
-        if !self.has_twin {
+        if !self.has_twin && !self.has_disk_faults {
             self.leading.stepped(step, known)?;
         }
         self.situations.stepped(step);

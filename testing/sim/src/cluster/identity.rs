@@ -1,0 +1,126 @@
+//! Collects the facts for the library's startup decision, and carries that decision out.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use little_raft::error::StartError;
+use little_raft::internals::{Corruption, MemberFile, cluster_id};
+use little_raft::raw::RawStateMachine;
+use little_raft_core::Identity;
+use little_raft_engine::startup_decision::{
+    Decision, Directory, Facts, PeerReply, Settings, decide, is_in_wrong_cluster,
+};
+
+use super::disk::DATA_DIR;
+use super::supervisor::RepairStep;
+use super::world::{SimEvent, World};
+use crate::clock::SECOND;
+
+/// The cluster token of all simulated replicas.
+pub(super) const TOKEN: &str = "simulated";
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    /// Returns the identity with which a replica that has no log creates one, and updates its
+    /// member `file`.
+    pub(super) fn identify(
+        &self,
+        id: u64,
+        directory: Directory,
+        file: &mut Option<MemberFile>,
+    ) -> Result<Identity, StartError> {
+        let setup = &self.hosts[&id].setup;
+        let (settings, mut peers) = (self.settings(id), self.probe(id, file.as_ref()));
+        if directory == Directory::Empty && !setup.heals {
+            peers.clear();
+        }
+        let decision = decide(&facts(&settings, directory, file.as_ref(), &peers));
+        let mut identity = setup.bootstrap.clone();
+        match decision {
+            Decision::Resume | Decision::Bootstrap => {
+                identity.cluster = cluster_id(TOKEN, &identity.initial_members);
+            }
+            // The simulated operator has already added the member, and provides the cluster id.
+            Decision::Join => {}
+            Decision::Rejoin(cluster) => {
+                (identity.cluster, identity.initial_members) = (cluster, Vec::new());
+                *file = file.take().or(MemberFile::from_peers(&identity, &peers));
+            }
+            Decision::ForeignState => return Err(StartError::ForeignState),
+            Decision::FormerMember => {
+                let former = file.as_ref().map_or(&identity, |file| &file.identity);
+                return Err(StartError::FormerMember {
+                    id: former.replica,
+                    cluster: former.cluster,
+                    member_file: format!("{DATA_DIR}.member").into(),
+                });
+            }
+        }
+        if let Some(file) = file.as_mut().filter(|file| !file.is_repairing()) {
+            file.begin_repair("its log was missing".into(), self.wall_time(id), None);
+        }
+        Ok(identity)
+    }
+
+    /// Checks once per second whether an empty replica was started for the wrong cluster.
+    pub(super) fn check_cluster(&mut self, id: u64, start: u64) {
+        let host = &self.hosts[&id];
+        let running = host.running.as_ref().filter(|_| host.start == start);
+        let raft = running.map(|replica| replica.raft());
+        let (Some(raft), Some(healing)) =
+            (raft.filter(|it| it.last().index == 0), self.healing(id))
+        else {
+            return;
+        };
+        let file = healing.member_file().ok().flatten();
+        let (settings, peers) = (self.settings(id), self.probe(id, file.as_ref()));
+        let facts = facts(&settings, Directory::Empty, file.as_ref(), &peers);
+        if raft.leader().is_none() && is_in_wrong_cluster(&facts, raft.config().cluster) {
+            self.begin_repair(id, RepairStep::MoveAside(Corruption::WrongCluster));
+        } else {
+            self.at(SECOND, SimEvent::CheckCluster { id, start });
+        }
+    }
+
+    fn settings(&self, id: u64) -> Settings {
+        let bootstrap = &self.hosts[&id].setup.bootstrap;
+        let initial_members = Some(bootstrap.initial_members.clone());
+        Settings {
+            id: bootstrap.replica,
+            address: self.network.address_of(id),
+            token: TOKEN.into(),
+            initial_members: initial_members.filter(|members| !members.is_empty()),
+        }
+    }
+
+    /// Queries the initial members and those in the member file. A replica that is configured to
+    /// join queries the replicas of its cluster that existed before it.
+    fn probe(&self, id: u64, file: Option<&MemberFile>) -> Vec<PeerReply> {
+        let bootstrap = &self.hosts[&id].setup.bootstrap;
+        let joins = bootstrap.initial_members.is_empty();
+        let former = file.iter().flat_map(|file| &file.members.members);
+        let members = bootstrap.initial_members.iter().chain(former);
+        let ids: BTreeSet<u64> = match joins {
+            true => (1..id).collect(),
+            false => members.map(|member| member.id.0).collect(),
+        };
+        let others = ids.into_iter().filter(|peer| *peer != id);
+        let replicas = others.filter_map(|peer| self.reachable(id, peer));
+        let replies = replicas.map(|replica| PeerReply::from(replica.about()));
+        let is_known = |reply: &PeerReply| !joins || reply.cluster == bootstrap.cluster;
+        replies.filter(is_known).collect()
+    }
+}
+
+fn facts<'a>(
+    settings: &'a Settings,
+    directory: Directory,
+    file: Option<&'a MemberFile>,
+    peers: &'a [PeerReply],
+) -> Facts<'a> {
+    Facts {
+        settings,
+        directory,
+        member_file: file.map(|file| (&file.identity, &file.members)),
+        peers,
+    }
+}

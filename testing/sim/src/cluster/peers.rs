@@ -1,0 +1,106 @@
+//! The other members, as a stopped member reaches them during a repair.
+
+use std::cell::RefCell;
+use std::fmt::Debug;
+use std::io::{self, Cursor, Read};
+
+use little_raft::internals::{About, Demotion, HealError, Peers};
+use little_raft::raw::RawStateMachine;
+use little_raft_core::{Identity, Member, SnapshotMeta};
+use little_raft_engine::SourceRequest;
+
+use super::any_replica::AnyReplica;
+use super::disk_faults::is_foreign;
+use super::world::World;
+
+/// The peers of one member, for the duration of one attempt. Simulated time does not advance during
+/// an attempt, so a demotion is only recorded, and a later attempt receives its outcome.
+pub(super) struct SimPeers<'w, 'a, M: RawStateMachine<Response: Debug>> {
+    pub(super) world: &'w World<'a, M>,
+    pub(super) id: u64,
+    /// Whether the previous request for a demotion has been committed.
+    pub(super) is_demoted: bool,
+    /// The demotion that this attempt has requested.
+    pub(super) request: RefCell<Option<DemotionRequest>>,
+    /// A random number that selects a byte to corrupt in each download, if any.
+    pub(super) noise: Option<u64>,
+}
+
+/// A demotion that a peer has accepted.
+pub(super) struct DemotionRequest {
+    pub(super) peer: u64,
+    pub(super) demotion: Demotion,
+    /// The version of the membership against which the peer has checked the request.
+    pub(super) version: u64,
+}
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    /// Returns the replica `to`, if it would reply to a request from the host `from`.
+    pub(super) fn reachable(&self, from: u64, to: u64) -> Option<&AnyReplica<M>> {
+        let is_cut = self.cut.contains(&(from, to)) || self.cut.contains(&(to, from));
+        let host = self.hosts.get(&to)?;
+        let replies = !is_cut && !host.standstill.is_paused;
+        host.running.as_ref().filter(|_| replies)
+    }
+}
+
+impl<M: RawStateMachine<Response: Debug>> SimPeers<'_, '_, M> {
+    fn replica(&self, peer: &Member) -> Result<&AnyReplica<M>, HealError> {
+        let replica = self.world.reachable(self.id, peer.id.0);
+        replica.ok_or_else(|| HealError::Waiting("it is unreachable".into()))
+    }
+}
+
+impl<M: RawStateMachine<Response: Debug>> Peers for SimPeers<'_, '_, M> {
+    fn about(&self, peer: &Member) -> Result<About, HealError> {
+        Ok(self.replica(peer)?.about())
+    }
+
+    fn is_caught_up(&self, peer: &Member) -> bool {
+        let replica = self.replica(peer);
+        replica.is_ok_and(|replica| replica.applied() >= self.world.checks.committed())
+    }
+
+    fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), HealError> {
+        if self.is_demoted {
+            return Ok(());
+        }
+        // A real peer reads the committed membership after a read barrier.
+        let raft = self.replica(peer)?.raft();
+        let members = match is_foreign(self.world.disks.as_ref(), raft) {
+            true => raft.membership(),
+            false => self.world.checks.members(),
+        };
+        let checked = demotion.check_directory(members);
+        checked.map_err(HealError::Rejected)?;
+        self.request.borrow_mut().get_or_insert(DemotionRequest {
+            peer: peer.id.0,
+            demotion: demotion.clone(),
+            version: members.version,
+        });
+        Err(HealError::Waiting("the demotion is not committed".into()))
+    }
+
+    fn download(
+        &self,
+        peer: &Member,
+        own: &Identity,
+        index_min: u64,
+    ) -> io::Result<(SnapshotMeta, Box<dyn Read>)> {
+        let Ok(AnyReplica::Full(replica)) = self.replica(peer) else {
+            return Err(io::Error::other("it has no state"));
+        };
+        let snapshot = replica.snapshot_for(SourceRequest {
+            to: own.replica,
+            number: 0,
+            index_min,
+            except: None,
+        });
+        let (base, mut bytes) = snapshot.ok_or_else(|| io::Error::other("it has no snapshot"))?;
+        if let Some(noise) = self.noise {
+            let at = noise % bytes.len() as u64;
+            bytes[at as usize] ^= 1;
+        }
+        Ok((base, Box::new(Cursor::new(bytes))))
+    }
+}

@@ -1,0 +1,237 @@
+//! Runs the library's repair code on the simulated disk. Like the library's supervisor, this module
+//! only decides when to call that code, and retries it while the member is waiting for its peers.
+
+use std::cell::RefCell;
+use std::fmt::Debug;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use little_raft::Pending;
+use little_raft::config::HealingOptions;
+use little_raft::error::MembersError;
+use little_raft::internals::{Corruption, HealError, Healing};
+use little_raft::raw::RawStateMachine;
+use little_raft_core::{Change, Identity, Membership, ReplicaId};
+use little_raft_engine::{Answer, ChangeRequest, EngineInput, MissingState};
+
+use super::disk::{DATA_DIR, Failure, MACHINE_DIR, SimDisk};
+use super::fault::Fault;
+use super::lost_data::LOG_DIR;
+use super::peers::{DemotionRequest, SimPeers};
+use super::world::{SimEvent, World, time};
+use crate::clock::MILLI;
+
+/// The time between two attempts.
+const RETRY_NANOS: u64 = 100 * MILLI;
+
+/// The next step of a repair.
+#[derive(Clone, Debug)]
+pub(super) enum RepairStep {
+    MoveAside(Corruption),
+    /// Fetches a snapshot. The text is the cause of the repair.
+    Fetch(String),
+}
+
+/// A repair that a stopped member is attempting.
+pub(super) struct Repair {
+    step: RepairStep,
+    began: u64,
+    demotion: Option<Pending<Membership, MembersError>>,
+}
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    /// Returns the settings for repairs of this host, if self-healing is enabled.
+    pub(super) fn healing(&self, id: u64) -> Option<Healing> {
+        self.healing_on(id, &self.hosts[&id].disk)
+    }
+
+    pub(super) fn healing_on(&self, id: u64, disk: &SimDisk) -> Option<Healing> {
+        // A run has far more faults than the default daily limit allows.
+        let mut options = HealingOptions::default();
+        options.repairs_per_day = 1_000;
+        let healing = Healing::on(Arc::new(disk.clone()), DATA_DIR);
+        let healing = healing.log_dir(LOG_DIR).state(MACHINE_DIR);
+        self.hosts[&id]
+            .setup
+            .heals
+            .then(|| healing.options(options))
+    }
+
+    pub(super) fn wall_time(&self, id: u64) -> Duration {
+        Duration::from_nanos(time(self.now, &self.hosts[&id]).wall)
+    }
+
+    /// Passes a running replica's membership to the keeper of its member file, if it has changed.
+    pub(super) fn update_member_file(&mut self, id: u64) {
+        let now = self.wall_time(id);
+        let host = self.host(id);
+        let (Some(running), Some((keeper, recorded))) = (&host.running, &mut host.keeper) else {
+            return;
+        };
+        let (members, instance) = (running.membership(), running.raft().instance());
+        let is_recorded =
+            |it: &Membership| (&it.members, it.instance) == (&members.members, instance);
+        if !recorded.as_ref().is_some_and(is_recorded) {
+            let members = Membership {
+                instance,
+                ..members.clone()
+            };
+            *recorded = Some(members.clone());
+            keeper.update(members, now);
+            self.check_old_data(id);
+        }
+    }
+
+    pub(super) fn begin_repair(&mut self, id: u64, step: RepairStep) {
+        self.log_event(format!("{id} begins a repair: {step:?}"));
+        let began = self.now;
+        let host = self.host(id);
+        host.running = None;
+        host.repair = Some(Repair {
+            step,
+            began,
+            demotion: None,
+        });
+        let start = host.start;
+        self.at(MILLI, SimEvent::AttemptRepair { id, start });
+    }
+
+    /// Makes one attempt at the host's repair. The power may fail at any of its disk operations.
+    pub(super) fn attempt_repair(&mut self, id: u64, start: u64) {
+        let host = self.host(id);
+        let is_current = host.start == start && !host.is_gone;
+        let Some(mut repair) = host.repair.take_if(|_| is_current) else {
+            return;
+        };
+        if self.faults.allows(Fault::PowerCut) && self.random.chance(300) {
+            let after = self.random.below(30);
+            self.hosts[&id].disk.fail_after(after, Failure::Power);
+        }
+        if let RepairStep::MoveAside(Corruption::WrongCluster) = repair.step {
+            // The empty log is replaced with one that has other initial members.
+            self.hosts[&id].durable.forget();
+        }
+        let before = self.log_files(id);
+        let outcome = self.run_attempt(id, &mut repair);
+        if matches!(repair.step, RepairStep::MoveAside(_)) && self.log_files(id) != before {
+            self.check_demoted(id);
+        }
+        let disk = &self.hosts[&id].disk;
+        if !disk.cancel_power_failure() {
+            self.reach("power failure during a repair");
+            return self.stop_after_disk_failure(id, "its power failed during a repair");
+        }
+        if disk.has_failed_operation() {
+            return self.stop_after_disk_failure(id, "its disk failed during a repair");
+        }
+        match outcome {
+            Ok(()) => self.finish_step(id, &repair),
+            Err(HealError::Waiting(why)) => {
+                let host = self.host(id);
+                (host.last_error, host.repair) = (why, Some(repair));
+                self.at(RETRY_NANOS, SimEvent::AttemptRepair { id, start });
+            }
+            Err(error) => self.abandon_repair(id, &error),
+        }
+    }
+
+    fn run_attempt(&mut self, id: u64, repair: &mut Repair) -> Result<(), HealError> {
+        let answer = repair.demotion.take_if(|pending| pending.is_ready());
+        let is_noisy = self.injects_faults && self.random.chance(200);
+        let peers = SimPeers {
+            id,
+            is_demoted: answer.is_some_and(|pending| pending.wait().is_ok()),
+            request: RefCell::default(),
+            noise: is_noisy.then(|| self.random.next()),
+            world: self,
+        };
+        let healing = self.healing(id).expect("self-healing should be enabled");
+        let (host, now) = (&self.hosts[&id], self.wall_time(id));
+        let outcome = match &repair.step {
+            RepairStep::MoveAside(corruption) => {
+                healing.repair(&healing.inspect()?, corruption, &peers, now)
+            }
+            RepairStep::Fetch(cause) => {
+                let storage = host.setup.storage(&host.disk, &host.durable);
+                let stored = storage.identity()?;
+                let identity = Identity {
+                    replica: ReplicaId(id),
+                    ..stored.unwrap_or_else(|| host.setup.bootstrap.clone())
+                };
+                let missing = MissingState::open(storage, &identity)?;
+                healing.fetch_state(&missing, cause, &peers, now)
+            }
+        };
+        let request = peers.request.into_inner();
+        if let Some(request) = request.filter(|_| repair.demotion.is_none()) {
+            repair.demotion = Some(self.request_demotion(request));
+        }
+        outcome
+    }
+
+    fn request_demotion(&mut self, request: DemotionRequest) -> Pending<Membership, MembersError> {
+        let (answer, pending) = Answer::new();
+        let change = ChangeRequest {
+            changes: vec![Change::Renew(request.demotion.id, request.demotion.last)],
+            expecting: Some(request.version),
+            within: Duration::from_secs(2),
+            awaits_voters: false,
+            answer,
+        };
+        self.give(request.peer, EngineInput::ChangeMembers(Box::new(change)));
+        pending
+    }
+
+    fn finish_step(&mut self, id: u64, repair: &Repair) {
+        let what = match repair.step {
+            RepairStep::MoveAside(_) => "corrupted data moved aside",
+            RepairStep::Fetch(_) => "snapshot fetched before startup",
+        };
+        self.reach(what);
+        if self.disks.is_some() && self.now > repair.began + 30 * self.election_nanos() {
+            self.reach("repair waited more than 30 election timeouts");
+        }
+        self.log_event(format!("{id}: {what}"));
+        self.at(MILLI, SimEvent::Start(id));
+    }
+
+    /// Handles a repair that has failed permanently.
+    fn abandon_repair(&mut self, id: u64, error: &HealError) {
+        self.log_event(format!("{id} cannot be repaired: {error}"));
+        self.host(id).last_error = error.to_string();
+        if self.disks.is_some() {
+            self.check_abandoned(id, error);
+        } else if self.checks.members().member(ReplicaId(id)).is_some() {
+            self.violate("repair", format!("replica {id} gave up: {error}"));
+        }
+    }
+
+    /// Returns the files of the host's log, without its snapshots and its member file.
+    pub(super) fn log_files(&self, id: u64) -> Vec<PathBuf> {
+        let mut paths = self.hosts[&id].disk.paths();
+        paths.retain(|path| {
+            let is_segment = path.extension().is_some_and(|extension| extension == "log");
+            let is_log = is_segment || path.ends_with("identity") || path.ends_with("manifest");
+            is_log && path.parent() == Some(Path::new(LOG_DIR))
+        });
+        paths
+    }
+
+    /// Checks that the cluster no longer depends on the data that a repair has begun to move.
+    fn check_demoted(&mut self, id: u64) {
+        let directory_id = match self.disks.is_some() {
+            true => self.note_move(id),
+            false => Some(self.hosts[&id].setup.bootstrap.directory_id),
+        };
+        let members = self.checks.members();
+        let own = members.member(ReplicaId(id));
+        let is_bound = own.is_some_and(|member| member.directory_id == directory_id);
+        if is_bound && members.is_voter(ReplicaId(id)) {
+            let text = format!(
+                "replica {id} discarded its data while it was a voter in the committed membership"
+            );
+            self.violate("demote before discarding", text);
+        }
+    }
+}
