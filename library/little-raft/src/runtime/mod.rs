@@ -142,7 +142,7 @@ impl<M: RawStateMachine> Runtime<M> {
             mut applier,
             log,
             mut files,
-            reader,
+            mut scrubber,
             snapshots,
         } = begun;
         let AuxWriters {
@@ -151,10 +151,10 @@ impl<M: RawStateMachine> Runtime<M> {
             token_hash,
             member_file,
         } = aux_writers;
+        scrubber.observer = Some(observer.clone());
         let scrub = member_file.as_ref().map(|(keeper, _)| Scrub {
             healing: keeper.healing.clone(),
-            log: reader,
-            snapshots: snapshots.clone(),
+            scrubber,
         });
         applier.observer = Some(observer.clone());
         files.observer = Some(observer.clone());
@@ -386,6 +386,7 @@ fn reject<M: RawStateMachine>(rejected: Rejected<EngineInput<M>>, status: &Share
         EngineInput::TransferLeadership(request) => drop(request),
         EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::ChunkStored(_) => {}
         EngineInput::SnapshotRead(..) | EngineInput::Found(..) | EngineInput::Rejected(_) => {}
+        EngineInput::Scrubbed(_) => {}
         EngineInput::Skip(_) | EngineInput::Versions(_) | EngineInput::Raft(_) => {}
     }
 }

@@ -145,6 +145,9 @@ fn ignored(reason: IgnoreReason) -> &'static str {
         IgnoreReason::StaleIncarnation => {
             "它的消息来自它上一次启动之前，或者另一个副本正在使用它的数据目录的拷贝：请停止那个拷贝"
         }
+        IgnoreReason::OtherInstance => {
+            "它属于另一个设置相同的集群，该集群是在成员丢失数据后新建的；请保留所有数据目录，并决定保留哪个集群"
+        }
         IgnoreReason::DistantTerm => {
             "它的任期超前了一百万次选举，这个副本正在逐步接近；如果这里没有发生过这样的事，就是有人在冒用它的名义发送消息"
         }
@@ -165,7 +168,7 @@ fn stopped(reason: &StopReason) -> String {
             at
         ),
         StopReason::Storage(error) => format!("它的存储出错：{error}"),
-        StopReason::Corrupt(damage) | StopReason::CorruptSnapshot(damage) | StopReason::CorruptState(damage) => format!("它的数据已损坏：{damage}"),
+        StopReason::Corrupt(damage) | StopReason::CorruptState(damage) => format!("它的数据已损坏：{damage}"),
         StopReason::RestartFailed { error, .. } => format!("修复后未能重新启动：{error}"),
         StopReason::Machine(error) => format!("它的状态机出错：{error}"),
         StopReason::Diverged { index } => format!(
