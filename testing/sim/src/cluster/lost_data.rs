@@ -301,6 +301,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let is_diverged = matches!(step, RepairStep::Fetch(_)) && self.random.chance(200);
                 self.begin_repair(id, if is_diverged { diverged } else { step });
             }
+            None if self.disks.is_some() => self.leave_to_operator(id),
             None => {
                 self.data_loss = Some(DataLoss::Lost(id));
                 let host = self.host(id);

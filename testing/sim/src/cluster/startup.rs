@@ -73,11 +73,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             StartError::Corrupt(cause) => Some(RepairStep::Fetch(cause.clone())),
             _ => Corruption::of_start(error).map(RepairStep::MoveAside),
         };
+        // The checksums of the log's files do not cover their format version, so corruption of that
+        // field is not repaired automatically.
+        let needs_operator = text.contains("has format version");
         if self.hosts[&id].disk.has_failed_operation() {
             self.stop_after_disk_failure(id, &text);
         } else if self.is_too_old(&text) {
             self.lock_out(id);
-        } else if step.is_some() && self.is_corrupted(id) {
+        } else if (step.is_some() || needs_operator) && self.is_corrupted(id) {
             self.found_corruption(id, &text, step);
         } else if self.disks.is_none() || !self.check_refusal(id, error) {
             self.violate("restart", format!("replica {id} failed to start: {text}"));

@@ -67,8 +67,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(true)
     }
 
-    /// Wipes the hosts that cannot repair themselves, because they have the data of another cluster
-    /// or have lost both member files.
+    /// Stops a member whose corruption cannot be repaired automatically.
+    pub(in crate::cluster) fn leave_to_operator(&mut self, id: u64) {
+        self.host(id).running = None;
+        self.volume(id).needs_operator = true;
+    }
+
+    /// Wipes the hosts that have the data of another cluster or cannot repair themselves.
     fn wipe_stuck_hosts(&mut self) {
         for id in self.hosts.keys().copied().collect::<Vec<_>>() {
             if self.volume(id).is_foreign || self.volume(id).needs_operator {

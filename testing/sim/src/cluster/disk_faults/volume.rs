@@ -36,7 +36,7 @@ pub(super) struct Volume {
     pub(super) on_readmission: Option<&'static str>,
     /// Whether the member has run on this directory while the cluster expected another one.
     pub(super) was_unbound: bool,
-    /// Whether the volume is corrupt and the member has no record of another full replica.
+    /// Whether the volume is corrupt in a way that the member cannot repair by itself.
     pub(super) needs_operator: bool,
 }
 
