@@ -361,19 +361,23 @@ fn member_that_lost_its_log_does_not_campaign() {
     assert_eq!(exit_code(&mut three[2]), Some(2));
     three[2].drop_flag("--log-level");
     three[2].restart();
-    assert_never_has_leader(&three[1], before);
+    // An initial member waits ten seconds for the others before it takes part in an election.
+    assert_never_has_leader(&three[1], before, Duration::from_secs(15));
     three[0].restart();
     assert_rejoins(&mut three, 1);
 }
 
 /// Waits for the warning that a server logs after many election timeouts without a leader, and
 /// checks that the server accepts no write in the meantime.
-fn assert_never_has_leader(server: &Server, log_offset: usize) {
+fn assert_never_has_leader(server: &Server, log_offset: usize, at_least: Duration) {
+    let began = Instant::now();
     let write = ["--command-timeout=1s", "put", "unsafe", "x"];
     until("the server to report that it has no leader", || {
         let output = ctl(&[&["--endpoints", &server.client_url][..], &write].concat());
         assert!(!output.status.success(), "the server accepted a write");
-        server.logged()[log_offset..].contains("there is no leader")
+        let logged = &server.logged()[log_offset..];
+        assert!(!logged.contains("became leader"), "{logged}");
+        logged.contains("there is no leader") && began.elapsed() >= at_least
     });
 }
 
@@ -385,7 +389,7 @@ fn single_member_that_lost_its_log_serves_only_after_recovery() {
     fs::remove_dir_all(data(&single).join("raft")).expect("directory should exist");
     let before = single.logged().len();
     single.restart();
-    assert_never_has_leader(&single, before);
+    assert_never_has_leader(&single, before, Duration::ZERO);
     single.stop();
 
     let dir = single.flag("--data-dir");
