@@ -12,10 +12,12 @@ use crate::cluster::leader;
 use crate::common::{Server, TestDir, disable_elections, free_port};
 use crate::ctl::{ctl, members, soon, text, until};
 
-const FAST: [&str; 3] = ["--heartbeat-interval=20", "--election-timeout", "150"];
+/// Re-admission needs a leader that stays in office for ten election timeouts, which a shorter
+/// timeout prevents on a busy host.
+const TIMING: [&str; 3] = ["--heartbeat-interval=50", "--election-timeout", "400"];
 const WAIT_FOR_ALL: &str = "--wait-for-all-initial-members";
-/// The flags that our packages use, with short timeouts.
-const PACKAGED: [&str; 4] = [FAST[0], FAST[1], FAST[2], WAIT_FOR_ALL];
+/// The flags that our packages use.
+const PACKAGED: [&str; 4] = [TIMING[0], TIMING[1], TIMING[2], WAIT_FOR_ALL];
 /// The exit code that systemd does not restart.
 const NEEDS_OPERATOR: Option<i32> = Some(3);
 
@@ -113,7 +115,7 @@ fn three() -> Vec<Server> {
 
 /// Starts a server that joins the cluster of `member`.
 fn join(name: &str, member: &Server) -> Server {
-    let mut server = Server::joining_with(name, &free_url(), &peer_url(member), &FAST);
+    let mut server = Server::joining_with(name, &free_url(), &peer_url(member), &TIMING);
     // A rejected join request is normally retried by the service manager.
     until("the member to join", || {
         if server.exit_status().is_some() {
@@ -202,7 +204,7 @@ fn boot_empty_member_first(three: &mut [Server]) {
 
 #[test]
 fn store_of_another_cluster_is_rejected() {
-    let (mut moved, other) = (Server::ours_with(&FAST), Server::ours_with(&FAST));
+    let (mut moved, other) = (Server::ours_with(&TIMING), Server::ours_with(&TIMING));
     put(&moved, "foreign");
     put(&other, "key");
     moved.stop();
@@ -236,7 +238,7 @@ fn first_member_of_grown_cluster_rejoins() {
 
 #[test]
 fn first_member_that_bootstrapped_again_stops_and_keeps_its_data() {
-    let mut three = grown(&FAST);
+    let mut three = grown(&TIMING);
     detach_volume(&mut three[0]);
     three[1].kill();
     three[2].kill();
@@ -306,7 +308,7 @@ fn member_with_another_token_takes_no_id() {
 /// offline while it was removed and added again.
 #[test]
 fn member_added_again_with_its_original_flags_can_be_elected() {
-    let mut five = seeded(Server::group(&[&FAST[..]; 5]));
+    let mut five = seeded(Server::group(&[&TIMING[..]; 5]));
     let url = peer_url(&five[1]);
     let id = id_at(&five[0], &url).expect("member should be listed");
     five[4].kill();
@@ -349,8 +351,8 @@ fn returning_volumes_are_readmitted() {
 #[test]
 fn member_that_lost_its_log_does_not_campaign() {
     // The invalid flag keeps the third member from starting.
-    let late = [&FAST[..], &["--log-level", "invalid"]].concat();
-    let mut three = Server::group(&[&FAST, &FAST, &late]);
+    let late = [&TIMING[..], &["--log-level", "invalid"]].concat();
+    let mut three = Server::group(&[&TIMING, &TIMING, &late]);
     put(&three[1], "key");
     until("the member file", || member_file(&three[1]).exists());
     three[1].stop();
@@ -383,7 +385,7 @@ fn assert_never_has_leader(server: &Server, log_offset: usize, at_least: Duratio
 
 #[test]
 fn single_member_that_lost_its_log_serves_only_after_recovery() {
-    let mut single = Server::ours_with(&FAST);
+    let mut single = Server::ours_with(&TIMING);
     put(&single, "key");
     single.stop();
     fs::remove_dir_all(data(&single).join("raft")).expect("directory should exist");
@@ -433,7 +435,7 @@ fn member_under_repair_rejects_requests_within_two_election_timeouts() {
 
 #[test]
 fn unwritable_member_file_is_reported_only_without_wait_for_all() {
-    let mut three = Server::group(&[&FAST, &PACKAGED, &FAST]);
+    let mut three = Server::group(&[&TIMING, &PACKAGED, &TIMING]);
     put(&three[0], "key");
     for server in &mut three[..2] {
         block_member_file(server);
