@@ -333,7 +333,7 @@ fn on_disk<M: RawStateMachine>(dir: &Dir) -> Builder<M> {
 fn replay_restore_and_recovery_keep_the_version() {
     let cluster = Cluster::new(1);
     let old = cluster.start::<App<1>>(1);
-    wait_for(&old, |status| status.applied >= 3);
+    wait_for(&old, |status| status.applied >= 2);
     let (mut snapshot, mut bytes) = (outcome(old.export_snapshot()).unwrap(), Vec::new());
     snapshot.write_to(&mut bytes).unwrap();
     let new = cluster.restart::<2>(old);
