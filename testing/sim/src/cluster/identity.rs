@@ -99,9 +99,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let joins = bootstrap.initial_members.is_empty();
         let former = file.iter().flat_map(|file| &file.members.members);
         let members = bootstrap.initial_members.iter().chain(former);
-        let ids: BTreeSet<u64> = match joins {
-            true => (1..id).collect(),
-            false => members.map(|member| member.id.0).collect(),
+        let ids: BTreeSet<u64> = if joins {
+            (1..id).collect()
+        } else {
+            members.map(|member| member.id.0).collect()
         };
         let others = ids.into_iter().filter(|peer| *peer != id);
         let replicas = others.filter_map(|peer| self.reachable(id, peer));

@@ -67,9 +67,10 @@ impl<M: RawStateMachine<Response: Debug>> Peers for SimPeers<'_, '_, M> {
         }
         // A real peer reads the committed membership after a read barrier.
         let raft = self.replica(peer)?.raft();
-        let members = match is_foreign(self.world.disks.as_ref(), raft) {
-            true => raft.membership(),
-            false => self.world.checks.members(),
+        let members = if is_foreign(self.world.disks.as_ref(), raft) {
+            raft.membership()
+        } else {
+            self.world.checks.members()
         };
         let checked = demotion.check_directory(members);
         checked.map_err(HealError::Rejected)?;

@@ -188,9 +188,10 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         failed.options.trace = false;
         loop {
             let longer = failed.options.clone();
-            let kinds: &[Fault] = match longer.disks {
-                true => &[Fault::PowerCut],
-                false => &Fault::ALL,
+            let kinds: &[Fault] = if longer.disks {
+                &[Fault::PowerCut]
+            } else {
+                &Fault::ALL
             };
             for kind in kinds {
                 self.shorten(&mut failed, |options| {

@@ -220,9 +220,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks that the cluster no longer depends on the data that a repair has begun to move.
     fn check_demoted(&mut self, id: u64) {
-        let directory_id = match self.disks.is_some() {
-            true => self.note_move(id),
-            false => Some(self.hosts[&id].setup.bootstrap.directory_id),
+        let directory_id = if self.disks.is_some() {
+            self.note_move(id)
+        } else {
+            Some(self.hosts[&id].setup.bootstrap.directory_id)
         };
         let members = self.checks.members();
         let own = members.member(ReplicaId(id));

@@ -114,9 +114,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         paths.retain(|path| path.extension().is_none_or(|extension| extension != "part"));
         let path: PathBuf = self.random.pick(&paths);
         let is_state = path.starts_with(MACHINE_DIR);
-        let kind = match is_state {
-            true => Corruption::Bit,
-            false => self.random.pick(&Corruption::ALL),
+        let kind = if is_state {
+            Corruption::Bit
+        } else {
+            self.random.pick(&Corruption::ALL)
         };
         let Some(at) = kind.inject(&host.disk, &path, &mut self.random) else {
             return false;

@@ -30,6 +30,8 @@ const PAUSE_MAX: u64 = 10;
 pub(super) struct CommitWatch {
     /// The end of the longest log at the time of the latest fault.
     appended: u64,
+    /// The time of the latest fault.
+    fault_at: u64,
     /// The index and time of the latest commit, once a command after `appended` has been applied.
     latest: Option<(u64, u64)>,
 }
@@ -40,6 +42,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(disks) = &mut self.disks {
             disks.watch = CommitWatch {
                 appended: self.checks.longest_log().max(self.checks.committed()),
+                fault_at: self.now,
                 latest: None,
             };
         }
@@ -49,11 +52,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// whichever repairs start or finish in the meantime.
     pub(in crate::cluster) fn check_commit_pause(&mut self) {
         let (now, limit) = (self.now, PAUSE_MAX * self.election_nanos());
+        let detection = 2 * self.election_nanos();
         let Some(disks) = self.disks.as_mut().filter(|_| self.injects_faults) else {
             return;
         };
         let (watch, committed) = (&mut disks.watch, self.checks.committed());
         match watch.latest {
+            // Until the leader has detected a fault, it may still promote a failed learner.
+            _ if now < watch.fault_at + detection => watch.appended = watch.appended.max(committed),
             Some((index, at)) if index == committed && now > at + limit => {
                 let text = format!(
                     "nothing was committed after {index} for {PAUSE_MAX} election timeouts, \
@@ -124,9 +130,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let (directory_id, last) = (raft.config().directory_id, raft.last().index);
         let is_other_cluster = raft.config().cluster != self.cluster;
         if is_foreign(Some(disks), raft) && disks.mounted.get(&id).is_some_and(|it| it.is_foreign) {
-            self.reach(match is_other_cluster {
-                true => "member left over from before a recovery ignored",
-                false => "foreign state ignored by the cluster",
+            self.reach(if is_other_cluster {
+                "member left over from before a recovery ignored"
+            } else {
+                "foreign state ignored by the cluster"
             });
         }
         self.check_volume(id, Some(directory_id), last);
