@@ -64,6 +64,9 @@ async fn listen(mut watches: Watches, client: Client) -> Duration {
                 watches.request_progress().await;
                 let begun = Instant::now();
                 asked.push_back(ProgressRequest { begun, newest });
+                // If the read took longer than the interval, the next tick would already be due,
+                // and the loop would have almost no time left to receive events.
+                ticks.reset();
                 continue;
             }
         };
