@@ -34,7 +34,7 @@ pub struct Config {
     pub bootstrap_wait: Duration,
     /// Whether a replica that starts without data requests re-admission when the cluster still
     /// associates the replica's id with its previous data directory.
-    pub asks_for_renewal: bool,
+    pub requests_readmission: bool,
     /// The seed for randomized election timeouts. The replica id and incarnation number are mixed
     /// in, so all replicas can use the same seed.
     pub seed: u64,
@@ -71,7 +71,7 @@ impl Config {
             witness: false,
             leases: None,
             bootstrap_wait: Duration::from_secs(if has_peers { 10 } else { 0 }),
-            asks_for_renewal: true,
+            requests_readmission: true,
             seed: identity.directory_id,
             message_bytes_max: 256 << 10,
             in_flight_bytes_max: 4 << 20,

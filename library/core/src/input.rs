@@ -140,7 +140,7 @@ pub enum Change {
     SetTiming(Timing),
     /// Demotes a member that has lost its data to a learner until it has caught up. The position is
     /// that of the last entry remaining in the member's log.
-    Renew(ReplicaId, Position),
+    Readmit(ReplicaId, Position),
 }
 
 /// The state that a replica loads from storage at startup.

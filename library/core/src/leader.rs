@@ -120,7 +120,7 @@ impl Leader {
             Body::ReadIndexReply { .. } | Body::Answer(..) => {}
             // `raft.rs` handles these in any term.
             Body::RequestVote(_) | Body::LaterIncarnation(_) | Body::ReleaseEntries(_) => {}
-            Body::Removed(_) | Body::Replaced(_) | Body::Renew { .. } => {}
+            Body::Removed(_) | Body::Replaced(_) | Body::Readmit { .. } => {}
         }
     }
 

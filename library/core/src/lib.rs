@@ -61,7 +61,7 @@ mod witness;
 pub use chunks::Chunks;
 pub use codec::{Codec, DecodeError, Format};
 pub use config::{Config, ConfigError, Leases, Timing};
-pub use eligibility::{InstanceId, RENEWAL_SILENCE};
+pub use eligibility::{DEMOTION_SILENCE, InstanceId};
 pub use input::*;
 pub use inspect::Follower;
 pub use log::term_at;

@@ -109,7 +109,7 @@ impl Membership {
                 timing.check().map_err(|_| ChangeError::Timing(*timing))?;
                 self.timing = Some(*timing);
             }
-            Change::Renew(id, _) => {
+            Change::Readmit(id, _) => {
                 let member = self.member_mut(*id)?;
                 if member.next_role == Some(Role::Voter) {
                     member.next_role = Some(Role::Learner);
@@ -228,7 +228,7 @@ impl Leader {
         let next = common.log.membership().changed(changes);
         let next = next.map_err(Rejection::Change)?;
         for change in changes {
-            if let Change::Renew(id, last) = change {
+            if let Change::Readmit(id, last) = change {
                 let check = self.check_demotion(common, *id, *last);
                 check.map_err(Rejection::Change)?;
             }

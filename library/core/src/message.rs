@@ -103,7 +103,7 @@ pub enum Body {
     LaterIncarnation(u64),
     /// A request for re-admission. The sender has lost its data and requests that its id be bound
     /// to its new data directory instead of the old one.
-    Renew {
+    Readmit {
         /// The id of the old data directory.
         of: u64,
         /// The sender's last entry.
@@ -375,6 +375,6 @@ codec_enum! {
         ForwardRejected(number, rejection) = 8, ReadIndex(number) = 9, ReadIndexReply { number, index } = 10,
         TimeoutNow = 11, Removed(version) = 12, Heartbeat(heartbeat) = 13,
         BeginLogAfter(base) = 14, Replaced(version) = 15, LaterIncarnation(incarnation) = 16, Query(number, query) = 17,
-        Answer(number, answer) = 18, Renew { of, last } = 19, ReleaseEntries(index) = 20,
+        Answer(number, answer) = 18, Readmit { of, last } = 19, ReleaseEntries(index) = 20,
     }
 }

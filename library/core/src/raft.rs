@@ -329,7 +329,7 @@ impl Raft {
             Body::Replaced(version) => self.common.handle_replaced(version),
             Body::ReleaseEntries(index) => self.common.handle_release_entries(index),
             // The sender's data directory has already been bound.
-            Body::Renew { .. } => {}
+            Body::Readmit { .. } => {}
             // All other messages are valid only in the sender's term (Raft §5.1).
             body if term < self.common.term => self.common.reject_stale_term(from, body),
             body => {
@@ -354,11 +354,11 @@ impl Raft {
                 common.notify_if_replaced(from, message.from_directory_id);
             }
             // A delayed request must not displace a directory that was bound in the meantime.
-            (IgnoreReason::SenderDirectoryId, Body::Renew { of, .. })
+            (IgnoreReason::SenderDirectoryId, Body::Readmit { of, .. })
                 if common.directory_id_of(from) == Some(*of) =>
             {
                 common.release_witness_entries(from);
-                self.if_leader(|leader, common| leader.handle_renew(common, message));
+                self.if_leader(|leader, common| leader.handle_readmit(common, message));
             }
             (IgnoreReason::RecipientDirectoryId, _) => common.request_readmission(message),
             _ => {}
@@ -423,7 +423,7 @@ impl Raft {
             Body::Forward(_) | Body::ReadIndex(_) | Body::Query(..) => {}
             // `handle_message` handles these in any term.
             Body::RequestVote(_) | Body::LaterIncarnation(_) | Body::ReleaseEntries(_) => {}
-            Body::Removed(_) | Body::Replaced(_) | Body::Renew { .. } => {}
+            Body::Removed(_) | Body::Replaced(_) | Body::Readmit { .. } => {}
         }
     }
 

@@ -128,7 +128,7 @@ impl Any {
             3 => Change::SetAddress(self.id(), self.address()),
             4 => Change::SetPriority(self.id(), self.number() as u32),
             5 => Change::Bind(self.id(), self.number()),
-            6 => Change::Renew(self.id(), self.position()),
+            6 => Change::Readmit(self.id(), self.position()),
             _ => Change::SetTiming(self.timing()),
         }
     }
@@ -265,7 +265,7 @@ impl Any {
             13 => Body::Query(self.number(), self.payload()),
             14 => Body::Answer(self.number(), self.payload()),
             18 => Body::ReleaseEntries(self.number()),
-            17 => Body::Renew {
+            17 => Body::Readmit {
                 of: self.number(),
                 last: self.position(),
             },

@@ -89,7 +89,11 @@ pub trait Disk: Send + Sync + 'static {
     ///
     /// Returns any I/O error.
     fn read_file(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
-        read_small(self, path, limit)
+        let file = self.open(path)?;
+        let mut bytes = vec![0; file.length()?.min(limit as u64) as usize];
+        let filled = file.read_at(&mut bytes, 0)?;
+        bytes.truncate(filled);
+        Ok(bytes)
     }
 
     /// Replaces the contents of a file atomically and durably.
@@ -191,24 +195,4 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     matches!(errno, Some(Errno::MFILE | Errno::NFILE))
-}
-
-/// Atomically replaces the file `name` in `dir`: writes and syncs a temporary file, renames it, and
-/// syncs the directory.
-pub(crate) fn replace(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    disk.replace_file(&dir.join(name), bytes)
-}
-
-/// Reads at most `limit` bytes of a file, so that a corrupt file cannot exhaust memory.
-pub(crate) fn read_small(
-    disk: &(impl Disk + ?Sized),
-    path: &Path,
-    limit: usize,
-) -> io::Result<Vec<u8>> {
-    let file = disk.open(path)?;
-    let length = file.length()?.min(limit as u64);
-    let mut bytes = vec![0; length as usize];
-    let filled = file.read_at(&mut bytes, 0)?;
-    bytes.truncate(filled);
-    Ok(bytes)
 }

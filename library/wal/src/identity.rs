@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use little_raft_core::{Codec, Identity, Member, ReplicaId};
 
 use crate::FORMAT_VERSION;
-use crate::disk::{Disk, replace};
+use crate::disk::Disk;
 use crate::error::{Corruption, OpenError};
 use crate::recovery_plan::FormerCluster;
 use crate::small_file::{SmallFile, encode_small_file};
@@ -171,5 +171,6 @@ pub(crate) fn other_format(path: &Path, found: u32) -> OpenError {
 /// Durably replaces the directory's identity.
 pub(crate) fn store(disk: &dyn Disk, dir: &Path, identity: &Identity) -> Result<(), OpenError> {
     let bytes = encode_small_file(MAGIC, &identity.to_bytes());
-    replace(disk, dir, NAME, &bytes).map_err(|error| OpenError::io(&dir.join(NAME), error))
+    disk.replace_file(&dir.join(NAME), &bytes)
+        .map_err(|error| OpenError::io(&dir.join(NAME), error))
 }

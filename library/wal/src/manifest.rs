@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::FORMAT_VERSION;
-use crate::disk::{Disk, DiskFile, read_small, replace};
+use crate::disk::{Disk, DiskFile};
 use crate::error::{Corruption, OpenError};
 use crate::identity::other_format;
 
@@ -61,7 +61,7 @@ impl Manifest {
     ) -> io::Result<Self> {
         let mut bytes = vec![0; 2 * SLOT_BYTES];
         bytes[..USED_BYTES].copy_from_slice(&slot(directory_id, 0, listed));
-        replace(disk, dir, NAME, &bytes)?;
+        disk.replace_file(&dir.join(NAME), &bytes)?;
         let path = dir.join(NAME);
         Ok(Self {
             file: disk.open(&path)?,
@@ -76,7 +76,7 @@ impl Manifest {
     /// because that update never completed.
     pub(crate) fn load(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<Self, OpenError> {
         let path = dir.join(NAME);
-        let bytes = match read_small(disk, &path, 2 * SLOT_BYTES) {
+        let bytes = match disk.read_file(&path, 2 * SLOT_BYTES) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(Corruption::new(path, 0, "the file is missing").into());
             }

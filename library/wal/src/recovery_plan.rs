@@ -15,7 +15,7 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 use little_raft_core::{Codec, DecodeError, Identity, Member, ReplicaId, Write};
 
-use crate::disk::{Disk, replace};
+use crate::disk::Disk;
 use crate::error::{AppendError, Corruption, OpenError};
 use crate::identity::{self, other_format};
 use crate::record::{Record, decode_record, encode_write};
@@ -105,7 +105,8 @@ impl Plan {
         owner: &Identity,
     ) -> Result<(), OpenError> {
         let bytes = encode_small_file(MAGIC, &self.encode(owner));
-        replace(disk, dir, NAME, &bytes).map_err(|error| OpenError::io(&dir.join(NAME), error))
+        disk.replace_file(&dir.join(NAME), &bytes)
+            .map_err(|error| OpenError::io(&dir.join(NAME), error))
     }
 
     fn encode(&self, owner: &Identity) -> BytesMut {

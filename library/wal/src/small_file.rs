@@ -7,7 +7,7 @@ use std::path::Path;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::FORMAT_VERSION;
-use crate::disk::{Disk, read_small};
+use crate::disk::Disk;
 use crate::error::{Corruption, OpenError};
 
 const HEADER_BYTES: usize = 16;
@@ -31,7 +31,7 @@ impl SmallFile {
         bytes_max: usize,
         wrong_magic: &str,
     ) -> Result<Option<Self>, OpenError> {
-        let bytes = match read_small(disk, path, bytes_max) {
+        let bytes = match disk.read_file(path, bytes_max) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             other => other.map_err(|error| OpenError::io(path, error))?,
         };

@@ -147,7 +147,7 @@ fn change(u: &mut Unstructured<'_>) -> Result<Change> {
         3 => Change::SetAddress(id(u)?, address(u)?),
         4 => Change::SetPriority(id(u)?, u.arbitrary()?),
         5 => Change::Bind(id(u)?, number(u)?),
-        6 => Change::Renew(id(u)?, position(u)?),
+        6 => Change::Readmit(id(u)?, position(u)?),
         _ => Change::SetTiming(timing(u)?),
     })
 }
@@ -359,7 +359,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
         16 => Body::LaterIncarnation(number(u)?),
         17 => Body::BeginLogAfter(base(u)?.into()),
         19 => Body::ReleaseEntries(number(u)?),
-        18 => Body::Renew {
+        18 => Body::Readmit {
             of: number(u)?,
             last: position(u)?,
         },

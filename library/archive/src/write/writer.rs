@@ -142,12 +142,14 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         let entries = match job.entries(self.end.last.0.index + 1, SEGMENT_BYTES_MAX) {
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
                 let cause = "the next log entries were compacted before they were archived";
-                return self.skip(cause).map(|()| false);
+                return self.record_gap(cause).map(|()| false);
             }
             // The skipped entry may already be in the archive, if it was applied successfully at
             // first. A replay would apply that entry too, and then fail at the decision.
             Ok(entries) if entries.iter().any(is_skip_decision) => {
-                return self.skip("the cluster skipped an entry").map(|()| false);
+                return self
+                    .record_gap("the cluster skipped an entry")
+                    .map(|()| false);
             }
             entries => entries?,
         };
@@ -194,7 +196,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
     }
 
     /// Records a gap, and resumes at the applied index with a new snapshot.
-    fn skip(&mut self, cause: &str) -> Result<()> {
+    fn record_gap(&mut self, cause: &str) -> Result<()> {
         let since = Utc(system_time(self.end.restorable_until()));
         self.end = self
             .job

@@ -16,7 +16,7 @@ codec_enum! {
     }
     Change as "change" {
         Add(member) = 0, Remove(id) = 1, SetRole(id, role) = 2, SetAddress(id, address) = 3,
-        SetPriority(id, priority) = 4, Bind(id, directory_id) = 5, SetTiming(timing) = 6, Renew(id, last) = 7,
+        SetPriority(id, priority) = 4, Bind(id, directory_id) = 5, SetTiming(timing) = 6, Readmit(id, last) = 7,
     }
     ChangeError as "change error" {
         InProgress = 0, Unknown(id) = 1, Known(id) = 2, AddressInUse(address, by) = 3, NoVoters = 4,
@@ -114,7 +114,7 @@ impl EntryKind {
 codec_struct! {
     Leases { longest, drift }
     Config {
-        cluster, id, directory_id, incarnation, has_joined, timing, witness, leases, bootstrap_wait, asks_for_renewal, seed, message_bytes_max,
+        cluster, id, directory_id, incarnation, has_joined, timing, witness, leases, bootstrap_wait, requests_readmission, seed, message_bytes_max,
         in_flight_bytes_max, in_flight_messages_max, uncommitted_bytes_max, cache_bytes_max, apply_bytes_max
     }
     Now { monotonic, wall }

@@ -20,7 +20,7 @@ use alloc::collections::BTreeSet;
 
 pub(crate) use admission::Peer;
 pub use instance::InstanceId;
-pub use readmission::RENEWAL_SILENCE;
+pub use readmission::DEMOTION_SILENCE;
 
 use crate::raft::Common;
 use crate::{HardState, Position, ReplicaId, codec_enum};

@@ -6,7 +6,7 @@
 //! committed before the next:
 //!
 //! ```text
-//!   1. Change::Renew   demotes the voter to learner; until then, the bound directory counts
+//!   1. Change::Readmit demotes the voter to learner; until then, the bound directory counts
 //!   2. Change::Bind    binds the learner to the new directory, and resets its progress
 //!   3. promotion       restores its vote once it has caught up
 //! ```
@@ -26,7 +26,7 @@ use crate::{Change, ChangeError, Message, Position, ReplicaId};
 
 /// The number of election timeouts for which a member must be silent before it is demoted. The
 /// request may come from a copy of a member that is still running.
-pub const RENEWAL_SILENCE: u32 = 10;
+pub const DEMOTION_SILENCE: u32 = 10;
 
 impl Common {
     /// Handles a message that is addressed to another data directory with this replica's id.
@@ -42,7 +42,7 @@ impl Common {
         let is_candidate = matches!(message.body, Body::RequestVote(_));
         let is_replaced = self.status.replaced_in().is_some();
         let can_help = message.body.is_from_leader() || (is_candidate && is_replaced);
-        if !self.config.asks_for_renewal || !can_help {
+        if !self.config.requests_readmission || !can_help {
             return;
         }
         let last = self.log.last();
@@ -52,7 +52,7 @@ impl Common {
         // A log with another, uncommitted instance id may hold the last copy of another cluster.
         let is_same_instance = self.latest_instance() == message.instance;
         if self.status.replaced_in().is_some() || is_same_instance {
-            let request = Body::Renew { of, last };
+            let request = Body::Readmit { of, last };
             self.send_to_directory(message.from, message.from_directory_id, request);
         }
     }
@@ -60,14 +60,14 @@ impl Common {
 
 impl Leader {
     /// Takes the next step of a re-admission. The replica repeats its request after each heartbeat.
-    pub(crate) fn handle_renew(&mut self, common: &mut Common, message: &Message) {
-        let (id, Body::Renew { last, .. }) = (message.from, &message.body) else {
+    pub(crate) fn handle_readmit(&mut self, common: &mut Common, message: &Message) {
+        let (id, Body::Readmit { last, .. }) = (message.from, &message.body) else {
             return;
         };
         if self.transfer.is_some() {
             return;
         }
-        let mut changes = Vec::from([Change::Renew(id, *last)]);
+        let mut changes = Vec::from([Change::Readmit(id, *last)]);
         if !common.log.membership().is_voter(id) {
             changes.push(Change::Bind(id, message.from_directory_id));
         }
@@ -84,7 +84,7 @@ impl Leader {
     ) -> Result<(), ChangeError> {
         let now = common.now.monotonic;
         let heard = self.progress.get(&id).map_or(now, |peer| peer.last_contact);
-        if now < heard + u64::from(RENEWAL_SILENCE) * common.config.timing.election_nanos() {
+        if now < heard + u64::from(DEMOTION_SILENCE) * common.config.timing.election_nanos() {
             Err(ChangeError::StillActive(id))
         } else if last > common.log.last() {
             // The cluster has lost entries, and this member may have the last copy.

@@ -11,7 +11,7 @@ use crate::replica::{
 fn requests_readmission(replica: &mut Replica, mut message: Message) -> bool {
     message.to_directory_id = Some(901);
     let effects = replica.receive(message);
-    effects.sent(|body| matches!(body, Body::Renew { .. }))
+    effects.sent(|body| matches!(body, Body::Readmit { .. }))
 }
 
 fn from_leader() -> Message {
@@ -73,7 +73,7 @@ fn leader(membership: Membership) -> Replica {
 /// Requests that member 3 replace the directory `of`, and returns whether the leader demotes it.
 fn demotes(leader: &mut Replica, of: u64) -> bool {
     let last = Position::default();
-    let mut request = from(3, Body::Renew { of, last });
+    let mut request = from(3, Body::Readmit { of, last });
     request.from_directory_id = 903;
     leader.receive(request);
     leader.raft.membership().is_joint()

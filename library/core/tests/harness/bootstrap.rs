@@ -138,7 +138,7 @@ impl World {
             incarnation: 1,
             seed: id,
             has_joined: words.option("initial_members").is_none(),
-            asks_for_renewal: words.option("renews").is_some(),
+            requests_readmission: words.option("heals").is_some(),
             witness: words.option("witness").is_some(),
             ..any.config.clone()
         };

@@ -11,7 +11,7 @@
 //! state 2 [term=..] [log=..] [committed=..] [vote=..]
 //!                            restarts 2 with this state
 //! elect 1 [by 2 3]           elects 1, delivering its vote requests only to these voters
-//! join 4 [as 107] [witness=yes] [initial_members=1,2,3] [renews=yes]
+//! join 4 [as 107] [witness=yes] [initial_members=1,2,3] [heals=yes]
 //!                            starts an empty replica; `as` sets its data directory id
 //! lost 5 except 3            declares that only 3 still has the committed entries from 5 on
 //!
@@ -19,7 +19,7 @@
 //! propose 1 "x" [bytes=300] [after=w] [prefix=7]
 //!                            proposes "x", optionally ordered after the proposal "w"
 //! change 1 add:4 remove:2 voter:4 learner:2 spare:4 witness:4 address:2:x priority:2:5
-//!     timing:10ms:100ms renew:2:5@1 [expecting=2]
+//!     timing:10ms:100ms readmit:2:5@1 [expecting=2]
 //!                            proposes a membership change; `spare` adds a learner
 //! read 1 r                   starts a linearizable read named r
 //! ask 1 "x" | answer 1       sends a leader query, or responds to the oldest one

@@ -114,7 +114,7 @@ pub fn change(word: &str) -> Change {
         }),
         "spare" => add(Role::Learner),
         "remove" => Change::Remove(id()),
-        "renew" => Change::Renew(id(), position(parts[2])),
+        "readmit" => Change::Readmit(id(), position(parts[2])),
         "voter" => Change::SetRole(id(), Role::Voter),
         "learner" => Change::SetRole(id(), Role::Learner),
         "address" => Change::SetAddress(id(), parts[2].replace('_', " ")),

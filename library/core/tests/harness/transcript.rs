@@ -118,7 +118,7 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         Body::Forward(forward) => format!("Forward {}", payload(&forward.proposal.payload)),
         Body::ForwardRejected(_, reason) => format!("Forward rejected: {}", rejection(reason)),
         Body::Removed(version) => format!("Removed in membership v{version}"),
-        Body::Renew { .. } => "Renew".into(),
+        Body::Readmit { .. } => "Readmit".into(),
         Body::ReleaseEntries(index) => format!("ReleaseEntries up to {index}"),
         Body::LaterIncarnation(_) => "LaterIncarnation".into(),
         Body::ReadIndex(_) => "ReadIndex".into(),

@@ -14,7 +14,7 @@ impl<M: RawStateMachine> Engine<M> {
     pub(super) fn track_readmission(&mut self, outgoing: &[Box<Message>]) {
         if self.raft.leader().is_none() {
             let mut bodies = outgoing.iter().map(|message| &message.body);
-            self.awaits_readmission |= bodies.any(|body| matches!(body, Body::Renew { .. }));
+            self.awaits_readmission |= bodies.any(|body| matches!(body, Body::Readmit { .. }));
         } else if self.awaits_readmission && self.is_admitted() {
             self.awaits_readmission = false;
         }

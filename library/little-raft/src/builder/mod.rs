@@ -443,7 +443,7 @@ impl<M: RawStateMachine> Builder<M> {
         self.options
             .configure(is_durable, &mut config, &mut self.engine, &mut self.applier);
         config.seed = random();
-        config.asks_for_renewal = self.healing_options.enabled;
+        config.requests_readmission = self.healing_options.enabled;
         if let Some(wait) = self.bootstrap_wait(identity) {
             config.bootstrap_wait = wait;
         }

@@ -145,7 +145,7 @@ fn is_reflected_in(change: &Change, members: &Membership) -> bool {
         Change::Bind(id, directory_id) => {
             is(*id, &|member| member.directory_id == Some(*directory_id))
         }
-        Change::Renew(id, _) => is(*id, &|member| member.role == Some(Role::Learner)),
+        Change::Readmit(id, _) => is(*id, &|member| member.role == Some(Role::Learner)),
         Change::SetTiming(timing) => members.timing == Some(*timing),
     }
 }

@@ -110,7 +110,7 @@ fn serve<M: RawStateMachine>(
                 return Some(Err(Failure::Rejected(text)));
             }
             let mut change = MemberChange::new().expecting(members.version).within(time);
-            change.changes = vec![Change::Renew(demotion.id, demotion.last)];
+            change.changes = vec![Change::Readmit(demotion.id, demotion.last)];
             let changed = replica()?.change_members(change.once_committed());
             // A retry may succeed, and re-admission is idempotent.
             let changed = changed.wait().map(|_| Bytes::new());

@@ -133,7 +133,7 @@ fn kind(body: &Body) -> &'static str {
         Body::Removed(_) => "Removed",
         Body::Replaced(_) => "Replaced",
         Body::LaterIncarnation(_) => "LaterIncarnation",
-        Body::Renew { .. } => "Renew",
+        Body::Readmit { .. } => "Readmit",
         Body::ReleaseEntries(_) => "ReleaseEntries",
     }
 }

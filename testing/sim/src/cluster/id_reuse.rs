@@ -18,7 +18,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     ///   behind   lacks the newest entry
     ///   the other two are killed
     /// ```
-    pub(super) fn renew_while_one_is_away(&mut self) -> Result<(), Violation> {
+    pub(super) fn replace_while_one_is_away(&mut self) -> Result<(), Violation> {
         let members = self.members();
         let are_all_full = members
             .iter()

@@ -350,7 +350,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let id = ReplicaId(self.random.pick(members));
         Some(match self.random.below(5) {
             // Simulates a request from a corrupted clone of the member.
-            4 => Change::Renew(id, Position::default()),
+            4 => Change::Readmit(id, Position::default()),
             0 => Change::SetRole(id, Role::Learner),
             1 => Change::SetRole(id, Role::Voter),
             _ => Change::SetPriority(id, self.random.below(3) as u32),

@@ -218,7 +218,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let is_complete = !own.promote_when_caught_up && !members.is_joint();
         // From now on, the cluster depends only on the replica's new disk.
-        self.checks.renewed(id, directory_id);
+        self.checks.readmitted(id, directory_id);
         if is_complete {
             self.reach("member repaired");
             self.log_event(format!("{id} has been repaired"));
@@ -388,7 +388,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .setup
             .bootstrap;
         bootstrap.initial_members.clear();
-        self.checks.renewed(id, bootstrap.directory_id);
+        self.checks.readmitted(id, bootstrap.directory_id);
         self.start(id);
         id
     }

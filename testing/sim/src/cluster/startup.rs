@@ -129,7 +129,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             (None, None) => self.identify(id, Directory::Empty, &mut file)?,
         };
         let config = |config: Config| Config {
-            asks_for_renewal: setup.heals,
+            requests_readmission: setup.heals,
             bootstrap_wait: match setup.bootstrap.initial_members.len() {
                 _ if !waits_for_all => config.bootstrap_wait,
                 1 => Duration::from_secs(3),

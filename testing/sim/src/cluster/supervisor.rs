@@ -173,7 +173,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn request_demotion(&mut self, request: DemotionRequest) -> Pending<Membership, MembersError> {
         let (answer, pending) = Answer::new();
         let change = ChangeRequest {
-            changes: vec![Change::Renew(request.demotion.id, request.demotion.last)],
+            changes: vec![Change::Readmit(request.demotion.id, request.demotion.last)],
             expecting: Some(request.version),
             within: Duration::from_secs(2),
             awaits_voters: false,

@@ -62,7 +62,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.reach("clone requested re-admission");
             let copy = CorruptDirectory::read(&self.hosts[&id].disk.copy(), LOG_DIR.as_ref());
             let last = copy.expect("copied disk should be readable").last;
-            self.propose_change(by, vec![Change::Renew(ReplicaId(id), last)], None);
+            self.propose_change(by, vec![Change::Readmit(ReplicaId(id), last)], None);
         }
     }
 

@@ -341,7 +341,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.settle()?;
         self.check_failover()?;
         self.settle()?;
-        self.renew_while_one_is_away()?;
+        self.replace_while_one_is_away()?;
         self.settle()?;
         self.refuse_a_copy()?;
         self.settle()?;

@@ -147,8 +147,8 @@ fn check_directories(
         let new = now.member(old.id).and_then(|member| member.directory_id);
         old.directory_id.is_some() && new.is_some() && new != old.directory_id
     };
-    let mut renewed = before.members.iter().filter(has_another);
-    let voter = renewed.find(|member| is_voter(before, member.id) || is_voter(now, member.id));
+    let mut readmitted = before.members.iter().filter(has_another);
+    let voter = readmitted.find(|member| is_voter(before, member.id) || is_voter(now, member.id));
     // Compare only consecutive versions, because a replica may append several memberships before
     // the first of them is known to be committed.
     let is_next = now.version == before.version + 1;

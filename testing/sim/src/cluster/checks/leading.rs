@@ -51,7 +51,7 @@ impl Leading {
 
     /// Records that a replica has a new data directory. Incarnation numbers from the new directory
     /// are unrelated to those from the old directory.
-    pub(super) fn renewed(&mut self, id: ReplicaId) {
+    pub(super) fn readmitted(&mut self, id: ReplicaId) {
         self.starts.retain(|(_, of), _| *of != id);
         let peers = self
             .leaderships

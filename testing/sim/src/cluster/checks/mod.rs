@@ -166,12 +166,12 @@ impl Checks {
     }
 
     /// Records that the cluster has re-admitted a replica with a new data directory.
-    pub(super) fn renewed(&mut self, id: u64, directory_id: u64) {
+    pub(super) fn readmitted(&mut self, id: u64, directory_id: u64) {
         let known = self.replicas.get_mut(&ReplicaId(id));
         if let Some(known) = known.filter(|replica| replica.directory_id != directory_id) {
             (known.directory_id, known.is_lost) = (directory_id, false);
             known.is_successor = true;
-            self.leading.renewed(ReplicaId(id));
+            self.leading.readmitted(ReplicaId(id));
         }
     }
 
