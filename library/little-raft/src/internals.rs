@@ -9,7 +9,6 @@ pub use little_raft_engine::identity::cluster_id;
 pub use little_raft_engine::startup_decision::{PeerReply, token_hash};
 pub use little_raft_engine::stopwatch::Stopwatch;
 
-#[cfg(feature = "wal")]
 pub use crate::builtin::WalStorage;
 #[cfg(feature = "net")]
 pub use crate::builtin::{TcpCluster, identify_peer};

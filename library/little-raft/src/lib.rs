@@ -62,7 +62,6 @@
 //!
 //! # Cargo features
 //!
-//! - `wal` (default): the built-in write-ahead log.
 //! - `net` (default): the built-in TCP transport.
 //! - `tls`: mutual TLS for that transport.
 //! - `recorder`: the flight recorder, which explains elections after the fact.
@@ -98,7 +97,6 @@ mod clock;
 mod command;
 #[cfg(feature = "internals")]
 mod export;
-#[cfg_attr(not(feature = "wal"), allow(dead_code, unused_imports))]
 mod heal;
 mod leadership;
 mod lifecycle;

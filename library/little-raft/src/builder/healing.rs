@@ -53,7 +53,6 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Returns the paths and settings for repairs, which require the built-in storage.
-    #[cfg(feature = "wal")]
     pub(super) fn plan_healing(&self) -> Option<Healing> {
         if !self.healing_options.enabled || self.has_custom_storage {
             return None;
@@ -71,11 +70,6 @@ impl<M: RawStateMachine> Builder<M> {
             .options(self.healing_options.clone());
         healing.waits_for_all = self.bootstrap.wait_for_all;
         Some(healing)
-    }
-
-    #[cfg(not(feature = "wal"))]
-    pub(super) fn plan_healing(&self) -> Option<Healing> {
-        None
     }
 
     /// Returns a client for the other members, whose requests fail once the replica is stopped.

@@ -79,7 +79,6 @@ pub struct Builder<M> {
     /// The release of the binary. If it is set, a diverged state is repaired only if a majority of
     /// the members run the same release. If it is not set, the versions of the members' state
     /// machines are compared instead.
-    #[cfg_attr(not(feature = "wal"), allow(dead_code))]
     release: Option<String>,
     before_repair: Option<Box<dyn FnMut() + Send>>,
     interrupt: Interrupt,
@@ -481,19 +480,11 @@ impl<M: RawStateMachine> Builder<M> {
             return Ok(storage);
         }
         let dir = self.chosen_data_dir();
-        #[cfg(feature = "wal")]
-        {
-            Ok(Box::new(if M::Kind::IS_WITNESS {
-                crate::builtin::WalStorage::for_witness(dir)
-            } else {
-                crate::builtin::WalStorage::new(dir)
-            }))
-        }
-        #[cfg(not(feature = "wal"))]
-        {
-            let _ = dir;
-            Err(StartError::FeatureDisabled("storage (feature `wal`)"))
-        }
+        Ok(Box::new(if M::Kind::IS_WITNESS {
+            crate::builtin::WalStorage::for_witness(dir)
+        } else {
+            crate::builtin::WalStorage::new(dir)
+        }))
     }
 }
 

@@ -3,9 +3,10 @@
 use little_raft_engine::MissingState;
 use little_raft_engine::error::StartError;
 use little_raft_engine::raw::RawStateMachine;
+use little_raft_wal::CorruptDirectory;
 
 use super::Builder;
-use crate::heal::{Corruption, HealError};
+use crate::heal::{Corruption, HealError, unix_time};
 
 /// A repair in progress. It keeps the data directory locked between attempts.
 pub(super) struct PendingRepair<M> {
@@ -15,13 +16,9 @@ pub(super) struct PendingRepair<M> {
     pub(super) work: Work<M>,
 }
 
-#[cfg_attr(not(feature = "wal"), allow(dead_code))]
 pub(super) enum Work<M> {
     /// Move the corrupt data aside. The directory is read once, by the first attempt.
-    #[cfg(feature = "wal")]
-    MoveAside(Option<Box<little_raft_wal::CorruptDirectory>>),
-    #[cfg(not(feature = "wal"))]
-    MoveAside(Option<()>),
+    MoveAside(Option<Box<CorruptDirectory>>),
     /// Fetch a snapshot for the given state machine, which stages it.
     Fetch(Box<MissingState>, M),
 }
@@ -39,10 +36,9 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Makes one attempt at a repair.
-    #[cfg(feature = "wal")]
     pub(super) fn attempt(&self, repair: &mut PendingRepair<M>) -> Result<(), HealError> {
         let healing = self.healing.as_ref().ok_or(HealError::Alone)?;
-        let (corruption, peers, now) = (&repair.corruption, self.peers(), crate::heal::unix_time());
+        let (corruption, peers, now) = (&repair.corruption, self.peers(), unix_time());
         match &mut repair.work {
             Work::MoveAside(Some(old)) => healing.repair(old, corruption, &peers, now),
             Work::MoveAside(old) => {
@@ -53,10 +49,5 @@ impl<M: RawStateMachine> Builder<M> {
                 healing.fetch_state(missing, &corruption.to_string(), &peers, now)
             }
         }
-    }
-
-    #[cfg(not(feature = "wal"))]
-    pub(super) fn attempt(&self, _: &mut PendingRepair<M>) -> Result<(), HealError> {
-        Err(HealError::Alone)
     }
 }

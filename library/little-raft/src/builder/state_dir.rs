@@ -15,7 +15,6 @@ pub(super) struct Layout {
     /// The member's directory, which contains the data directory and the state.
     pub(super) dir: PathBuf,
     /// The files and directories that a repair of the state moves aside.
-    #[cfg_attr(not(feature = "wal"), allow(dead_code))]
     pub(super) state: Vec<PathBuf>,
 }
 

@@ -4,9 +4,7 @@ mod dialer;
 mod memory_cluster;
 #[cfg(feature = "net")]
 mod tcp;
-#[cfg(feature = "wal")]
 mod upkeep;
-#[cfg(feature = "wal")]
 mod wal;
 
 pub(crate) use dialer::Dialer;
@@ -15,7 +13,5 @@ pub use memory_cluster::MemoryCluster;
 pub use tcp::TcpCluster;
 #[cfg(all(feature = "net", feature = "internals"))]
 pub use tcp::identify_peer;
-#[cfg(feature = "wal")]
 pub use wal::WalStorage;
-#[cfg(feature = "wal")]
 pub use wal::open_failed;

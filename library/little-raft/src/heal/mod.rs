@@ -16,20 +16,17 @@
 mod corruption;
 mod discovery;
 mod error;
-#[cfg(feature = "wal")]
 mod fetch;
 mod interrupt;
 mod keeper;
 mod member_file;
 mod peers;
-#[cfg(feature = "wal")]
 mod repair;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-#[cfg(feature = "wal")]
 use little_raft_wal::Disk;
 
 pub use self::corruption::Corruption;
@@ -45,18 +42,6 @@ use crate::options::HealingOptions;
 const DAMAGED: &str = "damaged";
 /// An empty file in the log directory, which records that the state was found to have diverged.
 const DIVERGED: &str = "diverged";
-
-/// Self-healing requires the built-in storage. Without it, this trait has no implementation, so a
-/// [`Healing`] cannot be created.
-#[cfg(not(feature = "wal"))]
-trait Disk: Send + Sync {
-    fn device(&self, path: &Path) -> Option<u64>;
-    fn read_file(&self, path: &Path, limit: usize) -> std::io::Result<Vec<u8>>;
-    fn replace_file(&self, path: &Path, bytes: &[u8]) -> std::io::Result<()>;
-    fn rename(&self, from: &Path, to: &Path) -> std::io::Result<()>;
-    fn remove(&self, path: &Path) -> std::io::Result<()>;
-    fn remove_dir(&self, dir: &Path) -> std::io::Result<()>;
-}
 
 /// The paths and settings for repairing a member.
 #[derive(Clone)]
@@ -75,13 +60,11 @@ pub struct Healing {
 impl Healing {
     /// Creates the default settings for a member whose data is in `dir`. The member file is
     /// `DIR.member`, next to that directory.
-    #[cfg(feature = "wal")]
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self::on(Arc::new(little_raft_wal::RealDisk), dir)
     }
 
     /// Creates the settings like [`new`](Self::new), on the given disk.
-    #[cfg(feature = "wal")]
     pub fn on(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>) -> Self {
         let dir = dir.into();
         Self {
