@@ -7,8 +7,9 @@ use std::io::{self, Read};
 use std::time::Duration;
 
 use little_raft::Replica;
+use little_raft::error::StartError;
 use little_raft::internals::{
-    About, Corruption, Demotion, HealError, Healing, MemberFileKeeper, Peers, RemotePeers,
+    Corruption, Demotion, HealError, Healing, MemberFileKeeper, PeerReply, Peers, RemotePeers,
     WalStorage,
 };
 use little_raft::storage::{MemoryStorage, Storage};
@@ -68,14 +69,14 @@ fn save_snapshot(storage: &dyn Storage, meta: &SnapshotMeta) {
 
 /// Peers that all respond in the same way. By default, they allow every repair.
 struct FakePeers {
-    about: Option<About>,
+    about: Option<PeerReply>,
     meta: SnapshotMeta,
     is_truncated: bool,
 }
 
 impl FakePeers {
     fn new() -> Self {
-        let about = Some(About {
+        let about = Some(PeerReply {
             cluster: CLUSTER,
             instance: instance(1),
             token_hash: 0,
@@ -83,7 +84,6 @@ impl FakePeers {
             version: String::new(),
             has_leader: true,
             applied: 20,
-            has_diverged: false,
         });
         Self {
             about,
@@ -92,7 +92,7 @@ impl FakePeers {
         }
     }
 
-    fn reporting(change: impl FnOnce(&mut About)) -> Self {
+    fn reporting(change: impl FnOnce(&mut PeerReply)) -> Self {
         let mut peers = Self::new();
         change(peers.about.as_mut().expect("peers should be up"));
         peers
@@ -106,7 +106,7 @@ impl FakePeers {
 }
 
 impl Peers for FakePeers {
-    fn about(&self, _: &Member) -> Result<About, HealError> {
+    fn about(&self, _: &Member) -> Result<PeerReply, HealError> {
         self.about.clone().ok_or(HealError::Waiting("down".into()))
     }
 
@@ -220,16 +220,6 @@ fn peer_of_another_cluster_is_not_a_source() {
 fn peer_of_another_instance_is_not_a_source() {
     let peers = FakePeers::reporting(|about| about.instance = instance(2));
     assert_waits(Stateless::new().fetch(&peers), "another cluster");
-}
-
-#[test]
-fn diverged_peer_is_not_a_source() {
-    let (member, peers) = (
-        Stateless::new(),
-        FakePeers::reporting(|about| about.has_diverged = true),
-    );
-    assert_waits(member.fetch(&peers), "diverged");
-    assert_waits(member.repair(Corruption::State, &peers), "diverged");
 }
 
 #[test]
@@ -350,17 +340,19 @@ fn truncated_snapshot_is_rejected() {
 
 #[test]
 fn divergence_is_remembered_until_the_data_is_moved_aside() {
-    let member = Stateless::new();
+    let (member, diverged) = (Stateless::new(), |_| Corruption::Diverged(7));
     let down = FakePeers {
         about: None,
         ..FakePeers::new()
     };
-    assert_waits(member.repair(Corruption::Diverged, &down), "no majority");
-    assert!(member.healing.has_diverged());
-    member
-        .repair(Corruption::Diverged, &FakePeers::new())
-        .expect("repairs");
-    assert!(!member.healing.has_diverged());
+    assert_waits(member.repair(diverged, &down), "no majority");
+    let checked = member.healing.check_directory();
+    assert!(matches!(
+        checked,
+        Err(StartError::Diverged { index: 7, .. })
+    ));
+    member.repair(diverged, &FakePeers::new()).expect("repairs");
+    member.healing.check_directory().expect("may start");
 }
 
 #[test]

@@ -340,7 +340,7 @@ fn corrupt_segment_header_of_a_sole_member_is_repaired_in_place() {
 fn diverged_state_is_discarded_only_for_same_version() {
     let mut cluster = TestCluster::new("heal-differs");
     cluster.stop(3);
-    let differs = Corruption::Diverged("a test".into());
+    let differs = Corruption::Diverged(7);
     let rejected = repair(&cluster.healing(3).version("2"), &differs);
     assert!(
         matches!(rejected, Err(HealError::OtherVersion(_))),

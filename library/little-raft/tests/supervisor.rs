@@ -15,7 +15,7 @@ use little_raft::cluster::{Inbox, Member, MemberChange, MemoryCluster, Message, 
 use little_raft::error::{
     MembersError, ProposeError, ReadError, StartError, StopReason, StorageError,
 };
-use little_raft::internals::{Peers, RemotePeers};
+
 use little_raft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
 };
@@ -586,13 +586,12 @@ fn subscription_waits_during_a_repair() {
 }
 
 #[test]
-fn diverged_replica_provides_no_state_after_a_restart() {
+fn diverged_state_never_runs_again() {
     let mut three = Three::with("supervisor-diverged-source", |id, builder| {
         let builder =
             builder.options(|options| options.digest_interval = Duration::from_millis(20));
         builder.healing(|healing| healing.repairs_per_day = if id == 3 { 0 } else { 3 })
     });
-    let member = three.third().status().members[2].clone();
     three.inject(Fault::Diverge);
     let reason = until("the stop", || three.third().status().stopped);
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
@@ -600,30 +599,28 @@ fn diverged_replica_provides_no_state_after_a_restart() {
 
     // The replica must not detect the divergence again by replaying its log.
     three.probe.has_no_digest.store(true, Ordering::SeqCst);
-    three.replicas.push(three.start(3).expect("starts"));
-    let about = until("a response", || RemotePeers::tcp().about(&member).ok());
-    assert!(about.has_diverged);
-}
+    let started = three.start(3);
+    assert!(
+        matches!(started, Err(StartError::Diverged { .. })),
+        "{started:?}"
+    );
 
-#[test]
-fn matching_digest_clears_a_recorded_divergence() {
-    let mut three = Three::with("supervisor-diverged-cleared", |_, builder| {
-        builder.options(|options| options.digest_interval = Duration::from_millis(20))
-    });
-    let member = three.third().status().members[2].clone();
-    stop(three.replicas.pop());
-    let marker = three.dir.0.join("3/diverged");
-    fs::write(&marker, "").expect("writes");
-    three.replicas.push(three.start(3).expect("starts"));
-    until("a matching digest", || {
-        three.propose("more");
-        RemotePeers::tcp()
-            .about(&member)
-            .ok()
-            .filter(|about| !about.has_diverged)
-    });
-    stop(three.replicas.pop());
-    assert!(!marker.exists());
+    // Once a repair is allowed, the replica waits for its peers instead of running.
+    three.adjust = Box::new(|_, builder| builder);
+    let third = three.start(3).expect("starts");
+    assert!(
+        third
+            .status()
+            .repair
+            .is_some_and(|repair| repair.waiting.is_some())
+    );
+    three.replicas = vec![
+        three.start(1).expect("starts"),
+        three.start(2).expect("starts"),
+        third,
+    ];
+    until("the repair", || three.third().status().repair?.ended);
+    assert!(three.dir.0.join("3/differing/state").exists());
 }
 
 #[test]

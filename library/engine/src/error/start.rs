@@ -136,6 +136,18 @@ pub enum StartError {
     /// The state of a durable state machine is corrupt, and was not repaired.
     #[error("{0}")]
     CorruptState(String),
+    /// During an earlier run, this replica's state was found to have diverged, and it was not
+    /// repaired.
+    #[error(
+        "{}; to start with the diverged state anyway, delete {}",
+        StopReason::Diverged { index: *index }, marker.display()
+    )]
+    Diverged {
+        /// The index at which the states were compared.
+        index: u64,
+        /// The file that records the divergence.
+        marker: PathBuf,
+    },
     /// The state of a durable state machine belongs to a different cluster than this replica.
     #[error(
         "the state machine's files belong to a different cluster; restore the log that belongs to \

@@ -1,7 +1,9 @@
 //! Decides what a starting replica does. The runtime and the simulator collect the [`Facts`] and
 //! carry out the [`Decision`]. `docs/explanation/recovery.md` has a table of the cases.
 
-use little_raft_core::{Identity, InstanceId, Member, Membership, ReplicaId, SnapshotMeta};
+use little_raft_core::{
+    Identity, InstanceId, Member, Membership, ReplicaId, SnapshotMeta, codec_struct,
+};
 
 use crate::error::StartError;
 use crate::identity::{canonical_address, cluster_id};
@@ -66,7 +68,7 @@ impl Directory {
     }
 }
 
-/// A running replica's description of its cluster.
+/// A running replica's description of itself and its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerReply {
     /// The cluster id.
@@ -79,6 +81,14 @@ pub struct PeerReply {
     pub has_leader: bool,
     /// The members.
     pub members: Vec<Member>,
+    /// The version of the peer's state machine.
+    pub version: String,
+    /// The index of the last entry that the peer has applied.
+    pub applied: u64,
+}
+
+codec_struct! {
+    PeerReply { cluster, instance, token_hash, members, version, has_leader, applied }
 }
 
 /// What a starting replica does.

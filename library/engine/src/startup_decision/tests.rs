@@ -31,6 +31,8 @@ fn peer(cluster: u64) -> PeerReply {
         token_hash: token_hash(""),
         has_leader: true,
         members: members(3),
+        version: String::new(),
+        applied: 0,
     }
 }
 

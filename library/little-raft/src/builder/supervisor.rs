@@ -214,10 +214,8 @@ impl<M: RawStateMachine> Supervisor<M> {
     }
 
     fn create_machine(&mut self) -> Result<M, StartError> {
-        // Check that the volume is mounted before calling the factory. Otherwise, the factory would
-        // create its files in the empty mount point.
         if let Some(healing) = &self.settings.healing {
-            healing.member_file()?;
+            healing.check_directory()?;
         }
         (self.factory)(&self.settings.state_dir()).map_err(|error| match error {
             StorageError::Corrupt(text) => StartError::CorruptState(text.to_string()),

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use little_raft_core::message::InstallSnapshot;
 use little_raft_core::{Codec, Identity, ReplicaId, SnapshotMeta};
+use little_raft_engine::startup_decision::PeerReply;
 
 use super::blocking::{BlockingClient, after, read};
-use super::request::{About, Demotion, Failure, Request};
+use super::request::{Demotion, Failure, Request};
 
 /// The time after which an unresponsive replica is considered down.
 const PROBE: Duration = Duration::from_secs(2);
@@ -20,9 +21,9 @@ impl BlockingClient {
     }
 
     /// Fetches the description of one replica, without retrying.
-    pub(crate) fn about(&self) -> Result<About, Failure> {
+    pub(crate) fn about(&self) -> Result<PeerReply, Failure> {
         let reply = self.router.call(&Request::About, after(PROBE))?;
-        About::from_bytes(reply).map_err(|error| Failure::Transient(error.to_string()))
+        PeerReply::from_bytes(reply).map_err(|error| Failure::Transient(error.to_string()))
     }
 
     /// Returns whether the replica has applied every entry that was committed before this call.

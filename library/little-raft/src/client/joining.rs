@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use little_raft_core::Codec;
 use little_raft_engine::JOIN_TIMEOUT;
 use little_raft_engine::error::StartError;
+use little_raft_engine::startup_decision::PeerReply;
 
 use super::blocking::after;
-use super::request::{About, Failure, Newcomer, Request};
+use super::request::{Failure, Newcomer, Request};
 use super::router::exchange;
 use crate::transport::Cluster;
 
@@ -75,7 +76,7 @@ fn attempt(
     newcomer: Option<&Newcomer>,
     has_alternatives: bool,
 ) -> io::Result<Result<u64, Failure>> {
-    let identify = || call::<About>(cluster, address, &Request::About, IDENTIFY_TIMEOUT);
+    let identify = || call::<PeerReply>(cluster, address, &Request::About, IDENTIFY_TIMEOUT);
     let Some(newcomer) = newcomer else {
         return Ok(identify()?.map(|about| about.cluster));
     };

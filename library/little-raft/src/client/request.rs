@@ -3,13 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{
-    Change, Codec, InstanceId, Member, Membership, Position, ReplicaId, codec_enum, codec_struct,
-};
+use little_raft_core::{Change, Codec, Membership, Position, ReplicaId, codec_enum, codec_struct};
 use thiserror::Error;
 
 use little_raft_engine::session::Once;
-use little_raft_engine::startup_decision::PeerReply;
 
 use crate::command::EncodedCommand;
 
@@ -31,7 +28,7 @@ pub(crate) enum Request {
     Change { changes: Vec<Change>, version: u64 },
     /// Demotes a member to learner, so that the member can discard its corrupt data.
     Demote(Demotion),
-    /// Returns an [`About`].
+    /// Returns a [`PeerReply`](little_raft_engine::startup_decision::PeerReply).
     About,
     /// Returns the next snapshot chunk for a member of this cluster. If `index_min` is set, the
     /// request starts a new download of a snapshot that covers that index.
@@ -93,41 +90,7 @@ impl Demotion {
     }
 }
 
-/// A replica's description of itself, used during the repair of another member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct About {
-    /// The id of its cluster.
-    pub cluster: u64,
-    /// The committed instance id of its cluster.
-    pub instance: Option<InstanceId>,
-    /// A hash of its cluster token.
-    pub token_hash: u64,
-    /// Its latest membership.
-    pub members: Vec<Member>,
-    /// The version of its state machine.
-    pub version: String,
-    /// Whether it currently has a leader.
-    pub has_leader: bool,
-    /// The index of the last entry that it has applied.
-    pub applied: u64,
-    /// Whether its state is known to differ from that of a majority.
-    pub has_diverged: bool,
-}
-
-impl From<About> for PeerReply {
-    fn from(about: About) -> Self {
-        Self {
-            cluster: about.cluster,
-            instance: about.instance,
-            token_hash: about.token_hash,
-            has_leader: about.has_leader,
-            members: about.members,
-        }
-    }
-}
-
 codec_struct! {
-    About { cluster, instance, token_hash, members, version, has_leader, applied, has_diverged }
     Demotion { cluster, id, directory_ids, last }
     Newcomer { cluster, id, address, witness, version }
 }

@@ -12,8 +12,8 @@ pub enum Corruption {
     Log(String),
     /// A snapshot or a durable state machine is corrupt. The member keeps its log and its vote.
     State(String),
-    /// The state has diverged from the majority's. The old data is kept for diagnosis.
-    Diverged(String),
+    /// The state has diverged from the majority's at this index. It is kept for diagnosis.
+    Diverged(u64),
     /// The log is empty, and was created for the wrong cluster.
     WrongCluster,
 }
@@ -26,9 +26,7 @@ impl Corruption {
             StopReason::Corrupt(text) => Some(Self::Log(text.to_string())),
             StopReason::CorruptState(text) => Some(Self::State(text.to_string())),
             StopReason::WrongCluster => Some(Self::WrongCluster),
-            StopReason::Diverged { index } => Some(Self::Diverged(format!(
-                "at index {index} its state was not the same as that of a majority"
-            ))),
+            StopReason::Diverged { index } => Some(Self::Diverged(*index)),
             _ => None,
         }
     }
@@ -38,9 +36,8 @@ impl Corruption {
         match self {
             Self::Log(text) => StopReason::Corrupt(text.as_str().into()),
             Self::WrongCluster => StopReason::WrongCluster,
-            Self::State(text) | Self::Diverged(text) => {
-                StopReason::CorruptState(text.as_str().into())
-            }
+            Self::State(text) => StopReason::CorruptState(text.as_str().into()),
+            Self::Diverged(index) => StopReason::Diverged { index: *index },
         }
     }
 
@@ -50,6 +47,7 @@ impl Corruption {
         match error {
             StartError::Storage(StorageError::Corrupt(text)) => Some(Self::Log(text.to_string())),
             StartError::CorruptState(text) => Some(Self::State(text.clone())),
+            StartError::Diverged { index, .. } => Some(Self::Diverged(*index)),
             _ => None,
         }
     }
@@ -58,7 +56,10 @@ impl Corruption {
 impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Log(text) | Self::State(text) | Self::Diverged(text) => f.write_str(text),
+            Self::Log(text) | Self::State(text) => f.write_str(text),
+            Self::Diverged(index) => {
+                write!(f, "its state diverged from the majority at index {index}")
+            }
             Self::WrongCluster => f.write_str("its data directory was empty"),
         }
     }

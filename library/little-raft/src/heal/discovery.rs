@@ -32,7 +32,7 @@ impl RemotePeers {
         for address in addresses {
             let client = BlockingClient::new(self.0.clone(), [address]);
             let (sender, thread) = (sender.clone(), thread::Builder::new());
-            let query = move || client.about().map(|about| sender.send(about.into()));
+            let query = move || client.about().map(|about| sender.send(about));
             if let Err(error) = thread.name("raft-probe".into()).spawn(query) {
                 tracing::warn!(%error, "cannot query the peer at {address}");
             }

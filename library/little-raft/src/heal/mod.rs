@@ -27,7 +27,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use little_raft_wal::Disk;
+use little_raft_engine::error::StartError;
+use little_raft_wal::{Disk, RealDisk};
 
 pub use self::corruption::Corruption;
 pub(crate) use self::discovery::Discovery;
@@ -40,7 +41,7 @@ use crate::options::HealingOptions;
 
 /// The subdirectory of the log directory that holds the old data until a repair completes.
 const DAMAGED: &str = "damaged";
-/// An empty file in the log directory, which records that the state was found to have diverged.
+/// A file in the log directory, which records the index at which the state has diverged.
 const DIVERGED: &str = "diverged";
 
 /// The paths and settings for repairing a member.
@@ -61,7 +62,7 @@ impl Healing {
     /// Creates the default settings for a member whose data is in `dir`. The member file is
     /// `DIR.member`, next to that directory.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self::on(Arc::new(little_raft_wal::RealDisk), dir)
+        Self::on(Arc::new(RealDisk), dir)
     }
 
     /// Creates the settings like [`new`](Self::new), on the given disk.
@@ -105,16 +106,25 @@ impl Healing {
         self
     }
 
-    /// Returns whether the state was found to have diverged, and has not been replaced since. Until
-    /// its digest matches again, such a member must not provide its state to others.
-    pub fn has_diverged(&self) -> bool {
-        self.disk.device(&self.log_dir.join(DIVERGED)).is_some()
+    /// Checks that a runtime may start. Call this before the state machine creates its files.
+    ///
+    /// # Errors
+    /// Fails if the volume is not mounted, or if the state was found to have diverged. Such a state
+    /// must never run again, because it could be served to clients or sent to other members.
+    pub fn check_directory(&self) -> Result<(), StartError> {
+        self.member_file()?;
+        self.check_divergence()
     }
 
-    /// Records that the state's digest has matched that of a majority.
-    pub fn clear_divergence(&self) {
-        // If the file remains, this member only waits for another match after its next start.
-        let _ = self.disk.remove(&self.log_dir.join(DIVERGED));
+    fn check_divergence(&self) -> Result<(), StartError> {
+        let marker = self.log_dir.join(DIVERGED);
+        if self.disk.device(&marker).is_none() {
+            return Ok(());
+        }
+        // The index is only used in messages.
+        let text = self.disk.read_file(&marker, 20).unwrap_or_default();
+        let index = String::from_utf8_lossy(&text).parse().unwrap_or(0);
+        Err(StartError::Diverged { index, marker })
     }
 }
 

@@ -4,10 +4,11 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use little_raft_core::{Identity, Member, SnapshotMeta};
+use little_raft_engine::startup_decision::PeerReply;
 
 use super::{HealError, MemberFile};
 use crate::client::BlockingClient;
-use crate::client::request::{About, Demotion, Failure};
+use crate::client::request::{Demotion, Failure};
 use crate::transport::Cluster;
 
 /// Access to the other members. Each method makes one attempt, and fails with
@@ -15,7 +16,7 @@ use crate::transport::Cluster;
 #[allow(clippy::missing_errors_doc)]
 pub trait Peers {
     /// Returns the peer's description of itself.
-    fn about(&self, peer: &Member) -> Result<About, HealError>;
+    fn about(&self, peer: &Member) -> Result<PeerReply, HealError>;
 
     /// Returns whether the peer has applied all entries that were committed before this call.
     fn is_caught_up(&self, peer: &Member) -> bool;
@@ -53,7 +54,7 @@ impl RemotePeers {
 }
 
 impl Peers for RemotePeers {
-    fn about(&self, peer: &Member) -> Result<About, HealError> {
+    fn about(&self, peer: &Member) -> Result<PeerReply, HealError> {
         Ok(self.client(peer).about()?)
     }
 
@@ -82,7 +83,7 @@ impl From<Failure> for HealError {
 
 impl MemberFile {
     /// Returns the description of a peer, provided that it belongs to this member's cluster.
-    pub(crate) fn about(&self, peers: &dyn Peers, peer: &Member) -> Result<About, HealError> {
+    pub(crate) fn about(&self, peers: &dyn Peers, peer: &Member) -> Result<PeerReply, HealError> {
         let about = peers.about(peer)?;
         let instances = about.instance.zip(self.members.instance);
         if about.cluster != self.identity.cluster
@@ -99,7 +100,7 @@ impl MemberFile {
         &self,
         peers: &dyn Peers,
         candidates: impl Iterator<Item = &'a Member>,
-        mut attempt: impl FnMut(&Member, About) -> Result<(), HealError>,
+        mut attempt: impl FnMut(&Member, PeerReply) -> Result<(), HealError>,
     ) -> Result<(), HealError> {
         let mut reasons = Vec::new();
         for peer in candidates {
@@ -117,10 +118,7 @@ impl MemberFile {
 }
 
 /// Checks that a peer can provide a state that includes the entry at `index`.
-pub(super) fn check_source(about: &About, index: u64) -> Result<(), HealError> {
-    if about.has_diverged {
-        return Err(HealError::Waiting("its state has diverged".into()));
-    }
+pub(super) fn check_source(about: &PeerReply, index: u64) -> Result<(), HealError> {
     if about.applied < index {
         return Err(HealError::Waiting(format!(
             "it has not applied entry {index}"

@@ -52,9 +52,9 @@ impl Healing {
         }
         let mut file = self.member_file_for(old.identity.as_ref())?;
         let marker = self.log_dir.join(DIVERGED);
-        if matches!(corruption, Corruption::Diverged(_)) && !self.has_diverged() {
+        if let (Corruption::Diverged(index), Ok(())) = (corruption, self.check_divergence()) {
             self.disk
-                .replace_file(&marker, &[])
+                .replace_file(&marker, index.to_string().as_bytes())
                 .map_err(StorageError::from)?;
         }
         if old.hard_state.diverged_at.is_some() {
@@ -186,11 +186,7 @@ impl Healing {
         let is_too_small = old > 0 && free.is_some_and(|free| free < old + SPARE_BYTES);
         let has_witness = file.others().any(|peer| peer.witness);
         let needed = if has_witness { 1 } else { 2 };
-        let has_copy = |peer: &&Member| {
-            file.about(peers, peer)
-                .is_ok_and(|about| !about.has_diverged)
-                && peers.is_caught_up(peer)
-        };
+        let has_copy = |peer: &&Member| file.about(peers, peer).is_ok() && peers.is_caught_up(peer);
         if is_too_small && file.full_others().filter(has_copy).count() >= needed {
             let (id, path) = (file.identity.replica, old_data.display());
             tracing::warn!(%id, "deleting {path}, because the disk has no room for two copies");

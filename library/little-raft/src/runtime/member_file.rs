@@ -38,10 +38,6 @@ pub(super) fn run<M: RawStateMachine>(
     if !runtime.member_file.drain().is_empty() {
         update(runtime, &mut keeper);
     }
-    // If the state has diverged again, the repair records that after this thread has exited.
-    if runtime.had_diverged && runtime.status.get().last_matching_digest > 0 {
-        keeper.healing.clear_divergence();
-    }
     if runtime.status.stop_reason() == Some(StopReason::Removed) {
         keeper.removed();
     }

@@ -112,8 +112,6 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     pub(crate) version: String,
     /// A hash of the cluster token, which is reported to empty members.
     pub(crate) token_hash: u64,
-    /// Whether the state had diverged before this runtime started, and was not repaired.
-    pub(crate) had_diverged: bool,
     downloads: downloads::Downloads,
     /// The size of outgoing snapshot chunks.
     chunk_bytes: usize,
@@ -129,6 +127,31 @@ pub(crate) struct Runtime<M: RawStateMachine> {
 }
 
 impl<M: RawStateMachine> Runtime<M> {
+    /// Returns a runtime without threads.
+    fn new(status: SharedStatus, observer: Observer) -> Self {
+        Self {
+            inbox: Queue::new(EXTERNAL_LIMITS),
+            log: Queue::new(EXTERNAL_LIMITS),
+            apply: Queue::new(EXTERNAL_LIMITS),
+            files: Queue::new(EXTERNAL_LIMITS),
+            record: Queue::new(EXTERNAL_LIMITS),
+            member_file: Queue::new(EXTERNAL_LIMITS),
+            scrub: Queue::new(EXTERNAL_LIMITS),
+            blocked: Mutex::default(),
+            status: Arc::new(status),
+            version: String::new(),
+            token_hash: 0,
+            downloads: downloads::Downloads::new(),
+            chunk_bytes: 0,
+            observer,
+            callers: OnceLock::new(),
+            workers: Mutex::default(),
+            cancellation: Cancellation::default(),
+            end: Shutdown::default(),
+            is_repairable: true,
+        }
+    }
+
     /// Starts the transport and all threads. Snapshots are sent in chunks of `chunk_bytes`.
     pub(crate) fn start(
         begun: ReplicaParts<M>,
@@ -166,35 +189,14 @@ impl<M: RawStateMachine> Runtime<M> {
             applied: applier.shared_applied(),
             last_matching_digest: applier.last_matching_digest(),
         };
+        let status = SharedStatus::new(engine.raft(), progress, engine.time_ahead());
+        let version = scrub.as_ref().map(|scrub| scrub.healing.version.clone());
         let runtime = Arc::new(Self {
-            inbox: Queue::new(EXTERNAL_LIMITS),
-            log: Queue::new(EXTERNAL_LIMITS),
-            apply: Queue::new(EXTERNAL_LIMITS),
-            files: Queue::new(EXTERNAL_LIMITS),
-            record: Queue::new(EXTERNAL_LIMITS),
-            member_file: Queue::new(EXTERNAL_LIMITS),
-            scrub: Queue::new(EXTERNAL_LIMITS),
-            blocked: Mutex::default(),
-            version: scrub
-                .as_ref()
-                .map_or_else(String::new, |scrub| scrub.healing.version.clone()),
+            version: version.unwrap_or_default(),
             token_hash,
-            had_diverged: member_file
-                .iter()
-                .any(|(keeper, _)| keeper.healing.has_diverged()),
-            downloads: downloads::Downloads::new(),
-            status: Arc::new(SharedStatus::new(
-                engine.raft(),
-                progress,
-                engine.time_ahead(),
-            )),
             chunk_bytes,
-            observer,
-            callers: OnceLock::new(),
-            workers: Mutex::default(),
-            cancellation: Cancellation::default(),
-            end: Shutdown::default(),
             is_repairable: member_file.is_some(),
+            ..Self::new(status, observer)
         });
         runtime.status.set_repair(
             member_file

@@ -1,6 +1,6 @@
 //! Shuts down a runtime so that it can be replaced after a repair. See `builder/supervisor.rs`.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use little_raft_core::{ReplicaId, Timing};
@@ -10,8 +10,7 @@ use little_raft_engine::event::{Observer, Repair};
 use little_raft_engine::pending::Answer;
 use little_raft_engine::raw::RawStateMachine;
 
-use super::downloads::Downloads;
-use super::{Cancellation, EXTERNAL_LIMITS, Queue, Runtime, Shutdown};
+use super::Runtime;
 use crate::heal::{Corruption, MemberFile};
 use crate::shared_status::SharedStatus;
 
@@ -25,28 +24,7 @@ impl<M: RawStateMachine> Runtime<M> {
         observer: Observer,
         reason: StopReason,
     ) -> Arc<Self> {
-        let runtime = Self {
-            inbox: Queue::new(EXTERNAL_LIMITS),
-            log: Queue::new(EXTERNAL_LIMITS),
-            apply: Queue::new(EXTERNAL_LIMITS),
-            files: Queue::new(EXTERNAL_LIMITS),
-            record: Queue::new(EXTERNAL_LIMITS),
-            member_file: Queue::new(EXTERNAL_LIMITS),
-            scrub: Queue::new(EXTERNAL_LIMITS),
-            blocked: Mutex::default(),
-            status: Arc::new(SharedStatus::before_start(id, timing, file)),
-            version: String::new(),
-            token_hash: 0,
-            had_diverged: false,
-            downloads: Downloads::new(),
-            chunk_bytes: 0,
-            observer,
-            callers: OnceLock::new(),
-            workers: Mutex::default(),
-            cancellation: Cancellation::default(),
-            end: Shutdown::default(),
-            is_repairable: true,
-        };
+        let runtime = Self::new(SharedStatus::before_start(id, timing, file), observer);
         runtime.fail(reason);
         runtime.end_workers();
         runtime.ended();

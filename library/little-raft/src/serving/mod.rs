@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{Change, Codec, Membership, ReplicaId};
+use little_raft_engine::startup_decision::PeerReply;
 
-use crate::client::request::{About, Demotion, Failure, Request};
+use crate::client::request::{Demotion, Failure, Request};
 use crate::members::MemberChange;
 use crate::replica::Replica;
 use crate::runtime::Runtime;
@@ -157,7 +158,7 @@ fn chunk<M: RawStateMachine>(
 
 fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     let status = replica.status();
-    let about = About {
+    let about = PeerReply {
         cluster: status.cluster_id,
         instance: status.instance,
         token_hash: replica.runtime().token_hash,
@@ -165,7 +166,6 @@ fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
         version: replica.runtime().version.clone(),
         has_leader: status.leader.is_some(),
         applied: status.applied,
-        has_diverged: replica.runtime().had_diverged && status.last_matching_digest == 0,
     };
     about.to_bytes()
 }

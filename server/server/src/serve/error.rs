@@ -120,12 +120,14 @@ impl ServeError {
             | Self::Stopped(
                 StopReason::Corrupt(_)
                 | StopReason::CorruptState(_)
+                | StopReason::Diverged { .. }
                 | StopReason::ClusterConflict { .. },
             )
             | Self::Start(
                 StartError::Storage(StorageError::Corrupt(_))
                 | StartError::Corrupt(_)
                 | StartError::CorruptState(_)
+                | StartError::Diverged { .. }
                 | StartError::ForeignState,
             )
             | Self::Restart {

@@ -7,7 +7,7 @@ use std::marker::PhantomData;
 use little_raft::Context;
 use little_raft::cluster::Membership;
 use little_raft::error::{ProposeError, ReadError, StartError, StopReason};
-use little_raft::internals::About;
+use little_raft::internals::PeerReply;
 use little_raft::raw::Bytes;
 use little_raft::raw::{Encoding, RawStateMachine};
 use little_raft_core::message::Body;
@@ -90,9 +90,9 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
     }
 
     /// Returns the description that the replica gives to its peers.
-    pub(super) fn about(&self) -> About {
+    pub(super) fn about(&self) -> PeerReply {
         let raft = self.raft();
-        About {
+        PeerReply {
             cluster: raft.config().cluster,
             instance: raft.instance(),
             token_hash: token_hash(TOKEN),
@@ -100,7 +100,6 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
             version: String::new(),
             has_leader: raft.leader().is_some(),
             applied: self.applied(),
-            has_diverged: false,
         }
     }
 

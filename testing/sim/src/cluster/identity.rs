@@ -106,7 +106,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         let others = ids.into_iter().filter(|peer| *peer != id);
         let replicas = others.filter_map(|peer| self.reachable(id, peer));
-        let replies = replicas.map(|replica| PeerReply::from(replica.about()));
+        let replies = replicas.map(|replica| replica.about());
         let is_known = |reply: &PeerReply| !joins || reply.cluster == bootstrap.cluster;
         replies.filter(is_known).collect()
     }

@@ -296,8 +296,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Some(step) if self.disks.is_some() => self.begin_repair(id, step),
             Some(step) => {
                 self.data_loss = Some(DataLoss::Corrupt(id));
-                // Simulated states never diverge, so occasionally treat a lost state as diverged.
-                let diverged = RepairStep::MoveAside(Found::Diverged(error.into()));
+                // States diverge only in the disk-fault mode, so occasionally treat a lost state as
+                // diverged.
+                let diverged = RepairStep::MoveAside(Found::Diverged(0));
                 let is_diverged = matches!(step, RepairStep::Fetch(_)) && self.random.chance(200);
                 self.begin_repair(id, if is_diverged { diverged } else { step });
             }

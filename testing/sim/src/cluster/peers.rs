@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::fmt::Debug;
 use std::io::{self, Cursor, Read};
 
-use little_raft::internals::{About, Demotion, HealError, Peers};
+use little_raft::internals::{Demotion, HealError, PeerReply, Peers};
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Identity, Member, SnapshotMeta};
 use little_raft_engine::SourceRequest;
@@ -52,7 +52,7 @@ impl<M: RawStateMachine<Response: Debug>> SimPeers<'_, '_, M> {
 }
 
 impl<M: RawStateMachine<Response: Debug>> Peers for SimPeers<'_, '_, M> {
-    fn about(&self, peer: &Member) -> Result<About, HealError> {
+    fn about(&self, peer: &Member) -> Result<PeerReply, HealError> {
         Ok(self.replica(peer)?.about())
     }
 
