@@ -22,4 +22,4 @@ pub use crate::random::random;
 #[cfg(feature = "recorder")]
 pub use crate::recorder::read as read_record;
 pub use crate::runtime::staging::staged;
-pub use crate::skip_notes::{SkipNote, SkipNotes};
+pub use crate::skip::{PoisonEntries, SkipFacts, SkipNote, SkipNotes, SkipStep};

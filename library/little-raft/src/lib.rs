@@ -111,7 +111,7 @@ mod replica;
 mod runtime;
 mod serving;
 mod shared_status;
-mod skip_notes;
+mod skip;
 mod subscription;
 mod transport;
 mod witness;

@@ -171,18 +171,18 @@ pub fn recover_cluster(
     recover_cluster_in(RecoveryEnv::here(), dir.as_ref(), recovery)
 }
 
-/// The disk, clock and randomness that a recovery uses. The simulator supplies its own.
+/// The disk, clock and randomness that a recovery or a restore uses. The simulator supplies its own.
 pub struct RecoveryEnv {
     /// The disk that holds the data directory.
     pub disk: Arc<dyn Disk>,
     /// The current time, in nanoseconds since the Unix epoch.
     pub wall: u64,
-    /// A random number for the id of the new cluster.
+    /// A random number for the id of the new cluster or data directory.
     pub random: u64,
 }
 
 impl RecoveryEnv {
-    fn here() -> Self {
+    pub(crate) fn here() -> Self {
         Self {
             disk: Arc::new(RealDisk),
             wall: now().wall,

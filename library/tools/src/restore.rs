@@ -8,19 +8,18 @@
 use little_raft_engine::library_state;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
     Codec, EntryKind, HardState, Member, Membership, Position, ReplicaId, SnapshotMeta, Write,
 };
-use little_raft_wal::{OfflineWal, Options, RealDisk, Rewrite};
+use little_raft_wal::{OfflineWal, Options, Rewrite};
 
-use super::recover::entry;
+use super::recover::{RecoveryEnv, entry};
 use crate::error::RecoverError;
 use crate::replay::Replay;
 use little_raft::internals::WalStorage;
-use little_raft::internals::random;
+
 use little_raft::internals::staged;
 use little_raft_engine::error::StorageError;
 use little_raft_engine::identity::cluster_id;
@@ -215,8 +214,21 @@ pub fn restore_cluster(
     dir: impl AsRef<Path>,
     restoration: &Restoration,
 ) -> Result<u64, RecoverError> {
-    make(dir.as_ref(), restoration)?;
-    rename(dir.as_ref().into(), restoration)
+    restore_cluster_in(&RecoveryEnv::here(), dir.as_ref(), restoration)
+}
+
+/// Like [`restore_cluster`], but with a custom environment.
+///
+/// # Errors
+///
+/// See [`restore_cluster`].
+pub fn restore_cluster_in(
+    env: &RecoveryEnv,
+    dir: &Path,
+    restoration: &Restoration,
+) -> Result<u64, RecoverError> {
+    make(env, dir, restoration)?;
+    rename(env, dir.into(), restoration)
 }
 
 impl<M: RawStateMachine> Replay<M> {
@@ -250,30 +262,35 @@ impl<M: RawStateMachine> Replay<M> {
             sessions: sessions.to_bytes(),
             view: self.machine().snapshot().map_err(StorageError::fatal)?,
         };
-        let storage = make(dir.as_ref(), restoration)?;
+        let env = &RecoveryEnv::here();
+        let storage = make(env, dir.as_ref(), restoration)?;
         let files = staged(storage.snapshots(), new);
         save(&*files, &restoration.base(), &mut snapshot)?;
         drop((files, storage));
-        rename(dir.as_ref().into(), restoration)
+        rename(env, dir.as_ref().into(), restoration)
     }
 }
 
 /// Creates the directory as if the replica had been bootstrapped with these settings.
-fn make(dir: &Path, restoration: &Restoration) -> Result<WalStorage, RecoverError> {
+fn make(
+    env: &RecoveryEnv,
+    dir: &Path,
+    restoration: &Restoration,
+) -> Result<WalStorage, RecoverError> {
     let replica = restoration.replica;
     if !restoration.is_member() {
         let dir = dir.into();
         return Err(RecoverError::NotAMember { replica, dir });
     }
-    if dir.exists() {
+    if env.disk.device(dir).is_some() {
         return Err(RecoverError::Exists { dir: dir.into() });
     }
-    let mut storage = WalStorage::new(dir);
+    let mut storage = WalStorage::on(env.disk.clone(), dir, Options::default()).without_threads();
     storage.open(&Identity {
         cluster: restoration.members_hash(),
         replica,
         initial_members: restoration.members.clone(),
-        directory_id: random(),
+        directory_id: env.random,
         incarnation: 0,
     })?;
     storage.append(&[restoration.beginning()])?;
@@ -281,8 +298,8 @@ fn make(dir: &Path, restoration: &Restoration) -> Result<WalStorage, RecoverErro
 }
 
 /// Assigns the directory its new, unique cluster id.
-fn rename(dir: PathBuf, restoration: &Restoration) -> Result<u64, RecoverError> {
-    let found = OfflineWal::read(Arc::new(RealDisk), &dir, Options::default())?;
+fn rename(env: &RecoveryEnv, dir: PathBuf, restoration: &Restoration) -> Result<u64, RecoverError> {
+    let found = OfflineWal::read(env.disk.clone(), &dir, Options::default())?;
     let Some(found) = found else {
         return Err(RecoverError::NoReplica { dir });
     };

@@ -25,7 +25,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use little_raft::error::EntryId;
-use little_raft::internals::{SkipNote, SkipNotes};
+use little_raft::internals::SkipNotes;
 use thiserror::Error;
 
 /// An error returned by [`skip_entry`]. Nothing was changed.
@@ -65,10 +65,9 @@ pub enum SkipError {
 /// Fails if the replica has not stopped at this entry, or if its directory cannot be modified.
 pub fn skip_entry(dir: impl AsRef<Path>, entry: EntryId) -> Result<(), SkipError> {
     let (notes, dir) = (SkipNotes::new(dir.as_ref()), dir.as_ref().to_path_buf());
-    let agreed = notes.change(entry, SkipNote::Failed, SkipNote::Agreed);
-    match agreed.and_then(|_| notes.of(entry)) {
-        Ok(Some(SkipNote::Agreed | SkipNote::Skipped)) => Ok(()),
-        Ok(_) => Err(SkipError::NotFailed { entry, dir }),
+    match notes.agree(entry) {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(SkipError::NotFailed { entry, dir }),
         Err(source) => Err(SkipError::Io { dir, source }),
     }
 }

@@ -35,7 +35,7 @@ use crate::random::random;
 use crate::recorder::RecordFiles;
 use crate::replica::Replica;
 use crate::runtime::{AuxWriters, RecordWriter, Runtime};
-use crate::skip_notes::SkipNotes;
+use crate::skip::SkipNotes;
 use crate::transport::Cluster;
 use crate::witness::Witness;
 use little_raft_engine::error::{StartError, StorageError};

@@ -32,7 +32,7 @@ mod raft_thread;
 mod read_snapshot;
 mod repair;
 mod scrub;
-mod skipping;
+
 pub(crate) mod staging;
 mod stop;
 mod workers;
@@ -55,7 +55,7 @@ pub(crate) use self::stop::panicked;
 use crate::clock;
 use crate::heal::{Discovery, MemberFileKeeper};
 use crate::shared_status::{ApplierProgress, SharedStatus};
-use crate::skip_notes::SkipNotes;
+use crate::skip::SkipNotes;
 use crate::transport::{Cluster, Deliver, Inbox};
 use little_raft_engine::error::{
     self, MembersError, ProposeError, ReadError, StartError, StorageError,

@@ -3,15 +3,16 @@
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use little_raft_core::{Input, SnapshotMeta};
 
 use super::pause::Backoff;
 use super::stop::panicked;
-use super::{RecordWriter, Runtime, SharedCluster, skipping};
+use super::{RecordWriter, Runtime, SharedCluster};
 use crate::clock;
-use crate::skip_notes::SkipNotes;
+use crate::skip::{PoisonEntries, SkipFacts, SkipNotes, SkipStep};
 use little_raft_engine::error::StopReason;
 use little_raft_engine::event::Event;
 use little_raft_engine::raw::RawStateMachine;
@@ -28,6 +29,8 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time after which an incoming snapshot is considered abandoned if no chunk arrives. The
 /// sender's own timeout is shorter.
 const ABANDONED: Duration = Duration::from_secs(120);
+/// The interval at which the log and the skip notes are polled for a poison entry.
+const SKIP_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a stopping replica continues to apply committed entries.
 const STOP_GRACE: Duration = Duration::from_millis(250);
 
@@ -139,13 +142,13 @@ pub(super) fn apply<M: RawStateMachine>(
     applier.retry_with(Backoff::new(runtime.clone()));
     let mut works = VecDeque::new();
     let outcome = catch_unwind(AssertUnwindSafe(|| match notes {
-        Some(notes) if !skipping::prepare(runtime, &mut applier, notes)? => Ok(()),
+        Some(notes) if !handle_poison_entries(runtime, &mut applier, notes)? => Ok(()),
         _ => apply_all(runtime, &mut applier, snapshots, &mut works),
     }));
     let reason = match outcome.map_err(|panic| panicked(&*panic)) {
         Ok(Ok(())) => return Ok(()),
         Err(StopReason::Panic(text)) => match notes.zip(applier.applying()) {
-            Some((notes, entry)) => skipping::failed(notes, entry, &text),
+            Some((notes, entry)) => notes.record_panic(entry, &text),
             None => {
                 let text = format!("{text} (last applied entry: {})", applier.applied());
                 StopReason::Panic(text.into())
@@ -164,6 +167,34 @@ pub(super) fn apply<M: RawStateMachine>(
     runtime.fail(reason);
     runtime.discard(works);
     Ok(())
+}
+
+/// Waits until the applier may run. Returns `false` if the replica stops first.
+fn handle_poison_entries<M: RawStateMachine>(
+    runtime: &Runtime<M>,
+    applier: &mut Applier<M>,
+    notes: &SkipNotes,
+) -> Result<bool, StopReason> {
+    let mut entries = PoisonEntries::read(notes.clone())?;
+    loop {
+        let status = runtime.status.get();
+        let facts = SkipFacts {
+            id: status.id,
+            members: &status.members,
+            has_leader: status.leader.is_some(),
+            readable: status.committed.min(status.durable),
+            election: status.timing.election,
+            now: Duration::from_nanos(clock::monotonic()),
+        };
+        match entries.poll(applier, &facts)? {
+            SkipStep::Done => return Ok(true),
+            _ if runtime.apply.is_closed() => return Ok(false),
+            SkipStep::Wait => {}
+            SkipStep::Propose(command) => runtime.inbox.push(EngineInput::Skip(command)),
+            SkipStep::Warn(text) => runtime.observer.warn(text),
+        }
+        thread::sleep(SKIP_INTERVAL);
+    }
 }
 
 fn apply_all<M: RawStateMachine>(

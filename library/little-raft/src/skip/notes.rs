@@ -6,12 +6,14 @@
 //! operations succeeds.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
 
-use little_raft_engine::error::EntryId;
+use std::io::{self, ErrorKind};
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use little_raft_engine::error::{EntryId, StopReason};
+use little_raft_wal::{Disk, RealDisk};
 
 /// The state of an entry at which the state machine has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,31 +40,32 @@ impl SkipNote {
 }
 
 /// The notes in one data directory. Each change is durable by the time its method returns.
+#[derive(Clone)]
 pub struct SkipNotes {
-    data_dir: PathBuf,
+    disk: Arc<dyn Disk>,
     dir: PathBuf,
 }
 
 impl SkipNotes {
     /// Opens the notes of a data directory.
     pub fn new(data_dir: &Path) -> Self {
+        Self::on(Arc::new(RealDisk), data_dir)
+    }
+
+    /// Opens the notes like [`new`](Self::new), on the given disk.
+    pub fn on(disk: Arc<dyn Disk>, data_dir: &Path) -> Self {
         Self {
-            data_dir: data_dir.into(),
+            disk,
             dir: data_dir.join("skips"),
         }
     }
 
     /// Returns all notes, in log order.
     pub fn all(&self) -> io::Result<BTreeMap<EntryId, SkipNote>> {
-        let files = match fs::read_dir(&self.dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
-            files => files?,
-        };
-        let mut all = BTreeMap::new();
-        for file in files {
-            all.extend(file?.file_name().to_str().and_then(parse));
+        match self.disk.list(&self.dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeMap::new()),
+            names => Ok(names?.iter().filter_map(|name| parse(name)).collect()),
         }
-        Ok(all)
     }
 
     /// Returns the note about `entry`, if any.
@@ -72,27 +75,62 @@ impl SkipNotes {
 
     /// Records that the state machine has failed at an entry.
     pub fn add_failed(&self, entry: EntryId) -> io::Result<()> {
-        fs::create_dir_all(&self.dir)?;
-        let path = self.path(entry, SkipNote::Failed);
-        let mut file = File::options();
-        file.append(true).create(true).mode(0o600).open(path)?;
-        flush(&self.dir).and_then(|()| flush(&self.data_dir))
+        self.disk.create_dir(&self.dir)?;
+        self.disk.create(&self.path(entry, SkipNote::Failed))?;
+        self.disk.sync_dir(&self.dir)
+    }
+
+    /// Records a panic while applying `entry`, and returns the stop reason. An operator can skip
+    /// the entry only if it was recorded.
+    pub fn record_panic(&self, entry: EntryId, text: &str) -> StopReason {
+        match self.add_failed(entry) {
+            Ok(()) => StopReason::Command {
+                entry,
+                text: text.into(),
+            },
+            Err(error) => {
+                let text = format!("{text} (at entry {entry}; cannot record the failure: {error})");
+                StopReason::Panic(text.into())
+            }
+        }
+    }
+
+    /// Records that an operator agrees to skip an entry. Returns `false` if the state machine has
+    /// not failed at that entry.
+    pub fn agree(&self, entry: EntryId) -> io::Result<bool> {
+        self.change(entry, SkipNote::Failed, SkipNote::Agreed)?;
+        Ok(matches!(
+            self.of(entry)?,
+            Some(SkipNote::Agreed | SkipNote::Skipped)
+        ))
+    }
+
+    /// Records that the cluster has decided to skip an entry.
+    pub(super) fn mark_skipped(&self, entry: EntryId) -> io::Result<()> {
+        self.change(entry, SkipNote::Failed, SkipNote::Skipped)?;
+        self.change(entry, SkipNote::Agreed, SkipNote::Skipped)
+            .map(drop)
     }
 
     /// Changes a note from `old` to `new`. Returns whether the note existed.
-    pub fn change(&self, entry: EntryId, old: SkipNote, new: SkipNote) -> io::Result<bool> {
-        self.finish(fs::rename(self.path(entry, old), self.path(entry, new)))
+    fn change(&self, entry: EntryId, old: SkipNote, new: SkipNote) -> io::Result<bool> {
+        self.finish(
+            self.disk
+                .rename(&self.path(entry, old), &self.path(entry, new)),
+        )
     }
 
     /// Removes a note. Returns whether the note existed.
     pub fn remove(&self, entry: EntryId, note: SkipNote) -> io::Result<bool> {
-        self.finish(fs::remove_file(self.path(entry, note)))
+        self.finish(self.disk.remove(&self.path(entry, note)))
     }
 
     fn finish(&self, change: io::Result<()>) -> io::Result<bool> {
         match change {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-            change => change.and_then(|()| flush(&self.dir)).map(|()| true),
+            change => change
+                .and_then(|()| self.disk.sync_dir(&self.dir))
+                .map(|()| true),
         }
     }
 
@@ -110,8 +148,4 @@ fn parse(name: &str) -> Option<(EntryId, SkipNote)> {
         .iter()
         .find(|note| note.extension() == extension)?;
     Some((entry.replace('-', ":").parse().ok()?, *note))
-}
-
-fn flush(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }

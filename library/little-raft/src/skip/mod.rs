@@ -1,0 +1,197 @@
+//! Handles poison entries at startup. A poison entry is an entry that the state machine has
+//! previously failed to apply. See [`Agreement`] for the rules.
+//!
+//! The applier waits until the cluster has decided whether to skip the poison entry. The Raft
+//! algorithm keeps running in the meantime, so that the decision can be committed. The decision has
+//! a higher log index than the poison entry, so the applier cannot reach it by applying entries,
+//! and reads it directly from storage instead.
+//!
+//! This code never sleeps. It is polled by the apply thread, or by the simulator.
+
+mod notes;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use little_raft_core::{Member, ReplicaId};
+use little_raft_engine::error::{EntryId, StopReason, StorageError};
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{Agreement, Applier, SkipCommand};
+
+pub use self::notes::{SkipNote, SkipNotes};
+
+/// The number of election timeouts that a replica waits for a skip decision before it retries the
+/// entry.
+const RETRY_AFTER_TIMEOUTS: u32 = 10;
+/// The number of election timeouts between warnings while a replica waits for a majority to agree.
+const WARN_AFTER_TIMEOUTS: u32 = 25;
+
+/// The poison entries of a replica that has started.
+pub struct PoisonEntries {
+    notes: SkipNotes,
+    /// The entries that have not been handled yet.
+    remaining: BTreeMap<EntryId, SkipNote>,
+    /// The wait for a decision about the first of them.
+    wait: Option<Wait>,
+}
+
+/// The facts about a replica that a skip decision depends on.
+pub struct SkipFacts<'a> {
+    /// The replica's id.
+    pub id: ReplicaId,
+    /// Its latest membership.
+    pub members: &'a [Member],
+    /// Whether it has a leader.
+    pub has_leader: bool,
+    /// The last index that is both committed and durable. Beyond the durable index, the storage may
+    /// still hold entries that have been replaced.
+    pub readable: u64,
+    /// The election timeout.
+    pub election: Duration,
+    /// The time on a monotonic clock.
+    pub now: Duration,
+}
+
+/// The result of [`PoisonEntries::poll`].
+pub enum SkipStep {
+    /// The applier may run.
+    Done,
+    /// Poll again later.
+    Wait,
+    /// Propose this command, and poll again later.
+    Propose(SkipCommand),
+    /// Log this warning, and poll again later.
+    Warn(String),
+}
+
+struct Wait {
+    agreement: Agreement,
+    began: Duration,
+    propose_at: Duration,
+    warned_at: Duration,
+}
+
+impl PoisonEntries {
+    /// Reads the notes.
+    ///
+    /// # Errors
+    /// Fails if the notes cannot be read.
+    pub fn read(notes: SkipNotes) -> Result<Self, StopReason> {
+        Ok(Self {
+            remaining: notes.all().map_err(unusable)?,
+            notes,
+            wait: None,
+        })
+    }
+
+    /// Determines which entries the applier must skip. The applier must not run until this returns
+    /// [`SkipStep::Done`].
+    ///
+    /// # Errors
+    /// Fails if the notes or the log cannot be accessed.
+    pub fn poll<M: RawStateMachine>(
+        &mut self,
+        applier: &mut Applier<M>,
+        facts: &SkipFacts<'_>,
+    ) -> Result<SkipStep, StopReason> {
+        while let Some((&entry, &note)) = self.remaining.first_key_value() {
+            if entry.position.index <= applier.applied().index {
+                self.notes.remove(entry, note).map_err(unusable)?;
+            } else if note == SkipNote::Skipped {
+                applier.skip(entry);
+            } else {
+                match self.await_decision(entry, applier, facts)? {
+                    SkipStep::Done => self.wait = None,
+                    step => return Ok(step),
+                }
+            }
+            self.remaining.remove(&entry);
+        }
+        Ok(SkipStep::Done)
+    }
+
+    fn await_decision<M: RawStateMachine>(
+        &mut self,
+        entry: EntryId,
+        applier: &mut Applier<M>,
+        facts: &SkipFacts<'_>,
+    ) -> Result<SkipStep, StopReason> {
+        let notes = &self.notes;
+        let wait = self.wait.get_or_insert_with(|| Wait::new(entry, facts.now));
+        match wait.read_log(applier, facts.readable) {
+            // A snapshot has replaced the entry.
+            Err(StorageError::Compacted(_)) => {
+                notes.remove(entry, SkipNote::Failed).map_err(unusable)?;
+                applier.await_install();
+                return Ok(SkipStep::Done);
+            }
+            read => read?,
+        }
+        if wait.agreement.is_decided {
+            notes.mark_skipped(entry).map_err(unusable)?;
+            applier.skip(entry);
+            return Ok(SkipStep::Done);
+        }
+        let note = notes.of(entry).map_err(unusable)?;
+        if note == Some(SkipNote::Agreed) {
+            return Ok(wait.request_skip(entry, facts));
+        }
+        // Retry the entry eventually, because the binary may have been fixed. If an operator has
+        // just agreed to skip it, the `Failed` note has been renamed and cannot be removed.
+        let is_over = facts.now >= wait.began + RETRY_AFTER_TIMEOUTS * facts.election;
+        if is_over && (note.is_none() || notes.remove(entry, SkipNote::Failed).map_err(unusable)?) {
+            return Ok(SkipStep::Done);
+        }
+        Ok(SkipStep::Wait)
+    }
+}
+
+impl Wait {
+    fn new(entry: EntryId, now: Duration) -> Self {
+        Self {
+            agreement: Agreement::new(entry),
+            began: now,
+            propose_at: now,
+            warned_at: now,
+        }
+    }
+
+    /// Reads the log up to index `last`, and stops early at a decision to skip the poison entry.
+    fn read_log<M: RawStateMachine>(
+        &mut self,
+        applier: &Applier<M>,
+        last: u64,
+    ) -> Result<(), StorageError> {
+        let agreement = &mut self.agreement;
+        while agreement.next <= last && !agreement.is_decided {
+            let entries = applier.stored(agreement.next, last)?;
+            entries.iter().for_each(|entry| agreement.read(entry));
+        }
+        Ok(())
+    }
+
+    /// Returns the next step of a replica that has agreed to skip the entry.
+    fn request_skip(&mut self, entry: EntryId, facts: &SkipFacts<'_>) -> SkipStep {
+        // The proposal may be lost, so repeat it until it appears in the log.
+        let may_propose = facts.has_leader && facts.now >= self.propose_at;
+        let missing = self.agreement.missing(facts.id, facts.members);
+        if let Some(command) = missing.filter(|_| may_propose) {
+            self.propose_at = facts.now + facts.election;
+            return SkipStep::Propose(command);
+        }
+        if facts.now < self.warned_at + WARN_AFTER_TIMEOUTS * facts.election {
+            return SkipStep::Wait;
+        }
+        self.warned_at = facts.now;
+        SkipStep::Warn(format!(
+            "applying is paused until a majority agrees to skip entry {entry}; if the other \
+             replicas have applied that entry, replace this replica"
+        ))
+    }
+}
+
+fn unusable(error: io::Error) -> StopReason {
+    let text = format!("cannot access `skips` in the data directory: {error}");
+    StopReason::Storage(text.into())
+}
