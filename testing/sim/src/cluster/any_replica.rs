@@ -7,13 +7,13 @@ use std::marker::PhantomData;
 use little_raft::Context;
 use little_raft::cluster::Membership;
 use little_raft::error::{ProposeError, ReadError, StartError, StopReason};
-use little_raft::internals::PeerReply;
+
 use little_raft::raw::Bytes;
 use little_raft::raw::{Encoding, RawStateMachine};
 use little_raft_core::message::Body;
 use little_raft_core::{Config, Identity, Now, Raft};
 use little_raft_engine::raw::Kind;
-use little_raft_engine::startup_decision::token_hash;
+use little_raft_engine::startup_decision::{PeerReply, token_hash};
 use little_raft_engine::{EngineInput, ReadTask};
 
 use super::checks::Durable;
@@ -142,6 +142,10 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
 
     pub(super) fn delay_reads(&mut self, are_delayed: bool) {
         each!(self, replica => replica.delay_reads(are_delayed));
+    }
+
+    pub(super) fn awaits_skip(&self) -> bool {
+        each!(self, replica => replica.awaits_skip())
     }
 
     pub(super) fn is_reading(&self) -> bool {

@@ -48,6 +48,7 @@ mod scrub;
 mod service;
 mod settled;
 mod simulation;
+mod staging;
 mod stall;
 mod startup;
 mod stored;

@@ -2,16 +2,20 @@
 
 use std::fmt::Debug;
 use std::io::{self, Read};
+use std::panic::resume_unwind;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use little_raft::Context;
-use little_raft::raw::{Encoding, LeaderQuery, LibraryState, Position, RawStateMachine};
+use little_raft::raw::{Encoding, LeaderQuery, LibraryState, Position, RawStateMachine, Stager};
 use little_raft_core::Codec;
 use little_raft_engine::raw::Kind;
+use little_raft_wal::Disk;
 
 use super::disk::SimDisk;
 use super::ledger::{Applied, Incarnation, SharedLedger};
+use super::staging::SimStager;
 use super::stored::Stored;
 
 /// The length of the unique tag that prefixes each command. The tag is removed before the command
@@ -21,8 +25,17 @@ const TAG_BYTES: usize = 8;
 /// The tag of a command that is sent to another cluster. The ledger does not record it.
 pub(super) const FOREIGN_TAG: u64 = u64::MAX;
 
+/// The tag of a command that makes the state machine panic.
+pub(super) const POISON_TAG: u64 = u64::MAX - 1;
+/// A file that marks the state as diverged. It is moved and deleted together with the state.
+pub(super) const DIVERGENCE_FILE: &str = "machine/divergence.tmp";
+
+/// The payload of the panic that a poison entry causes.
+pub(super) struct Poison;
+
 pub(super) struct Probe<M> {
     machine: M,
+    disk: SimDisk,
     /// The highest version that the simulated binary supports.
     version: u32,
     incarnation: Incarnation,
@@ -30,22 +43,26 @@ pub(super) struct Probe<M> {
     is_restored: bool,
     /// The on-disk state, if the state is persisted.
     kept: Option<Stored>,
+    stager: Option<SimStager>,
 }
 
 impl<M: RawStateMachine> Probe<M> {
     pub(super) fn new(
         machine: M,
+        disk: SimDisk,
         version: u32,
         incarnation: Incarnation,
         ledger: SharedLedger,
     ) -> Self {
         Self {
             machine,
+            disk,
             version,
             incarnation,
             ledger,
             is_restored: false,
             kept: None,
+            stager: None,
         }
     }
 
@@ -54,9 +71,10 @@ impl<M: RawStateMachine> Probe<M> {
         &self.machine
     }
 
-    /// Persists the state on `disk`, once per `every` commits.
-    pub(super) fn kept(mut self, disk: SimDisk, every: u64) -> io::Result<Self> {
-        let kept = Stored::open(disk, every, &mut self.machine)?;
+    /// Persists the state once per `every` commits, and optionally stages incoming snapshots.
+    pub(super) fn kept(mut self, every: u64, stages: bool) -> io::Result<Self> {
+        self.stager = stages.then(|| SimStager(self.disk.clone()));
+        let kept = Stored::open(self.disk.clone(), every, &mut self.machine)?;
         self.is_restored = true;
         self.kept = Some(kept);
         Ok(self)
@@ -85,6 +103,9 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
                 .expect("command should start with a tag"),
         );
         let command = tagged.slice(TAG_BYTES..);
+        if tag == POISON_TAG {
+            resume_unwind(Box::new(Poison));
+        }
         if tag == FOREIGN_TAG {
             let command = (M::COMMAND_ENCODING.decode)(&command)?;
             return self.machine.apply(command, context);
@@ -117,8 +138,13 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        match &self.stager {
+            Some(stager) => self.machine.restore(&mut &*stager.load(snapshot)?)?,
+            None => self.machine.restore(snapshot)?,
+        }
         self.is_restored = true;
-        self.machine.restore(snapshot)
+        self.disk.lose(DIVERGENCE_FILE.as_ref());
+        Ok(())
     }
 
     fn wake_at(&self) -> Option<SystemTime> {
@@ -134,8 +160,10 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
         query.index.to_bytes()
     }
 
+    /// Each diverged replica has a different digest, so they never outvote the others.
     fn digest(&self) -> Option<u64> {
-        self.machine.digest()
+        let has_diverged = self.disk.open(DIVERGENCE_FILE.as_ref()).is_ok();
+        Some(self.machine.digest()? ^ if has_diverged { self.incarnation.id } else { 0 })
     }
 }
 
@@ -145,10 +173,16 @@ impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
     }
 
     fn commit(probe: &mut Self, upto: Position, library: &LibraryState) -> io::Result<()> {
-        match &mut probe.kept {
-            Some(kept) => kept.commit(upto, library, &probe.machine),
-            None => M::Kind::commit(&mut probe.machine, upto, library),
-        }
+        let Some(kept) = &mut probe.kept else {
+            return M::Kind::commit(&mut probe.machine, upto, library);
+        };
+        kept.commit(upto, library, &probe.machine)?;
+        let stager = probe.stager.as_ref();
+        stager.map_or(Ok(()), |stager| stager.remove_to(kept.durable().0.index))
+    }
+
+    fn stager(probe: &Self) -> Option<Arc<dyn Stager>> {
+        Some(Arc::new(probe.stager.clone()?))
     }
 
     fn durable(probe: &Self) -> Option<(Position, LibraryState)> {

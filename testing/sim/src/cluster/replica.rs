@@ -5,13 +5,17 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::mem;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
+use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft::cluster::{Message, ReplicaId};
 use little_raft::error::{StartError, StopReason, StorageError};
-use little_raft::internals::{Campaign, WalStorage};
+use little_raft::internals::{
+    Campaign, PoisonEntries, SkipFacts, SkipNotes, SkipStep, WalStorage, staged,
+};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::{Event, RaftEvent, State};
 use little_raft::storage::{Identity, SnapshotFiles, SnapshotMeta, Storage, Write};
@@ -30,6 +34,8 @@ use super::checks::{Durable, RecordingStorage};
 use super::disk::{Failure, SimDisk};
 use super::fault::Fault;
 use super::leader_tasks::RunningTasks;
+use super::lost_data::LOG_DIR;
+use super::probe::Poison;
 use super::progress::Progress;
 use crate::random::Random;
 
@@ -53,7 +59,7 @@ pub(super) struct Setup {
     pub(super) heals: bool,
     /// Whether an initial member without data waits for all others before it bootstraps a cluster.
     pub(super) waits_for_all: bool,
-    /// Whether its flight recording is kept.
+    /// Whether the flight recorder is enabled.
     pub(super) is_recorded: bool,
     pub(super) engine: EngineConfig,
     pub(super) applier: ApplierConfig,
@@ -63,6 +69,8 @@ pub(super) struct Setup {
     /// The number of commits between two writes of the state machine's state to disk. Zero means
     /// that the state is kept only in memory.
     pub(super) stored_every: u64,
+    /// Whether a durable state machine stages incoming snapshots.
+    pub(super) stages: bool,
     /// The maximum delay before each snapshot chunk, which limits the transfer rate.
     pub(super) piece_pause_max: u64,
 }
@@ -89,6 +97,9 @@ pub(super) struct Replica<M: RawStateMachine> {
     files: FileWorker,
     pub(super) scrubber: Scrubber,
     applier: Applier<M>,
+    notes: SkipNotes,
+    /// The poison entries that must be handled before the applier runs.
+    poison: Option<PoisonEntries>,
     snapshots: Arc<dyn SnapshotFiles>,
     chunk_bytes: usize,
     /// The startup time, on the replica's monotonic clock.
@@ -170,6 +181,8 @@ pub(super) struct StepOutput {
     /// campaign even though it had been in contact with that leader within the last election
     /// timeout.
     pub(super) deserted: Option<ReplicaId>,
+    /// Whether the replica proposed to skip a poison entry.
+    pub(super) agrees_to_skip: bool,
     /// A second coverage point.
     pub(super) noted: Option<&'static str>,
 }
@@ -192,14 +205,18 @@ impl<M: RawStateMachine> Replica<M> {
         let ReplicaParts {
             mut engine,
             log,
-            files,
+            mut files,
             applier,
             snapshots,
             scrubber,
         } = begun?;
-        // Enable the flight recorder on only some replicas, because replaying a recording costs as
-        // much CPU time as running the core.
-        if setup.is_recorded || setup.bootstrap.replica.0.is_multiple_of(3) {
+        files.snapshots = staged(snapshots.clone(), applier.machine());
+        let notes = skip_notes(disk);
+        let has_notes = notes.all().is_ok_and(|notes| !notes.is_empty());
+        let poison = PoisonEntries::read(notes.clone())
+            .ok()
+            .filter(|_| has_notes);
+        if setup.is_recorded {
             engine.record(now);
         }
         Ok(Self {
@@ -209,6 +226,8 @@ impl<M: RawStateMachine> Replica<M> {
             files,
             scrubber,
             applier,
+            notes,
+            poison,
             snapshots,
             chunk_bytes: setup.chunk_bytes,
             began: now.monotonic,
@@ -272,7 +291,7 @@ impl<M: RawStateMachine> Replica<M> {
             Part::Core => self.is_woken || !self.inbox.is_empty(),
             Part::Log => !self.writes.is_empty() || self.is_full,
             Part::Store => self.is_reading() || !self.to_files.is_empty(),
-            Part::Applier => !self.to_apply.is_empty(),
+            Part::Applier => !self.to_apply.is_empty() || self.awaits_skip(),
             Part::Saver => self.saving.is_some(),
             Part::Sender => self.readers.iter().any(|(_, reader)| reader.next.is_some()),
         }
@@ -290,6 +309,11 @@ impl<M: RawStateMachine> Replica<M> {
                 self.late_reads.insert(to, read);
             }
         }
+    }
+
+    /// Returns whether the applier is waiting for a decision about a poison entry.
+    pub(super) fn awaits_skip(&self) -> bool {
+        self.poison.is_some()
     }
 
     /// Returns whether a log read is in progress.
@@ -315,6 +339,7 @@ impl<M: RawStateMachine> Replica<M> {
                     return Ok(self.run_store(work));
                 }
             }
+            Part::Applier if self.awaits_skip() => return self.poll_poison(now),
             Part::Applier => self.run_applier(random)?,
             Part::Saver => self.run_saver(),
             Part::Sender => self.read_pieces(),
@@ -489,11 +514,40 @@ impl<M: RawStateMachine> Replica<M> {
         })
     }
 
+    fn poll_poison(&mut self, now: Now) -> Result<StepOutput, StopReason> {
+        let raft = self.engine.raft();
+        let facts = SkipFacts {
+            id: raft.config().id,
+            members: &raft.membership().members,
+            has_leader: raft.leader().is_some(),
+            readable: raft.committed().min(raft.durable()),
+            election: raft.config().timing.election,
+            now: Duration::from_nanos(now.monotonic),
+        };
+        let poison = self.poison.as_mut().expect("a poison entry should exist");
+        let mut output = StepOutput::default();
+        match poison.poll(&mut self.applier, &facts)? {
+            SkipStep::Done => self.poison = None,
+            SkipStep::Wait | SkipStep::Warn(_) => {}
+            SkipStep::Propose(command) => {
+                output.agrees_to_skip = true;
+                self.give(EngineInput::Skip(command));
+            }
+        }
+        Ok(output)
+    }
+
     fn run_applier(&mut self, random: &mut Random) -> Result<(), StopReason> {
         let Some(work) = self.to_apply.pop_front() else {
             return Ok(());
         };
-        let done = self.applier.run_until(work, &mut || random.chance(50))?;
+        let run = || self.applier.run_until(work, &mut || random.chance(50));
+        let done = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
+            match self.applier.applying().filter(|_| panic.is::<Poison>()) {
+                Some(entry) => Err(self.notes.record_panic(entry, "poison")),
+                None => resume_unwind(panic),
+            }
+        })?;
         if let Some(rest) = done.rest {
             self.to_apply.push_front(rest);
         }
@@ -583,6 +637,11 @@ impl<M: RawStateMachine> Replica<M> {
         // Prevent the state machine from writing when it is dropped.
         disk.fail_after(0, Failure::Power);
     }
+}
+
+/// Returns the skip notes on this disk.
+pub(super) fn skip_notes(disk: &SimDisk) -> SkipNotes {
+    SkipNotes::on(Arc::new(disk.clone()), LOG_DIR.as_ref())
 }
 
 /// Returns the coverage point for a snapshot transfer that starts or resumes at `length`.

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use little_raft::error::StartError;
-use little_raft::internals::{Corruption, MemberFile, MemberFileKeeper, cluster_id};
+use little_raft::internals::{Corruption, Healing, MemberFile, MemberFileKeeper, cluster_id};
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Config, Identity, Now};
 use little_raft_engine::startup_decision::Directory;
@@ -114,7 +114,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     ) -> Result<Opened<M>, StartError> {
         let setup = &mut self.hosts[&id].setup.clone();
         setup.engine.random = (seed >> 32) as u32;
-        let file = self.healing_on(id, disk).map(|it| it.member_file());
+        let healing = self.healing_on(id, disk);
+        healing.iter().try_for_each(Healing::check_directory)?;
+        let file = healing.map(|it| it.member_file());
         let mut file = file.transpose()?.flatten();
         let waits_for_all = setup.waits_for_all || file.is_some();
         let machine = (!setup.is_witness).then(|| self.machine(id, disk));
@@ -147,14 +149,21 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok((running, file))
     }
 
-    fn machine(&self, id: u64, disk: &SimDisk) -> io::Result<Probe<M>> {
+    pub(super) fn machine(&self, id: u64, disk: &SimDisk) -> io::Result<Probe<M>> {
         let machine = (self.make)(disk)?;
         let is_in_memory = M::Kind::durable(&machine).is_none();
         let start = self.hosts[&id].start;
         let (incarnation, version) = (Incarnation { id, start }, self.binary_version(id));
-        let machine = Probe::new(machine, version, incarnation, self.ledger.clone());
-        match self.hosts[&id].setup.stored_every {
-            every if is_in_memory && every > 0 => machine.kept(disk.clone(), every),
+        let machine = Probe::new(
+            machine,
+            disk.clone(),
+            version,
+            incarnation,
+            self.ledger.clone(),
+        );
+        let setup = &self.hosts[&id].setup;
+        match setup.stored_every {
+            every if is_in_memory && every > 0 => machine.kept(every, setup.stages),
             _ => Ok(machine),
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use little_raft::Pending;
 use little_raft::config::HealingOptions;
 use little_raft::error::MembersError;
-use little_raft::internals::{Corruption, HealError, Healing};
+use little_raft::internals::{Corruption, HealError, Healing, staged};
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Change, Identity, Membership, ReplicaId};
 use little_raft_engine::{Answer, ChangeRequest, EngineInput, MissingState};
@@ -125,6 +125,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if disk.has_failed_operation() {
             return self.stop_after_disk_failure(id, "its disk failed during a repair");
         }
+        if let (RepairStep::MoveAside(Corruption::Diverged(_)), Err(HealError::Waiting(_))) =
+            (&repair.step, &outcome)
+        {
+            self.note_known_divergence(id);
+        }
         match outcome {
             Ok(()) => self.finish_step(id, &repair),
             Err(HealError::Waiting(why)) => {
@@ -159,7 +164,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                     replica: ReplicaId(id),
                     ..stored.unwrap_or_else(|| host.setup.bootstrap.clone())
                 };
-                let missing = MissingState::open(storage, &identity)?;
+                let mut missing = MissingState::open(storage, &identity)?;
+                let machine = self
+                    .machine(id, &host.disk)
+                    .map_err(|error| HealError::Waiting(error.to_string()))?;
+                missing.snapshots = staged(missing.snapshots, &machine);
                 healing.fetch_state(&missing, cause, &peers, now)
             }
         };

@@ -497,7 +497,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             is_witness,
             heals: self.disks.is_some() || !directory_id.is_multiple_of(3),
             waits_for_all: self.disks.is_some() && sizes.chance(500),
-            is_recorded: self.is_recorded,
+            // Replaying a recording costs as much CPU time as running the core.
+            is_recorded: self.is_recorded || self.disks.is_none() && id.is_multiple_of(3),
             engine: EngineConfig {
                 timeout: Duration::from_secs(2),
                 // Room for 10 to 300 empty entries.
@@ -522,6 +523,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             tail_bytes: random.pick(&[0, 1 << 10, 1 << 20]),
             chunk_bytes: random.between(16, 2_000) as usize,
             stored_every: self.stored_every,
+            stages: self.disks.is_some() && sizes.chance(500),
             piece_pause_max: random.pick(&[MILLI, 10 * MILLI, 100 * MILLI]),
         };
         let seat = Host {
@@ -616,12 +618,17 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         } else {
             slow * MILLI
         };
+        let apply_max = if running.awaits_skip() {
+            40 * MILLI
+        } else {
+            slow * 200 * MICRO
+        };
         let mut todo = Vec::new();
         for (part, most) in [
             (Part::Core, 30 * MICRO),
             (Part::Log, slow * environment.flush_max),
             (Part::Store, store_max),
-            (Part::Applier, slow * 200 * MICRO),
+            (Part::Applier, apply_max),
             (Part::Saver, slow * 5 * MILLI),
             (Part::Sender, pause),
         ] {
@@ -719,6 +726,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             self.observe_volume(id);
             self.update_member_file(id);
         }
+        if output.agrees_to_skip {
+            self.note_agreement(id);
+        }
         self.pause_in_round(id, &output.messages);
         output
             .messages
@@ -766,6 +776,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
     /// Handles a replica that stopped with an error. The stop is a violation unless it was caused
     /// by a disk failure, corruption or an outdated binary.
     fn failed(&mut self, id: u64, reason: &StopReason) {
+        match reason {
+            _ if self.disks.is_none() || self.hosts[&id].disk.has_failed_operation() => {}
+            StopReason::Command { entry, .. } => return self.stop_at_poison(id, *entry),
+            StopReason::Diverged { .. } => self.note_divergence(id),
+            _ => {}
+        }
         let step = Corruption::of(reason).map(RepairStep::MoveAside);
         self.handle_error(id, &reason.to_string(), step);
     }
@@ -853,13 +869,23 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             .collect();
         if !ids.is_empty() {
             let id = self.random.pick(&ids);
-            if self.random.chance(50) {
+            if self.is_commit_overdue() {
+                self.ask_for_command(
+                    self.leader()
+                        .filter(|leader| ids.contains(leader))
+                        .unwrap_or(id),
+                );
+            } else if self.random.chance(50) {
                 self.read_stale(id);
             } else {
                 self.ask_of(id);
             }
         }
-        let after = self.random.between(MILLI, 40 * MILLI);
+        let pause_max = self
+            .disks
+            .as_ref()
+            .map_or(40 * MILLI, Disks::request_pause_max);
+        let after = self.random.between(MILLI, pause_max);
         self.at(after, SimEvent::Query);
     }
 

@@ -32,7 +32,8 @@ impl Changes {
         let knows_initial_members = !log.base.membership.members.is_empty();
         let is_bootstrapped = knows_initial_members
             && (self.committed.is_empty() || mem::take(&mut self.is_recovered));
-        if is_bootstrapped && log.base.position.index == 0 {
+        // The log of a restored cluster starts after a synthetic entry.
+        if is_bootstrapped && (log.base.position.index == 0 || self.committed.is_empty()) {
             self.committed.insert(0, log.base.membership.clone());
         }
         for (index, membership) in &log.changes {

@@ -20,6 +20,7 @@ const OBSERVED_NANOS: u64 = 15 * SECOND;
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn check_outcome(&mut self) -> Result<(), Violation> {
         self.return_volumes();
+        self.end_undetected_divergence();
         // Restart the members whose corruption has not been detected yet.
         for id in self.running().collect::<Vec<_>>() {
             if self.volume(id).is_corrupt {
@@ -113,7 +114,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let is_intact = disks.mounted.get(&id).is_some_and(|volume| {
                 !volume.is_corrupt && !volume.is_foreign && volume.directory_id == bound
             });
-            is_intact && bound.is_some() && without != Some(id)
+            is_intact && !self.has_diverged(id) && bound.is_some() && without != Some(id)
         })
     }
 }

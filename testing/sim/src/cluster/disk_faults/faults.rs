@@ -7,7 +7,7 @@ use little_raft::raw::RawStateMachine;
 
 use crate::clock::{MILLI, SECOND};
 use crate::cluster::corruption::Corruption;
-use crate::cluster::disk::{MACHINE_DIR, SimDisk};
+use crate::cluster::disk::MACHINE_DIR;
 use crate::cluster::fault::Faults;
 use crate::cluster::lost_data::{LOG_DIR, SNAPSHOTS_DIR};
 use crate::cluster::simulation::Options;
@@ -25,10 +25,11 @@ pub(in crate::cluster) enum DiskFault {
     Swapped,
     ForeignState,
     LeftoverVolume,
+    Diverged,
 }
 
 impl DiskFault {
-    pub(in crate::cluster) const ALL: [Self; 9] = [
+    pub(in crate::cluster) const ALL: [Self; 10] = [
         Self::Corruption,
         Self::LostLog,
         Self::LostState,
@@ -38,6 +39,7 @@ impl DiskFault {
         Self::Swapped,
         Self::ForeignState,
         Self::LeftoverVolume,
+        Self::Diverged,
     ];
 
     pub(in crate::cluster) fn name(self) -> &'static str {
@@ -50,7 +52,8 @@ impl DiskFault {
             Self::Unmounted => "fault: volume unmounted",
             Self::Swapped => "fault: volumes of two members swapped",
             Self::ForeignState => "fault: state replaced with that of another cluster",
-            Self::LeftoverVolume => "fault: volume from before a recovery mounted",
+            Self::LeftoverVolume => "fault: volume from before a recovery or restore mounted",
+            Self::Diverged => "fault: state diverged",
         }
     }
 
@@ -79,6 +82,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             DiskFault::Corruption => self.corrupt_file(id),
             DiskFault::LostLog => self.delete(id, &[LOG_DIR]),
             DiskFault::LostState => self.delete(id, &[SNAPSHOTS_DIR, MACHINE_DIR]),
+            DiskFault::Diverged => self.diverge(id),
             DiskFault::Swapped => self.swap_volumes(id),
             DiskFault::ForeignState => self.install_foreign_state(id),
             DiskFault::LeftoverVolume => self.mount_leftover(id),
@@ -95,6 +99,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if is_injected {
             self.log_event(format!("{fault:?} at {id}"));
             self.reach(fault.name());
+            let volume = self.volume(id);
+            (volume.is_known_diverged, volume.has_agreed) = (false, false);
             let after = self.random.between(MILLI, self.environment.down_max);
             self.at(after, SimEvent::Start(id));
         }
@@ -170,7 +176,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let files = match self.disks().foreign_state.take() {
             Some(files) => files,
-            None => self.run_other_cluster(),
+            None => {
+                let size = self.initial_members.len() as u64 + self.random.pick(&[0, 0, 1]);
+                self.run_other_cluster(size).hosts[&1]
+                    .disk
+                    .detach(&[MACHINE_DIR])
+            }
         };
         self.disks().foreign_state = Some(files.clone());
         if files.paths().is_empty() {
@@ -188,9 +199,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         true
     }
 
-    /// Runs another cluster, possibly with the same flags, and returns a member's durable state.
-    fn run_other_cluster(&mut self) -> SimDisk {
-        let size = self.initial_members.len() as u64 + self.random.pick(&[0, 0, 1]);
+    /// Runs another cluster with durable states, which may have the same flags.
+    pub(super) fn run_other_cluster(&mut self, size: u64) -> World<'_, M> {
         let options = Options {
             replicas: Some((size, size)),
             faults: Faults(Vec::new()),
@@ -204,10 +214,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Err(violation) = other.pass(2 * SECOND) {
             self.ledger.open().violation = Some(violation);
         }
-        other.hosts[&1].disk.detach(&[MACHINE_DIR])
+        other
     }
 
-    /// Mounts the volume that a member had before the quorum-loss recovery.
+    /// Mounts the volume that a member had before the quorum-loss recovery or the restore.
     fn mount_leftover(&mut self, id: u64) -> bool {
         let mut unmounted = self.disks().unmounted.iter();
         let found = unmounted.position(|(volume, _)| volume.is_foreign && volume.owner == Some(id));

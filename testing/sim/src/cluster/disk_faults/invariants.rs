@@ -48,6 +48,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
+    /// Returns whether the next request must be a command, so that a light load cannot be mistaken
+    /// for a pause.
+    pub(in crate::cluster) fn is_commit_overdue(&self) -> bool {
+        let latest = self.disks.as_ref().and_then(|disks| disks.watch.latest);
+        latest.is_some_and(|(_, at)| self.now > at + 2 * self.election_nanos())
+    }
+
     /// Checks that a cluster that has committed a command since the latest fault keeps committing,
     /// whichever repairs start or finish in the meantime.
     pub(in crate::cluster) fn check_commit_pause(&mut self) {
@@ -137,6 +144,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             });
         }
         self.check_volume(id, Some(directory_id), last);
+        self.check_not_diverged(id);
         let has_state = self.has_files(id, MACHINE_DIR);
         let volume = self.volume(id);
         if volume.directory_id != Some(directory_id) {

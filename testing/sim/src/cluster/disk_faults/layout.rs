@@ -22,6 +22,9 @@ pub(in crate::cluster) struct Layout {
     pub(super) keeps_quorum: bool,
     /// Whether a member can detect that its volume is not mounted.
     pub(super) has_mount_points: bool,
+    /// The maximum time between two client requests. Most runs have a light load, because
+    /// requests account for most of the CPU time.
+    pub(super) request_pause_max: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,18 +36,26 @@ enum Origin {
     /// The cluster is recovered from one member. The others are added again, and keep their
     /// original flags.
     Recovered,
+    /// All members are restored from a backup, and keep their original flags.
+    Restored,
 }
 
 impl Layout {
     pub(in crate::cluster) fn draw(replicas: Option<(u64, u64)>, random: &mut Random) -> Self {
         Self {
-            origin: random.pick(&[Origin::Bootstrapped, Origin::Grown, Origin::Recovered]),
+            origin: random.pick(&[
+                Origin::Bootstrapped,
+                Origin::Grown,
+                Origin::Recovered,
+                Origin::Restored,
+            ]),
             size: match replicas {
                 None => random.pick(&[2, 3, 3, 3, 3, 4, 5, 5]),
                 Some((low, high)) => random.between(low, high),
             },
             keeps_quorum: random.chance(600),
             has_mount_points: random.chance(300),
+            request_pause_max: random.pick(&[40, 200, 400, 400, 400]) * MILLI,
         }
     }
 
@@ -52,7 +63,7 @@ impl Layout {
     pub(in crate::cluster) fn initial_members(self) -> u64 {
         match self.origin {
             Origin::Grown => 1,
-            Origin::Bootstrapped | Origin::Recovered => self.size,
+            Origin::Bootstrapped | Origin::Recovered | Origin::Restored => self.size,
         }
     }
 }
@@ -68,6 +79,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         } = self.disks().layout;
         for host in self.hosts.values() {
             host.disk.set_mounted(has_mount_points);
+        }
+        if origin == Origin::Restored {
+            self.restore_from_backup();
         }
         self.start_all();
         self.await_voters(self.hosts.len())?;

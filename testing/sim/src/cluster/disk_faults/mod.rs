@@ -6,15 +6,19 @@
 //! replicas of the original cluster are checked against Raft's invariants and receive requests from
 //! the clients.
 
+mod divergence;
 mod ending;
 mod faults;
 mod invariants;
 mod layout;
+mod poison;
+mod restore;
 mod volume;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
+use little_raft::error::EntryId;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{InstanceId, Raft};
 
@@ -32,7 +36,11 @@ use crate::report::Violation;
 pub(super) const REACHED: &[&str] = &[
     "cluster grown from one member",
     "cluster recovered and grown again",
+    "cluster restored from a backup",
     "cluster with a witness",
+    "poison entry skipped",
+    "divergence detected",
+    "diverged member restarted during its repair",
     "disk faults on several members at once",
     "disk faults on all members at once",
     "disk fault while another member is offline",
@@ -70,6 +78,8 @@ pub(super) struct Disks {
     unmounted: Vec<(Volume, SimDisk)>,
     /// The files of a state machine from another cluster, created on first use.
     foreign_state: Option<SimDisk>,
+    /// The poison entry, once a replica has failed to apply it.
+    poison: Option<EntryId>,
     watch: CommitWatch,
 }
 
@@ -81,8 +91,14 @@ impl Disks {
             mounted: BTreeMap::new(),
             unmounted: Vec::new(),
             foreign_state: None,
+            poison: None,
             watch: CommitWatch::default(),
         }
+    }
+
+    /// Returns the maximum time between two client requests.
+    pub(super) fn request_pause_max(&self) -> u64 {
+        self.layout.request_pause_max
     }
 }
 
@@ -109,6 +125,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.run_leader_tasks();
         self.build_cluster()?;
         let end = self.now + rough_nanos;
+        if self.random.chance(150) {
+            self.run_poison_episode()?;
+        }
         while self.now < end {
             self.run_episode()?;
         }
@@ -140,6 +159,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let quiet = self.random.between(1, 40) * self.election_nanos();
         self.pass(quiet)?;
+        self.restart_diverged();
         if let Some(id) = bystander {
             self.repair(id);
             self.at(MILLI, SimEvent::Start(id));

@@ -13,7 +13,7 @@ use crate::cluster::lost_data::LOG_DIR;
 use crate::cluster::world::{SimEvent, World};
 
 /// The directories on a volume.
-const DIRECTORIES: [&str; 2] = [LOG_DIR, MACHINE_DIR];
+pub(super) const DIRECTORIES: [&str; 2] = [LOG_DIR, MACHINE_DIR];
 
 /// What the simulator has observed about a volume, and what it has done to it.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +38,10 @@ pub(super) struct Volume {
     pub(super) was_unbound: bool,
     /// Whether the volume is corrupt in a way that the member cannot repair by itself.
     pub(super) needs_operator: bool,
+    /// Whether a repair has recorded that the state has diverged, and no fault has occurred since.
+    pub(super) is_known_diverged: bool,
+    /// Whether the member has proposed to skip the poison entry, and no fault has occurred since.
+    pub(super) has_agreed: bool,
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
