@@ -6,7 +6,7 @@ pub use little_raft_core::{Campaign, IgnoreReason, StepDown, VoteRejection};
 pub use little_raft_engine::SkipCommand;
 pub use little_raft_engine::context::{from_unix_nanos, to_unix_nanos};
 pub use little_raft_engine::identity::cluster_id;
-pub use little_raft_engine::startup_decision::{PeerReply, token_hash};
+pub use little_raft_engine::startup_decision::{PeerReply, is_token_of};
 pub use little_raft_engine::stopwatch::Stopwatch;
 
 pub use crate::builtin::WalStorage;

@@ -107,6 +107,13 @@ impl Deliver for PartitionedInbox {
         }
     }
 
+    #[cfg(feature = "net")]
+    fn foreign_peer(&self, address: &str) {
+        if !self.partition.is_cut_off() {
+            self.inbox.foreign_peer(address);
+        }
+    }
+
     fn call(&self, request: Bytes) -> Option<Bytes> {
         Some(self.inbox.respond(request))
     }

@@ -129,6 +129,12 @@ impl Inbox {
         self.target.found(id, address);
     }
 
+    /// Reports that a member of another cluster, at `address`, expects this replica to be its peer.
+    #[cfg(feature = "net")]
+    pub(crate) fn foreign_peer(&self, address: &str) {
+        self.target.foreign_peer(address);
+    }
+
     /// Passes an event to the observer.
     pub(crate) fn emit(&self, event: &Event) {
         self.target.emit(event);
@@ -159,6 +165,9 @@ pub(crate) trait Deliver: Send + Sync {
     fn rejected(&self, rejected: Rejected);
     fn found(&self, id: ReplicaId, address: &str) {
         let _ = (id, address);
+    }
+    fn foreign_peer(&self, address: &str) {
+        let _ = address;
     }
     /// Executes a request. Returns `None` if the replica is not running, in which case the request
     /// has not been executed.

@@ -79,7 +79,7 @@ impl FakePeers {
         let about = Some(PeerReply {
             cluster: CLUSTER,
             instance: instance(1),
-            token_hash: 0,
+            token_hash: None,
             members: membership().members,
             version: String::new(),
             has_leader: true,
@@ -363,22 +363,20 @@ fn second_repair_backs_off() {
 }
 
 #[test]
-fn demotion_requires_the_bound_directory() {
-    let check = |id, directory_ids: &[u64], members: &Membership| {
-        let demotion = Demotion {
+fn demotion_requires_a_member_of_the_same_instance() {
+    let check = |id, instance| {
+        Demotion {
             cluster: CLUSTER,
             id: ReplicaId(id),
-            directory_ids: directory_ids.into(),
+            instance,
             last: Position::default(),
-        };
-        demotion.check_directory(members).is_ok()
+        }
+        .check(&membership())
+        .is_ok()
     };
-    let mut members = membership();
-    assert!(check(1, &[999, 101], &members));
-    assert!(!check(1, &[999, 102], &members));
-    assert!(!check(4, &[101], &members));
-    members.members[0].directory_id = None;
-    assert!(!check(1, &[101], &members));
+    assert!(check(1, instance(1)));
+    assert!(!check(1, instance(2)));
+    assert!(!check(4, instance(1)));
 }
 
 /// A running single-member cluster, to which a test sends requests in that member's own name.
@@ -422,11 +420,11 @@ impl Source {
         });
     }
 
-    fn await_demotion_error(&self, directory_id: u64, text: &str) -> HealError {
+    fn await_demotion_error(&self, instance: Option<InstanceId>, text: &str) -> HealError {
         let demotion = Demotion {
             cluster: self.identity.cluster,
             id: self.member.id,
-            directory_ids: vec![directory_id],
+            instance,
             last: Position::default(),
         };
         until(text, || {
@@ -447,12 +445,12 @@ fn member_of_another_cluster_is_not_served() {
     let mut source = Source::new();
     source.identity.cluster ^= 1;
     source.await_rejection(1, "another cluster");
-    source.await_demotion_error(0, "another cluster");
+    source.await_demotion_error(None, "another cluster");
 }
 
 #[test]
-fn demotion_of_an_unknown_directory_is_rejected_permanently() {
-    let error = Source::new().await_demotion_error(0, "with this data directory");
+fn demotion_from_another_instance_is_rejected_permanently() {
+    let error = Source::new().await_demotion_error(instance(1), "belongs to another cluster");
     assert!(matches!(error, HealError::Rejected(_)), "{error}");
 }
 

@@ -59,8 +59,16 @@ impl Hosts {
 
     /// Restores a member whose counter is 1,000, and returns its state.
     fn restore(&self, id: u64) -> Disk {
-        let restoration = Restoration::new(id, self.members.clone(), "backup");
-        restore_cluster(self.log(id), &restoration).expect("restore should succeed");
+        self.restore_among(id, &self.members)
+    }
+
+    fn restore_among(&self, id: u64, members: &[(u64, String)]) -> Disk {
+        self.restore_with(&Restoration::new(id, members.to_vec(), "backup"))
+    }
+
+    fn restore_with(&self, restoration: &Restoration) -> Disk {
+        restore_cluster(self.log(restoration.replica().0), restoration)
+            .expect("restore should succeed");
         let (disk, (position, library)) = (Disk::default(), restoration.machine_at());
         let mut counter = Counter::open(&disk);
         counter.count = 1_000;
@@ -165,9 +173,8 @@ fn sole_member_without_its_log_needs_a_recovery() {
     stop([first, second]);
 }
 
-/// Starts a cluster of one member, grows it to three, and stops and wipes the first member.
-fn grow_and_wipe_first(hosts: &Hosts) -> [Replica<Counter>; 2] {
-    let first = start(hosts.alone(1), &run_alone(hosts.alone(1)));
+/// Grows a cluster from one member to three, and stops and wipes the first member.
+fn grow_and_wipe_first(hosts: &Hosts, first: Replica<Counter>) -> [Replica<Counter>; 2] {
     let others = [2, 3].map(|id| start(hosts.joining(id, 1), &Disk::default()));
     for replica in &others {
         until("all members are voters", || {
@@ -186,7 +193,8 @@ fn grow_and_wipe_first(hosts: &Hosts) -> [Replica<Counter>; 2] {
 #[test]
 fn wiped_first_member_stops_its_duplicate_cluster() {
     let hosts = Hosts::new("rejoin-duplicate");
-    let [second, third] = grow_and_wipe_first(&hosts);
+    let first = start(hosts.alone(1), &run_alone(hosts.alone(1)));
+    let [second, third] = grow_and_wipe_first(&hosts, first);
     // Stop the others, so that they cannot contact the first member before it bootstraps.
     stop([second, third]);
     let disk = run_alone(hosts.alone(1));
@@ -200,4 +208,116 @@ fn wiped_first_member_stops_its_duplicate_cluster() {
     assert!(hosts.log(1).join("manifest").exists());
     assert_eq!(count(&others[0]), 1);
     stop(others);
+    assert_stays_stopped(&hosts, duplicate, &disk);
+}
+
+#[track_caller]
+fn assert_stays_stopped(hosts: &Hosts, duplicate: Replica<Counter>, disk: &Disk) {
+    let stopped = outcome(duplicate.stop());
+    assert!(
+        matches!(stopped, Err(StopReason::ClusterConflict { .. })),
+        "{stopped:?}"
+    );
+    let error = try_start(hosts.alone(1), disk).expect_err("a duplicate should not restart");
+    assert!(error.to_string().contains("older cluster"), "{error}");
+}
+
+/// Restores a single member, and grows its cluster. The first member's disk is then lost.
+fn restore_grow_and_wipe_first(hosts: &Hosts) -> [Replica<Counter>; 2] {
+    let first = start(hosts.alone(1), &hosts.restore_among(1, &hosts.members[..1]));
+    grow_and_wipe_first(hosts, first)
+}
+
+#[test]
+fn wiped_first_member_rejoins_its_restored_cluster() {
+    let hosts = Hosts::new("rejoin-restored-grown");
+    let others = restore_grow_and_wipe_first(&hosts);
+    let patient = hosts
+        .alone(1)
+        .bootstrap(|bootstrap| bootstrap.wait_for_all = true);
+    let first = start(patient, &Disk::default());
+    assert_eq!(count(&first), 1_000);
+    stop(others.into_iter().chain([first]));
+}
+
+#[test]
+fn duplicate_of_a_restored_cluster_stops() {
+    let hosts = Hosts::new("rejoin-restored-duplicate");
+    stop(restore_grow_and_wipe_first(&hosts));
+    let disk = run_alone(hosts.alone(1));
+    let duplicate = start(hosts.alone(1), &disk);
+    let others = [2, 3].map(|id| start(hosts.joining(id, 1), &Disk::default()));
+    until("the duplicate stops", || duplicate.status().stopped);
+    stop(others);
+    assert_stays_stopped(&hosts, duplicate, &disk);
+}
+
+#[test]
+fn member_that_lost_its_directory_does_not_join_a_duplicate() {
+    let hosts = Hosts::new("rejoin-joins-duplicate");
+    let first = start(hosts.alone(1), &run_alone(hosts.alone(1)));
+    stop(grow_and_wipe_first(&hosts, first));
+    fs::remove_dir_all(hosts.log(2)).expect("delete should succeed");
+    let duplicate = start(hosts.alone(1), &Disk::default());
+    assert_eq!(count(&duplicate), 0);
+    let second = start(hosts.joining(2, 1), &Disk::default());
+    assert_eq!(duplicate.status().members.len(), 1);
+    stop([duplicate, second]);
+}
+
+#[test]
+fn wiped_majority_of_a_restored_cluster_does_not_bootstrap() {
+    let hosts = Hosts::new("rejoin-restored-majority");
+    let [first, second, third] = [1, 2, 3].map(|id| start(hosts.of_three(id), &hosts.restore(id)));
+    until("all directories are bound", || {
+        first
+            .status()
+            .members
+            .iter()
+            .all(|member| member.directory_id.is_some())
+            .then_some(())
+    });
+    stop([second, third]);
+    until("the leader is lost", || {
+        first.status().leader.is_none().then_some(())
+    });
+    hosts.wipe(2);
+    let second = start(
+        hosts.builder(2).members(hosts.members.clone()),
+        &Disk::default(),
+    );
+    until("the member waits for the restored cluster", || {
+        (second.status().cluster_id == first.status().cluster_id).then_some(())
+    });
+    stop([first, second]);
+}
+
+#[test]
+fn first_member_rejoins_members_that_joined_without_its_token() {
+    let hosts = Hosts::new("rejoin-token");
+    let with_token = || {
+        hosts.alone(1).bootstrap(|bootstrap| {
+            (bootstrap.token, bootstrap.wait_for_all) = ("prod".into(), true)
+        })
+    };
+    let restoration =
+        Restoration::new(1, hosts.members[..1].to_vec(), "backup").cluster_token("prod");
+    let first = start(with_token(), &hosts.restore_with(&restoration));
+    let others = grow_and_wipe_first(&hosts, first);
+    let first = start(with_token(), &Disk::default());
+    assert_eq!(count(&first), 1_000);
+    stop(others.into_iter().chain([first]));
+}
+
+#[test]
+fn restored_state_does_not_start_with_the_log_of_another_cluster() {
+    let hosts = Hosts::new("rejoin-restored-state");
+    let restored = hosts.restore_among(1, &hosts.members[..1]);
+    hosts.wipe(1);
+    run_alone(hosts.alone(1));
+    let started = try_start(hosts.alone(1), &restored).map(drop);
+    assert!(
+        matches!(started, Err(StartError::ForeignState)),
+        "{started:?}"
+    );
 }

@@ -403,11 +403,7 @@ fn diverged_state_is_replaced_and_kept() {
         builder.options(|options| options.digest_interval = Duration::from_millis(20))
     });
     three.inject(Fault::Diverge);
-    assert!(
-        three
-            .await_repair()
-            .contains("not the same as that of a majority")
-    );
+    assert!(three.await_repair().contains("diverged from the majority"));
     assert!(three.dir.0.join("3/differing/state/tally").exists());
 }
 

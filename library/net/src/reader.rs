@@ -208,7 +208,13 @@ fn handshake(
     match greeting.reason_to_refuse(&shared.me, is_member) {
         None => Ok(greeting),
         Some(Reason::NotMember { .. }) if is_guest(&greeting, shared) => Ok(greeting),
-        Some(reason) => Err((Some(greeting.who.replica), End::Fault(reason))),
+        Some(reason) => {
+            let is_for_us = greeting.wanted == shared.me.replica && !greeting.address.is_empty();
+            if is_for_us && matches!(reason, Reason::OtherCluster { .. }) {
+                shared.handler.foreign_peer(&greeting.address);
+            }
+            Err((Some(greeting.who.replica), End::Fault(reason)))
+        }
     }
 }
 

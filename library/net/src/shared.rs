@@ -45,6 +45,12 @@ pub trait Handler: Send + Sync + 'static {
         let _ = (peer, address);
     }
 
+    /// Reports that a member of another cluster, which listens at `address`, has dialed this
+    /// replica's id. The connection is refused.
+    fn foreign_peer(&self, address: &str) {
+        let _ = address;
+    }
+
     /// Answers a request of a program outside of the group. This call may take as long as the request. `None` ends the connection.
     fn call(&self, request: Bytes) -> Option<Bytes> {
         let _ = request;

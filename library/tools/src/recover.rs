@@ -171,7 +171,7 @@ pub fn recover_cluster(
     recover_cluster_in(RecoveryEnv::here(), dir.as_ref(), recovery)
 }
 
-/// The disk, clock and randomness that a recovery or a restore uses. The simulator supplies its own.
+/// The disk, clock and randomness for a recovery or a restore. The simulator supplies its own.
 pub struct RecoveryEnv {
     /// The disk that holds the data directory.
     pub disk: Arc<dyn Disk>,

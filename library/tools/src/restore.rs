@@ -19,7 +19,6 @@ use super::recover::{RecoveryEnv, entry};
 use crate::error::RecoverError;
 use crate::replay::Replay;
 use little_raft::internals::WalStorage;
-
 use little_raft::internals::staged;
 use little_raft_engine::error::StorageError;
 use little_raft_engine::identity::cluster_id;

@@ -148,6 +148,17 @@ pub enum StartError {
         /// The file that records the divergence.
         marker: PathBuf,
     },
+    /// During an earlier run, this replica's cluster was found to be a duplicate of another one.
+    #[error(
+        "{}; to start it anyway, delete {}",
+        StopReason::ClusterConflict { peer: *peer }, marker.display()
+    )]
+    ClusterConflict {
+        /// A member of the original cluster.
+        peer: ReplicaId,
+        /// The file that records the conflict.
+        marker: PathBuf,
+    },
     /// The state of a durable state machine belongs to a different cluster than this replica.
     #[error(
         "the state machine's files belong to a different cluster; restore the log that belongs to \

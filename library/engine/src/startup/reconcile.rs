@@ -101,7 +101,15 @@ fn check_same_cluster(at: &SnapshotMeta, opened: &Opened) -> Result<(), StartErr
         // After a quorum-loss recovery, the log has more than one instance id.
         let entries = log.memberships.iter().filter_map(Entry::membership);
         let mut instances = entries.map(|membership| membership.instance);
-        instance == log.base.membership.instance || instances.any(|other| other == instance)
+        // Only a restored state has no instance id, and the log of a restored cluster has a base.
+        let may_match_base = instance.is_some()
+            || log.base.position.index > 0
+            || log
+                .memberships
+                .iter()
+                .all(|entry| entry.position.index > at.position.index);
+        may_match_base && instance == log.base.membership.instance
+            || instances.any(|other| other == instance)
     };
     is_same.then_some(()).ok_or(StartError::ForeignState)
 }

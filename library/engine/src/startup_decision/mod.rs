@@ -75,8 +75,8 @@ pub struct PeerReply {
     pub cluster: u64,
     /// The committed instance id.
     pub instance: Option<InstanceId>,
-    /// The [`token_hash`] of the peer's settings.
-    pub token_hash: u64,
+    /// The [`token_hash`] of the peer's settings, or `None` if it has joined without a token.
+    pub token_hash: Option<u64>,
     /// Whether the peer has a leader.
     pub has_leader: bool,
     /// The members.
@@ -115,6 +115,14 @@ pub fn token_hash(token: &str) -> u64 {
     cluster_id(token, &[])
 }
 
+/// Returns whether `token` may be the token of this cluster. It may be if a member has the same
+/// token, or if none of the members that replied has a token.
+pub fn is_token_of(cluster: u64, token: &str, peers: &[PeerReply]) -> bool {
+    let members = peers.iter().filter(|peer| peer.cluster == cluster);
+    let hashes = Vec::from_iter(members.filter_map(|peer| peer.token_hash));
+    hashes.is_empty() || hashes.contains(&token_hash(token))
+}
+
 /// Decides what a starting replica does.
 pub fn decide(facts: &Facts<'_>) -> Decision {
     match (facts.directory, &facts.settings.initial_members) {
@@ -133,8 +141,44 @@ pub fn is_in_wrong_cluster(facts: &Facts<'_>, cluster: u64) -> bool {
     match decide(facts) {
         Decision::Rejoin(running) => others.any(|peer| peer.cluster == running),
         Decision::Join => others.any(|peer| peer.has_leader),
+        Decision::Bootstrap => {
+            others.any(|peer| peer.has_leader && Some(peer.cluster) == facts.configured_cluster())
+        }
         _ => false,
     }
+}
+
+/// Returns a member of the original cluster, if the single-member cluster `own` is a duplicate that
+/// this replica bootstrapped after losing its disk.
+///
+/// The Raft core detects this if both have the same cluster id. They do not if the original was
+/// restored or recovered. Such a cluster is never a duplicate, because it was not bootstrapped.
+pub fn original_of(
+    own: InstanceId,
+    stored: &Identity,
+    settings: &Settings,
+    peers: &[PeerReply],
+) -> Option<ReplicaId> {
+    // The settings of a restarted replica need not list the initial members.
+    let settings = &Settings {
+        initial_members: Some(stored.initial_members.clone()),
+        ..settings.clone()
+    };
+    let facts = Facts {
+        settings,
+        directory: Directory::Empty,
+        member_file: None,
+        peers,
+    };
+    let peer = facts
+        .running_cluster()
+        .filter(|peer| facts.is_bound_in(peer))?;
+    let is_original = peer
+        .instance
+        .is_some_and(|other| other.created < own.created);
+    let was_bootstrapped = Some(own.cluster) == facts.configured_cluster();
+    let mut others = peer.members.iter().map(|member| member.id);
+    others.find(|id| is_original && was_bootstrapped && *id != settings.id)
 }
 
 impl Facts<'_> {
@@ -156,11 +200,20 @@ impl Facts<'_> {
     }
 
     fn empty_joining_member(&self) -> Decision {
-        match self.member_file {
-            Some((former, _)) if former.replica == self.settings.id && self.peers.is_empty() => {
-                Decision::Rejoin(former.cluster)
-            }
-            _ => Decision::Join,
+        let file = self
+            .member_file
+            .filter(|(former, _)| former.replica == self.settings.id);
+        let Some((former, membership)) = file else {
+            return Decision::Join;
+        };
+        // A peer that has lost its disk too may have bootstrapped a duplicate of the cluster.
+        let is_duplicate = |peer: &PeerReply| {
+            peer.cluster == former.cluster && peer.instance != membership.instance
+        };
+        if self.peers.is_empty() || self.peers.iter().any(is_duplicate) {
+            Decision::Rejoin(former.cluster)
+        } else {
+            Decision::Join
         }
     }
 
@@ -169,9 +222,7 @@ impl Facts<'_> {
         if let Some(peer) = self.running_cluster() {
             // An initial member that starts late has no earlier data directory, and can vote
             // immediately.
-            let own = self.listed_in(&peer.members);
-            let is_late = Some(peer.cluster) == configured
-                && own.is_some_and(|member| member.directory_id.is_none());
+            let is_late = Some(peer.cluster) == configured && !self.is_bound_in(peer);
             return if is_late {
                 Decision::Bootstrap
             } else {
@@ -179,7 +230,8 @@ impl Facts<'_> {
             };
         }
         let Some((former, membership)) = self.member_file else {
-            return Decision::Bootstrap;
+            let waiting = self.leaderless_cluster(initial_members);
+            return waiting.map_or(Decision::Bootstrap, |peer| Decision::Rejoin(peer.cluster));
         };
         let is_initial = |member: &Member| initial_members.iter().any(|it| it.id == member.id);
         let is_reachable = self.listed_in(&membership.members).is_some()
@@ -204,7 +256,7 @@ impl Facts<'_> {
         let is_ours = |peer: &&PeerReply| match Some(peer.cluster) {
             cluster if cluster == former => true,
             cluster if cluster == configured => former.is_none(),
-            _ => peer.token_hash == token_hash(&self.settings.token),
+            _ => self.has_token_of(peer),
         };
         let lists_us = |peer: &&PeerReply| self.listed_in(&peer.members).is_some();
         let with_leader = self.peers.iter().filter(|peer| peer.has_leader);
@@ -213,6 +265,32 @@ impl Facts<'_> {
             let cluster = Some(peer.cluster);
             (cluster != configured, cluster == former)
         })
+    }
+
+    /// Returns a peer whose cluster was restored or recovered, and may need this replica to elect a
+    /// leader. For the configured cluster id, the Raft core prevents a second bootstrap instead.
+    ///
+    /// A peer that lacks one of the initial members may be left over from an abandoned cluster.
+    fn leaderless_cluster(&self, initial_members: &[Member]) -> Option<&PeerReply> {
+        let is_ours = |peer: &&PeerReply| {
+            let is_listed = |initial: &Member| peer.members.iter().any(|it| it.id == initial.id);
+            Some(peer.cluster) != self.configured_cluster()
+                && self.has_token_of(peer)
+                && self.is_bound_in(peer)
+                && initial_members.iter().all(is_listed)
+        };
+        let candidates = self.peers.iter().filter(is_ours);
+        candidates.max_by_key(|peer| peer.instance.map(|it| it.created))
+    }
+
+    fn has_token_of(&self, peer: &PeerReply) -> bool {
+        is_token_of(peer.cluster, &self.settings.token, self.peers)
+    }
+
+    /// Returns whether this replica has had a data directory in the peer's cluster.
+    fn is_bound_in(&self, peer: &PeerReply) -> bool {
+        let own = self.listed_in(&peer.members);
+        own.is_some_and(|member| member.directory_id.is_some())
     }
 
     fn listed_in<'m>(&self, members: &'m [Member]) -> Option<&'m Member> {

@@ -28,7 +28,7 @@ fn peer(cluster: u64) -> PeerReply {
     PeerReply {
         cluster,
         instance: Some(instance(cluster)),
-        token_hash: token_hash(""),
+        token_hash: Some(token_hash("")),
         has_leader: true,
         members: members(3),
         version: String::new(),
@@ -78,7 +78,11 @@ impl Case {
             incarnation: 1,
             initial_members: Vec::new(),
         };
-        self.member_file = Some((identity, Membership::initial(members(count))));
+        let membership = Membership {
+            instance: Some(instance(cluster)),
+            ..Membership::initial(members(count))
+        };
+        self.member_file = Some((identity, membership));
         self
     }
 
@@ -126,8 +130,8 @@ fn late_initial_member_bootstraps() {
 #[test]
 fn unrelated_cluster_is_not_joined() {
     let changes: [fn(&mut PeerReply); 4] = [
-        |peer| peer.has_leader = false,
-        |peer| peer.token_hash = token_hash("other"),
+        |peer| (peer.has_leader, peer.members[0].directory_id) = (false, None),
+        |peer| peer.token_hash = Some(token_hash("other")),
         |peer| peer.members[0].address = "elsewhere:1".into(),
         |peer| peer.members[0].id = ReplicaId(9),
     ];
@@ -212,4 +216,87 @@ fn late_peers_correct_the_cluster() {
     let former = Case::empty().joining().member_file(RESTORED, 1, 3);
     assert!(is_wrong(&former, peer(5), RESTORED));
     assert!(!is_wrong(&former, peer(RESTORED), RESTORED));
+}
+
+#[test]
+fn restored_cluster_without_a_leader_prevents_a_bootstrap() {
+    let leaderless = |cluster| PeerReply {
+        has_leader: false,
+        ..peer(cluster)
+    };
+    assert_eq!(
+        Case::empty().decide(&[leaderless(RESTORED)]),
+        Rejoin(RESTORED)
+    );
+    assert_eq!(Case::empty().decide(&[leaderless(configured())]), Bootstrap);
+    let other_token = PeerReply {
+        token_hash: Some(token_hash("other")),
+        ..leaderless(RESTORED)
+    };
+    assert_eq!(Case::empty().decide(&[other_token]), Bootstrap);
+    let mut abandoned = leaderless(RESTORED);
+    abandoned.members[2].id = ReplicaId(9);
+    assert_eq!(Case::empty().decide(&[abandoned]), Bootstrap);
+}
+
+#[test]
+fn late_initial_member_leaves_a_leftover_cluster() {
+    let mut new = peer(configured());
+    new.members[0].directory_id = None;
+    assert!(is_in_wrong_cluster(&Case::empty().facts(&[new]), RESTORED));
+    assert!(!is_in_wrong_cluster(&Case::empty().facts(&[]), RESTORED));
+}
+
+#[test]
+fn members_without_a_token_do_not_contradict_it() {
+    let with = |token_hash| PeerReply {
+        token_hash,
+        ..peer(RESTORED)
+    };
+    assert_eq!(Case::empty().decide(&[with(None)]), Rejoin(RESTORED));
+    assert_eq!(
+        Case::empty().decide(&[with(None), with(Some(token_hash("other")))]),
+        Bootstrap
+    );
+}
+
+#[test]
+fn joining_member_avoids_a_duplicate_of_its_former_cluster() {
+    let former = Case::empty().joining().member_file(configured(), 1, 3);
+    let mut peer = peer(configured());
+    assert_eq!(former.decide(std::slice::from_ref(&peer)), Join);
+    peer.instance = peer.instance.map(|id| InstanceId { random: 2, ..id });
+    assert_eq!(former.decide(&[peer]), Rejoin(configured()));
+}
+
+#[test]
+fn only_a_younger_bootstrapped_cluster_is_a_duplicate() {
+    let restarted = Case::empty().joining();
+    let stored = Identity {
+        cluster: configured(),
+        replica: ReplicaId(1),
+        directory_id: 1,
+        incarnation: 1,
+        initial_members: members(3),
+    };
+    let original = |cluster, created, peer| {
+        original_of(
+            InstanceId {
+                created,
+                ..instance(cluster)
+            },
+            &stored,
+            &restarted.settings,
+            &[peer],
+        )
+    };
+    assert_eq!(
+        original(configured(), 2, peer(RESTORED)),
+        Some(ReplicaId(2))
+    );
+    assert_eq!(original(configured(), 0, peer(RESTORED)), None);
+    assert_eq!(original(RESTORED, 2, peer(configured())), None);
+    let mut unbound = peer(RESTORED);
+    unbound.members[0].directory_id = None;
+    assert_eq!(original(configured(), 2, unbound), None);
 }

@@ -7,7 +7,7 @@ use little_raft_core::{Identity, Member};
 use little_raft_engine::error::StartError;
 use little_raft_engine::identity::{cluster_id, is_bootstrapped_by};
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::startup_decision::{Decision, Directory, Settings, decide};
+use little_raft_engine::startup_decision::{Decision, Directory, PeerReply, Settings, decide};
 use little_raft_engine::storage::Storage;
 
 use super::Builder;
@@ -54,7 +54,7 @@ impl<M: RawStateMachine> Builder<M> {
             incarnation: 0,
         };
         if let Decision::Rejoin(_) = decision {
-            self.report_rejoin(cluster, peers.is_empty(), file.is_some());
+            self.report_rejoin(cluster, directory, &peers, file.is_some());
             file = file.or_else(|| MemberFile::from_peers(&identity, &peers));
         }
         let has_lost_log = directory != Directory::Log;
@@ -88,6 +88,7 @@ impl<M: RawStateMachine> Builder<M> {
         Discovery {
             settings,
             addresses: addresses.cloned().collect(),
+            foreign_peers: self.foreign_peers.clone(),
             peers: self.peers(),
         }
     }
@@ -123,16 +124,29 @@ impl<M: RawStateMachine> Builder<M> {
         self.bootstrap.wait_for_all.then_some(wait)
     }
 
-    fn report_rejoin(&self, cluster: u64, is_unreachable: bool, has_member_file: bool) {
+    fn report_rejoin(
+        &self,
+        cluster: u64,
+        directory: Directory,
+        peers: &[PeerReply],
+        has_member_file: bool,
+    ) {
         let text = format!("this member has no log, and is rejoining cluster {cluster:016x}");
+        // A joining member rejoins only if its peers are down or belong to a duplicate.
+        let is_running = |peer: &PeerReply| peer.cluster == cluster && peer.has_leader;
         let file = self.healing.as_ref().filter(|_| has_member_file);
         let hint = match file.map(Healing::member_file_path) {
-            _ if !is_unreachable => String::new(),
+            _ if !self.joins && peers.iter().any(is_running) => String::new(),
             Some(path) => format!(
                 "; waiting for the other members; to bootstrap a new, empty cluster instead, \
                  delete the data directory and {}",
                 path.display()
             ),
+            None if directory == Directory::Empty => {
+                "; waiting for the other members; to bootstrap a new, \
+                empty cluster instead, stop them and delete the data directory"
+                    .into()
+            }
             None => "; waiting for the other members; if there are none, stop this member and \
                      recover the cluster from its state"
                 .into(),

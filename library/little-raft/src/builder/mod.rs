@@ -26,7 +26,7 @@ use self::relay::Relay;
 use self::state_dir::Layout;
 use self::supervisor::Supervisor;
 use crate::clock;
-use crate::heal::{Healing, Interrupt, MemberFileKeeper};
+use crate::heal::{ForeignPeers, Healing, Interrupt, MemberFileKeeper};
 use crate::options::{BootstrapOptions, HealingOptions, Options};
 #[cfg(feature = "internals")]
 use crate::partition::Partition;
@@ -82,6 +82,7 @@ pub struct Builder<M> {
     release: Option<String>,
     before_repair: Option<Box<dyn FnMut() + Send>>,
     interrupt: Interrupt,
+    foreign_peers: ForeignPeers,
     /// The owner of the custom transport after startup. From then on, `cluster` is only a handle to
     /// that transport.
     relay: Option<Relay>,
@@ -123,6 +124,7 @@ impl<M: RawStateMachine> Builder<M> {
             release: None,
             before_repair: None,
             interrupt: Interrupt::default(),
+            foreign_peers: ForeignPeers::default(),
             relay: None,
             listen: Vec::new(),
             #[cfg(feature = "net")]
@@ -412,10 +414,11 @@ impl<M: RawStateMachine> Builder<M> {
                 discovery,
             )
         });
+        let token = &self.bootstrap.token;
         let aux_writers = AuxWriters {
             record,
             notes,
-            token_hash: token_hash(&self.bootstrap.token),
+            token_hash: (!self.joins || !token.is_empty()).then(|| token_hash(token)),
             member_file,
         };
         Runtime::start(begun, cluster, observer, chunk_bytes, aux_writers)

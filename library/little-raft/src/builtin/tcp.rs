@@ -124,7 +124,6 @@ impl TcpCluster {
 ///
 /// This function blocks. `tls` is required if the replicas use TLS.
 #[cfg(feature = "internals")]
-#[cfg(feature = "internals")]
 pub fn identify_peer(address: &str, timeout: Duration, tls: Option<&Tls>) -> Option<ReplicaId> {
     let hello = little_raft_net::ask(address, timeout, tls).ok()?;
     Some(hello.replica)
@@ -228,6 +227,10 @@ impl Handler for Incoming {
 
     fn found(&self, peer: ReplicaId, address: &str) {
         self.inbox.found(peer, address);
+    }
+
+    fn foreign_peer(&self, address: &str) {
+        self.inbox.foreign_peer(address);
     }
 
     fn call(&self, request: Bytes) -> Option<Bytes> {

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Change, Codec, Membership, Position, ReplicaId, codec_enum, codec_struct};
+use little_raft_core::{
+    Change, Codec, InstanceId, Membership, Position, ReplicaId, codec_enum, codec_struct,
+};
 use thiserror::Error;
 
 use little_raft_engine::session::Once;
@@ -67,31 +69,36 @@ pub struct Demotion {
     pub cluster: u64,
     /// The id of the member.
     pub id: ReplicaId,
-    /// The ids of the member's current and previous data directories.
-    pub directory_ids: Vec<u64>,
+    /// The instance id in the member's member file.
+    pub instance: Option<InstanceId>,
     /// The position of the member's last intact log entry.
     pub last: Position,
 }
 
 impl Demotion {
-    /// Checks that the committed membership binds the member to one of its data directories.
+    /// Checks that the member belongs to the cluster with this committed membership. Its data
+    /// directory need not be the bound one, because a replaced volume may have returned.
     ///
     /// # Errors
-    /// Any other directory is rejected, because it may be an old copy or may hold the only
-    /// remaining data of a former cluster.
-    pub fn check_directory(&self, members: &Membership) -> Result<(), String> {
+    /// A member of another instance is rejected, because it may hold the only remaining data of a
+    /// former cluster.
+    pub fn check(&self, members: &Membership) -> Result<(), String> {
         let id = self.id;
-        match members.member(id).and_then(|member| member.directory_id) {
-            Some(bound) if self.directory_ids.contains(&bound) => Ok(()),
-            _ => Err(format!(
-                "the cluster has no replica {id} with this data directory"
-            )),
+        if self
+            .instance
+            .is_some_and(|own| members.instance != Some(own))
+        {
+            return Err(format!(
+                "the data of replica {id} belongs to another cluster"
+            ));
         }
+        let member = members.member(id).map(drop);
+        member.ok_or_else(|| format!("the cluster has no replica {id}"))
     }
 }
 
 codec_struct! {
-    Demotion { cluster, id, directory_ids, last }
+    Demotion { cluster, id, instance, last }
     Newcomer { cluster, id, address, witness, version }
 }
 

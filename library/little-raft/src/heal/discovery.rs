@@ -1,7 +1,7 @@
 //! Lets a member without a log find its cluster among its peers.
 
 use std::collections::BTreeSet;
-use std::sync::mpsc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,12 +12,32 @@ use crate::client::BlockingClient;
 
 /// The maximum time by which unresponsive peers delay the first start.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const FOREIGN_PEERS_MAX: usize = 16;
 
 /// A member's settings, and the peers that may be running its cluster.
 pub(crate) struct Discovery {
     pub(crate) settings: Settings,
     pub(crate) addresses: BTreeSet<String>,
+    pub(crate) foreign_peers: ForeignPeers,
     pub(crate) peers: RemotePeers,
+}
+
+/// The addresses from which other clusters have dialed this member. They are the only peers that a
+/// sole initial member can query, so they are kept when the runtime is replaced.
+#[derive(Clone, Default)]
+pub(crate) struct ForeignPeers(Arc<Mutex<BTreeSet<String>>>);
+
+impl ForeignPeers {
+    pub(crate) fn add(&self, address: String) {
+        let mut addresses = self.lock();
+        if addresses.len() < FOREIGN_PEERS_MAX {
+            addresses.insert(address);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl RemotePeers {
@@ -44,8 +64,18 @@ impl RemotePeers {
 }
 
 impl Discovery {
+    /// Queries the peers. A member that is configured to join ignores other clusters.
     pub(crate) fn probe(&self) -> Vec<PeerReply> {
-        self.peers.probe(&self.addresses, PROBE_TIMEOUT)
+        let mut addresses = self.addresses.clone();
+        if self.settings.initial_members.is_some() {
+            addresses.extend(self.foreign_peers.lock().iter().cloned());
+        }
+        self.peers.probe(&addresses, PROBE_TIMEOUT)
+    }
+
+    pub(crate) fn probe_foreign_peers(&self) -> Vec<PeerReply> {
+        let addresses = self.foreign_peers.lock().clone();
+        self.peers.probe(&addresses, PROBE_TIMEOUT)
     }
 
     pub(crate) fn facts<'a>(

@@ -4,15 +4,16 @@ use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
 use little_raft_core::{Identity, Membership};
+use little_raft_engine::error::StopReason;
 use little_raft_engine::event::{Event, Repair};
 
 use super::member_file::{MemberFile, RepairRecord};
-use super::{DAMAGED, Healing};
+use super::{DAMAGED, DUPLICATE, Healing};
 
 /// The writer of a running member's member file.
 pub struct MemberFileKeeper {
     pub(crate) healing: Healing,
-    identity: Identity,
+    pub(crate) identity: Identity,
     pub(crate) file: Option<MemberFile>,
 }
 
@@ -43,9 +44,18 @@ impl MemberFileKeeper {
         events
     }
 
-    /// Deletes the outer member file, so that a removed member may bootstrap a new cluster.
-    pub fn removed(&self) {
-        self.healing.remove_outer_copy();
+    /// Records why the member has stopped. A removed member may bootstrap a new cluster afterward,
+    /// and a duplicate cluster must not start again.
+    pub fn stopped(&self, reason: &StopReason) {
+        match reason {
+            StopReason::Removed => self.healing.remove_outer_copy(),
+            StopReason::ClusterConflict { peer } => {
+                if let Err(error) = self.healing.write_marker(DUPLICATE, peer.0) {
+                    tracing::warn!(%error, "cannot record that this cluster is a duplicate");
+                }
+            }
+            _ => {}
+        }
     }
 
     fn record(&mut self, members: Membership, now: Duration) -> Vec<Event> {

@@ -23,15 +23,17 @@ mod member_file;
 mod peers;
 mod repair;
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use little_raft_core::ReplicaId;
 use little_raft_engine::error::StartError;
 use little_raft_wal::{Disk, RealDisk};
 
 pub use self::corruption::Corruption;
-pub(crate) use self::discovery::Discovery;
+pub(crate) use self::discovery::{Discovery, ForeignPeers};
 pub use self::error::HealError;
 pub(crate) use self::interrupt::Interrupt;
 pub use self::keeper::MemberFileKeeper;
@@ -41,6 +43,8 @@ use crate::options::HealingOptions;
 
 /// The subdirectory of the log directory that holds the old data until a repair completes.
 const DAMAGED: &str = "damaged";
+/// A file in the log directory, which records a member of the cluster that this one duplicates.
+const DUPLICATE: &str = "duplicate";
 /// A file in the log directory, which records the index at which the state has diverged.
 const DIVERGED: &str = "diverged";
 
@@ -109,22 +113,33 @@ impl Healing {
     /// Checks that a runtime may start. Call this before the state machine creates its files.
     ///
     /// # Errors
-    /// Fails if the volume is not mounted, or if the state was found to have diverged. Such a state
-    /// must never run again, because it could be served to clients or sent to other members.
+    /// Fails if the volume is not mounted, or if the state was found to have diverged or to
+    /// belong to a duplicate cluster. Such a state must not be served to clients or sent to others.
     pub fn check_directory(&self) -> Result<(), StartError> {
         self.member_file()?;
-        self.check_divergence()
+        if let Some((index, marker)) = self.read_marker(DIVERGED) {
+            return Err(StartError::Diverged { index, marker });
+        }
+        let Some((peer, marker)) = self.read_marker(DUPLICATE) else {
+            return Ok(());
+        };
+        Err(StartError::ClusterConflict {
+            peer: ReplicaId(peer),
+            marker,
+        })
     }
 
-    fn check_divergence(&self) -> Result<(), StartError> {
-        let marker = self.log_dir.join(DIVERGED);
-        if self.disk.device(&marker).is_none() {
-            return Ok(());
-        }
-        // The index is only used in messages.
-        let text = self.disk.read_file(&marker, 20).unwrap_or_default();
-        let index = String::from_utf8_lossy(&text).parse().unwrap_or(0);
-        Err(StartError::Diverged { index, marker })
+    /// Returns the number in a marker file, which is only used in messages, and the file's path.
+    fn read_marker(&self, name: &str) -> Option<(u64, PathBuf)> {
+        let path = self.log_dir.join(name);
+        self.disk.device(&path)?;
+        let text = self.disk.read_file(&path, 20).unwrap_or_default();
+        Some((String::from_utf8_lossy(&text).parse().unwrap_or(0), path))
+    }
+
+    fn write_marker(&self, name: &str, number: u64) -> io::Result<()> {
+        let path = self.log_dir.join(name);
+        self.disk.replace_file(&path, number.to_string().as_bytes())
     }
 }
 

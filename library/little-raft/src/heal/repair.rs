@@ -51,10 +51,8 @@ impl Healing {
             return is_reset.then_some(()).ok_or(HealError::LastCopy);
         }
         let mut file = self.member_file_for(old.identity.as_ref())?;
-        let marker = self.log_dir.join(DIVERGED);
-        if let (Corruption::Diverged(index), Ok(())) = (corruption, self.check_divergence()) {
-            self.disk
-                .replace_file(&marker, index.to_string().as_bytes())
+        if let (Corruption::Diverged(index), None) = (corruption, self.read_marker(DIVERGED)) {
+            self.write_marker(DIVERGED, *index)
                 .map_err(StorageError::from)?;
         }
         if old.hard_state.diverged_at.is_some() {
@@ -78,7 +76,10 @@ impl Healing {
                 demote(&file, old, peers)?;
                 name = DIFFERING.into();
                 // Move the state first, so that a crash cannot leave it next to an empty log.
-                state.chain(log).chain([marker]).collect()
+                state
+                    .chain(log)
+                    .chain([self.log_dir.join(DIVERGED)])
+                    .collect()
             }
         };
         let (cause, to) = (corruption.to_string(), self.log_dir.join(&name));
@@ -218,12 +219,10 @@ fn find_state(file: &MemberFile, index: u64, peers: &dyn Peers) -> Result<(), He
 }
 
 fn demote(file: &MemberFile, old: &CorruptDirectory, peers: &dyn Peers) -> Result<(), HealError> {
-    // The two identities differ between a repair and the re-admission that follows it.
-    let identities = old.identity.iter().chain([&file.identity]);
     let demotion = Demotion {
         cluster: file.identity.cluster,
         id: file.identity.replica,
-        directory_ids: identities.map(|identity| identity.directory_id).collect(),
+        instance: file.members.instance,
         last: old.last,
     };
     file.try_each(peers, file.full_others(), |peer, about| {

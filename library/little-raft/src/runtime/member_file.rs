@@ -1,5 +1,5 @@
-//! The thread that updates the member file. While the log is empty, it also checks that the replica
-//! was started for the right cluster, because its peers may have been down at startup.
+//! The thread that updates the member file. It also checks that the replica was started for the
+//! right cluster, because its peers may have been down or unknown at startup.
 
 use std::time::Duration;
 
@@ -7,12 +7,20 @@ use little_raft_core::Membership;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::event::Event;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::startup_decision::{Directory, is_in_wrong_cluster};
+use little_raft_engine::startup_decision::{Directory, is_in_wrong_cluster, original_of};
 
 use super::Runtime;
 use crate::heal::{Discovery, MemberFileKeeper, unix_time};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A reason to wake the thread.
+#[derive(PartialEq)]
+pub(super) enum Notice {
+    MembersChanged,
+    /// A member of another cluster, at this address, has dialed this replica.
+    ForeignPeer(String),
+}
 
 pub(super) fn run<M: RawStateMachine>(
     runtime: &Runtime<M>,
@@ -29,17 +37,33 @@ pub(super) fn run<M: RawStateMachine>(
         } else {
             Duration::MAX
         };
-        match runtime.member_file.take(timeout) {
-            Some(changes) if changes.is_empty() => check_cluster(runtime, &keeper, &discovery)?,
-            Some(_) => update(runtime, &mut keeper),
-            None => break,
+        let Some(notices) = runtime.member_file.take(timeout) else {
+            break;
+        };
+        let has_changed = notices.contains(&Notice::MembersChanged);
+        let mut must_check = notices.is_empty();
+        for notice in notices {
+            if let Notice::ForeignPeer(address) = notice {
+                discovery.foreign_peers.add(address);
+                must_check = true;
+            }
+        }
+        if has_changed {
+            update(runtime, &mut keeper);
+        }
+        if let Some(reason) = must_check
+            .then(|| check_cluster(runtime, &keeper, &discovery))
+            .flatten()
+        {
+            keeper.stopped(&reason);
+            return Err(reason);
         }
     }
     if !runtime.member_file.drain().is_empty() {
         update(runtime, &mut keeper);
     }
-    if runtime.status.stop_reason() == Some(StopReason::Removed) {
-        keeper.removed();
+    if let Some(reason) = runtime.status.stop_reason() {
+        keeper.stopped(&reason);
     }
     Ok(())
 }
@@ -57,17 +81,22 @@ fn update<M: RawStateMachine>(runtime: &Runtime<M>, keeper: &mut MemberFileKeepe
     runtime.status.set_repair(keeper.last_repair());
 }
 
+/// Returns the reason to stop, if an empty or single-member replica belongs to another cluster.
 fn check_cluster<M: RawStateMachine>(
     runtime: &Runtime<M>,
     keeper: &MemberFileKeeper,
     discovery: &Discovery,
-) -> Result<(), StopReason> {
-    let peers = discovery.probe();
-    let facts = discovery.facts(Directory::Empty, keeper.file.as_ref(), &peers);
+) -> Option<StopReason> {
     let status = runtime.status.get();
-    let is_unused = status.last == 0 && status.leader.is_none();
-    if is_unused && is_in_wrong_cluster(&facts, status.cluster_id) {
-        return Err(StopReason::WrongCluster);
+    if let Some(own) = status.instance.filter(|_| status.members.len() == 1) {
+        let peers = discovery.probe_foreign_peers();
+        let peer = original_of(own, &keeper.identity, &discovery.settings, &peers)?;
+        return Some(StopReason::ClusterConflict { peer });
     }
-    Ok(())
+    let peers = (status.last == 0).then(|| discovery.probe())?;
+    let status = runtime.status.get();
+    let facts = discovery.facts(Directory::Empty, keeper.file.as_ref(), &peers);
+    let is_unused = status.last == 0 && status.leader.is_none();
+    (is_unused && is_in_wrong_cluster(&facts, status.cluster_id))
+        .then_some(StopReason::WrongCluster)
 }

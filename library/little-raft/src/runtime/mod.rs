@@ -32,7 +32,6 @@ mod raft_thread;
 mod read_snapshot;
 mod repair;
 mod scrub;
-
 pub(crate) mod staging;
 mod stop;
 mod workers;
@@ -46,6 +45,7 @@ use bytes::Bytes;
 use little_raft_core::{Entry, Input, Message, ReplicaId};
 
 use self::cancel::Cancellation;
+use self::member_file::Notice;
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Rejected};
 use self::raft_thread::RaftThread;
@@ -74,7 +74,7 @@ pub(crate) type RecordWriter = Box<dyn FnMut(RecordingChunk) -> io::Result<()> +
 pub(crate) struct AuxWriters {
     pub(crate) record: Option<RecordWriter>,
     pub(crate) notes: Option<SkipNotes>,
-    pub(crate) token_hash: u64,
+    pub(crate) token_hash: Option<u64>,
     pub(crate) member_file: Option<(MemberFileKeeper, Discovery)>,
 }
 
@@ -102,8 +102,7 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     apply: Queue<ApplyWork<M>>,
     files: Queue<FileWork>,
     record: Queue<RecordingChunk>,
-    /// Membership change notifications for the thread that updates the member file.
-    member_file: Queue<()>,
+    member_file: Queue<Notice>,
     /// Requests for an immediate scan, sent when a read encounters corruption.
     scrub: Queue<()>,
     blocked: Mutex<Blocked>,
@@ -111,7 +110,7 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     /// The user-defined version of the state machine.
     pub(crate) version: String,
     /// A hash of the cluster token, which is reported to empty members.
-    pub(crate) token_hash: u64,
+    pub(crate) token_hash: Option<u64>,
     downloads: downloads::Downloads,
     /// The size of outgoing snapshot chunks.
     chunk_bytes: usize,
@@ -140,7 +139,7 @@ impl<M: RawStateMachine> Runtime<M> {
             blocked: Mutex::default(),
             status: Arc::new(status),
             version: String::new(),
-            token_hash: 0,
+            token_hash: None,
             downloads: downloads::Downloads::new(),
             chunk_bytes: 0,
             observer,
@@ -336,6 +335,13 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
         let _ = self
             .inbox
             .offer(EngineInput::Found(peer, address.into()), 0);
+    }
+
+    fn foreign_peer(&self, address: &str) {
+        // This can safely be dropped, because the peer keeps dialing.
+        let _ = self
+            .member_file
+            .offer(Notice::ForeignPeer(address.into()), address.len());
     }
 
     fn call(&self, request: Bytes) -> Option<Bytes> {

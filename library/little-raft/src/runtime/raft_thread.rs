@@ -112,7 +112,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         let has_new_instance = std::mem::replace(&mut self.instance, instance) != instance;
         if has_new_members || has_new_instance {
             // One pending notification is enough.
-            let _ = runtime.member_file.offer((), 0);
+            let _ = runtime.member_file.offer(super::Notice::MembersChanged, 0);
         }
         for event in &outputs.events {
             if let Event::RoundTrip(follower, time) = event {

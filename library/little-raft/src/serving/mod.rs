@@ -107,7 +107,7 @@ fn serve<M: RawStateMachine>(
                 Ok(members) => members,
                 Err(failure) => return Some(Err(failure)),
             };
-            if let Err(text) = demotion.check_directory(&members) {
+            if let Err(text) = demotion.check(&members) {
                 return Some(Err(Failure::Rejected(text)));
             }
             let mut change = MemberChange::new().expecting(members.version).within(time);

@@ -135,7 +135,13 @@ impl PoisonEntries {
         }
         let note = notes.of(entry).map_err(unusable)?;
         if note == Some(SkipNote::Agreed) {
-            return Ok(wait.request_skip(entry, facts));
+            let step = wait.request_skip(entry, facts);
+            if let SkipStep::Propose(_) = step {
+                // The operator's tool may not have synced the note yet. If the note were lost, this
+                // replica could apply the entry after agreeing to skip it.
+                notes.sync().map_err(unusable)?;
+            }
+            return Ok(step);
         }
         // Retry the entry eventually, because the binary may have been fixed. If an operator has
         // just agreed to skip it, the `Failed` note has been renamed and cannot be removed.

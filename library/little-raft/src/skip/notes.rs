@@ -6,9 +6,7 @@
 //! operations succeeds.
 
 use std::collections::BTreeMap;
-
 use std::io::{self, ErrorKind};
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -77,7 +75,7 @@ impl SkipNotes {
     pub fn add_failed(&self, entry: EntryId) -> io::Result<()> {
         self.disk.create_dir(&self.dir)?;
         self.disk.create(&self.path(entry, SkipNote::Failed))?;
-        self.disk.sync_dir(&self.dir)
+        self.sync()
     }
 
     /// Records a panic while applying `entry`, and returns the stop reason. An operator can skip
@@ -97,6 +95,7 @@ impl SkipNotes {
 
     /// Records that an operator agrees to skip an entry. Returns `false` if the state machine has
     /// not failed at that entry.
+    #[cfg(feature = "internals")]
     pub fn agree(&self, entry: EntryId) -> io::Result<bool> {
         self.change(entry, SkipNote::Failed, SkipNote::Agreed)?;
         Ok(matches!(
@@ -125,12 +124,15 @@ impl SkipNotes {
         self.finish(self.disk.remove(&self.path(entry, note)))
     }
 
+    /// Makes the changes of other processes durable too.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.disk.sync_dir(&self.dir)
+    }
+
     fn finish(&self, change: io::Result<()>) -> io::Result<bool> {
         match change {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-            change => change
-                .and_then(|()| self.disk.sync_dir(&self.dir))
-                .map(|()| true),
+            change => change.and_then(|()| self.sync()).map(|()| true),
         }
     }
 

@@ -93,9 +93,9 @@ fn missing_attributes(
 fn warn_not_a_member(name: &str, peer_url: &str, listens: &[SocketAddr]) {
     let listens: Vec<_> = listens.iter().map(SocketAddr::to_string).collect();
     tracing::warn!(
-        "waiting to be added to the cluster; run `little-raft member add {name} \
-         --peer-urls={peer_url}`; if this member was already added, check that its peer URL \
-         reaches the listen address {}",
+        "waiting for the leader to contact this member; if it is new, run `little-raft member add \
+         {name} --peer-urls={peer_url}`; otherwise, check that the cluster has a leader, and that \
+         the peer URL reaches the listen address {}",
         listens.join(" and ")
     );
 }

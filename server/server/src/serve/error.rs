@@ -128,6 +128,7 @@ impl ServeError {
                 | StartError::Corrupt(_)
                 | StartError::CorruptState(_)
                 | StartError::Diverged { .. }
+                | StartError::ClusterConflict { .. }
                 | StartError::ForeignState,
             )
             | Self::Restart {

@@ -10,7 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, UNIX_EPOCH};
 
 use little_raft::cluster::{Member, Witness};
-use little_raft::internals::{Corruption, Healing, PeerReply, RemotePeers, token_hash};
+use little_raft::internals::{Corruption, Healing, PeerReply, RemotePeers, is_token_of};
 use little_raft::raw::RawStateMachine;
 use little_raft::{Client, Replica};
 
@@ -133,7 +133,7 @@ fn probe(config: &Config, timeout: Duration) -> Option<Member> {
     let with_leader = replies.iter().filter(|peer| peer.has_leader);
     let listed = with_leader.filter_map(|peer| Some((peer, peer.members.iter().find(is_here)?)));
     let (ours, foreign): (Vec<_>, Vec<_>) =
-        listed.partition(|(peer, member)| may_take(config, peer, member));
+        listed.partition(|(peer, member)| may_take(config, peer, member, &replies));
     if config.healing.enabled && ours.is_empty() && !foreign.is_empty() {
         static WARNING: Once = Once::new();
         WARNING.call_once(|| {
@@ -149,10 +149,10 @@ fn probe(config: &Config, timeout: Duration) -> Option<Member> {
 
 /// Returns whether this member may take the ID of `listed`, which `peer` has reported. A joining
 /// member needs no token, but replaces an earlier data directory only if it has no other token.
-fn may_take(config: &Config, peer: &PeerReply, listed: &Member) -> bool {
+fn may_take(config: &Config, peer: &PeerReply, listed: &Member, replies: &[PeerReply]) -> bool {
     let is_expected = config.joins && listed.directory_id.is_none();
     let needs_no_token = config.joins && config.token == DEFAULT_TOKEN;
-    let has_token = peer.token_hash == token_hash(&config.token);
+    let has_token = is_token_of(peer.cluster, &config.token, replies);
     is_expected || config.healing.enabled && (has_token || needs_no_token)
 }
 
@@ -163,7 +163,7 @@ fn peer_addresses(config: &Config) -> impl Iterator<Item = &String> {
     config.join_at.iter().chain(others)
 }
 
-fn peers(config: &Config) -> RemotePeers {
+pub(super) fn peers(config: &Config) -> RemotePeers {
     let tls = config.peer_tls.clone();
     tls.map_or_else(RemotePeers::tcp, RemotePeers::tls)
 }

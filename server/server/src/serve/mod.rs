@@ -31,7 +31,9 @@ use crate::api::dispatch::Routers;
 use crate::api::witness::Witness;
 use crate::api::{Api, BACKUPS_MAX, Jwt, Simple, Terminator, Tokens};
 use crate::command::MemberAttributes;
-use crate::config::{self, Address, AuthToken, Config, PortServices, ServeArgs, environment};
+use crate::config::{
+    self, Address, AuthToken, Config, DEFAULT_TOKEN, PortServices, ServeArgs, environment,
+};
 use crate::data_dir::{self, log_dir, store_file};
 use crate::metrics::Metrics;
 use crate::node::{Node, until};
@@ -247,7 +249,10 @@ async fn serve_api(
     }
     tokio::spawn(scrub::watch_file(api.reader.clone()));
     if let Some(interval) = config.scrub_interval {
-        tokio::spawn(scrub::run(api.reader.clone(), interval));
+        let (api, peers) = (Arc::clone(&api), member_id::peers(config));
+        let reader = api.reader.clone();
+        let is_dispensable = move || scrub::is_dispensable(&api.node.status(), &peers);
+        tokio::spawn(scrub::run(reader, interval, is_dispensable));
     }
     let routers = Routers {
         dashboard: dashboard::router(&api, config),
@@ -436,7 +441,10 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
             bootstrap
                 .witnesses
                 .extend(witnesses.map(|member| member.id));
-            bootstrap.token.clone_from(&config.token);
+            // A joining member needs no token, so the default must not contradict the cluster's.
+            if !config.joins || config.token != DEFAULT_TOKEN {
+                bootstrap.token.clone_from(&config.token);
+            }
         })
         .data_dir(log_dir(&config.data_dir))
         .layout(&config.data_dir, [store_file(&config.data_dir)])

@@ -3,33 +3,92 @@
 
 use std::time::Duration;
 
+use little_raft::cluster::{Member, Membership};
+use little_raft::internals::RemotePeers;
+use little_raft::status::Status;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::store::{Reader, Revision};
+use crate::store::{Reader, Revision, StoreError};
 
 /// The number of bytes that a scrub reads between pauses. This limits the scrub to 10 MB/s.
 const STEP_BYTES: usize = 1_000_000;
 const PAUSE: Duration = Duration::from_millis(100);
 const EXISTENCE_INTERVAL: Duration = Duration::from_secs(1);
+/// The intervals at which a postponed repair is reconsidered, and at which it is logged.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const RETRIES_PER_WARNING: u64 = 60;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Scrubs the store once per interval. If corruption is found, the store is marked as failed, which
-/// triggers a repair.
-pub(super) async fn run(reader: Reader, interval: Duration) {
+/// triggers a repair. A repair takes this member out of service, so that is postponed until
+/// `is_dispensable` returns `true`.
+pub(super) async fn run(
+    reader: Reader,
+    interval: Duration,
+    is_dispensable: impl Fn() -> bool + Clone + Send + 'static,
+) {
     // Wait half an interval so that this scrub does not coincide with the library's log scrub,
     // which runs at the end of each interval.
     sleep(interval / 2).await;
-    loop {
-        let mut next = Some(Revision::default());
-        while let Some(from) = next {
-            let reader = reader.clone();
-            let step = spawn_blocking(move || reader.scrub(from, STEP_BYTES)).await;
-            let Ok(Ok(after)) = step else { return };
-            next = after;
-            sleep(PAUSE).await;
+    let error = loop {
+        match scrub(&reader).await {
+            Ok(()) => sleep(interval).await,
+            Err(error) => break error,
         }
-        sleep(interval).await;
+    };
+    for attempt in 0.. {
+        if spawn_blocking(is_dispensable.clone())
+            .await
+            .unwrap_or(false)
+        {
+            break;
+        }
+        if attempt % RETRIES_PER_WARNING == 0 {
+            let text = "postponing the repair of the store, because the cluster needs this member";
+            tracing::error!(%error, "{text}");
+        }
+        sleep(RETRY_INTERVAL).await;
     }
+    reader.fail(error);
+}
+
+async fn scrub(reader: &Reader) -> Result<(), StoreError> {
+    let mut next = Some(Revision::default());
+    while let Some(from) = next {
+        let reader = reader.clone();
+        // The task is canceled only when the runtime shuts down.
+        next = spawn_blocking(move || reader.scrub(from, STEP_BYTES))
+            .await
+            .unwrap_or(Ok(None))?;
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Returns whether the other members can keep committing without this one, and can replace its
+/// state. Blocks while it queries them.
+pub(super) fn is_dispensable(status: &Status, peers: &RemotePeers) -> bool {
+    let is_ready = |member: &&Member| {
+        let replies = peers.probe([&member.address], PROBE_TIMEOUT);
+        replies.iter().any(|peer| {
+            peer.cluster == status.cluster_id
+                && peer.has_leader
+                && (member.witness || peer.applied >= status.applied)
+        })
+    };
+    let others = status
+        .members
+        .iter()
+        .filter(|member| member.id != status.id);
+    are_enough(&status.members, &Vec::from_iter(others.filter(is_ready)))
+}
+
+/// Returns whether the `ready` members form a quorum that includes a full replica.
+fn are_enough(members: &[Member], ready: &[&Member]) -> bool {
+    let is_ready = |id| ready.iter().any(|member| member.id == id);
+    ready.iter().any(|member| !member.witness)
+        && Membership::initial(members.to_vec()).has_quorum(is_ready)
 }
 
 /// Checks periodically that the store file exists. If the file is deleted, the store is marked as
@@ -37,5 +96,25 @@ pub(super) async fn run(reader: Reader, interval: Duration) {
 pub(super) async fn watch_file(reader: Reader) {
     while reader.check_exists().is_ok() {
         sleep(EXISTENCE_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repair_needs_a_quorum_with_a_full_replica() {
+        let members = [
+            Member::voter(1, "a"),
+            Member::voter(2, "b"),
+            Member::witness(3, "c"),
+            Member::witness(4, "d"),
+            Member::witness(5, "e"),
+        ];
+        let [_, full, first, second, third] = members.each_ref();
+        assert!(are_enough(&members, &[full, first, second]));
+        assert!(!are_enough(&members, &[full, first]));
+        assert!(!are_enough(&members, &[first, second, third]));
     }
 }

@@ -1,4 +1,5 @@
 use std::net::TcpListener;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use clap::Parser;
@@ -96,8 +97,14 @@ async fn scrub_finds_corruption_in_unread_data() {
     let reader = store.reader();
     assert_eq!(reader.scrub(Default::default(), 1 << 20).unwrap(), None);
     file.rot();
-    let pass = scrub::run(reader.clone(), Duration::from_millis(1));
+    // The repair is postponed once, and the store must stay usable in the meantime.
+    let (usable, checks) = (reader.clone(), Arc::new(AtomicUsize::new(0)));
+    let counted = Arc::clone(&checks);
+    let is_dispensable =
+        move || usable.failure().is_none() && counted.fetch_add(1, Ordering::SeqCst) > 0;
+    let pass = scrub::run(reader.clone(), Duration::from_millis(1), is_dispensable);
     let ended = tokio::time::timeout(Duration::from_secs(30), pass).await;
     ended.expect("scrub should stop at the corruption");
     assert!(matches!(reader.failure(), Some(StoreError::Corrupt { .. })));
+    assert_eq!(checks.load(Ordering::SeqCst), 2);
 }

@@ -251,17 +251,22 @@ impl Disk {
     ///
     /// Returns an error if the store has failed, or on an I/O error.
     pub fn view(&self) -> Result<DiskView, StoreError> {
+        self.view_with(self.health.clone())
+    }
+
+    /// Returns a view whose errors are recorded in `health`, instead of failing the store.
+    pub(super) fn view_with(&self, health: Arc<Health>) -> Result<DiskView, StoreError> {
         let database = self.database();
         let before = self.before();
         let open = || match &*before {
             Some(before) => Ok(before.open_table(RECORDS)?),
             None => Ok(database.begin_read()?.open_table(RECORDS)?),
         };
-        let records = self.health.attempt("read", open)?;
+        let records = health.attempt("read", open)?;
         Ok(DiskView {
             records: CatchDropPanic::new(records),
             _database: database,
-            health: self.health.clone(),
+            health,
         })
     }
 

@@ -4,6 +4,7 @@ use little_raft::internals::drop_from_page_cache;
 
 use super::Reader;
 use super::error::StoreError;
+use super::health::Health;
 use super::record::{HEADER_BYTES, Revision};
 use crate::data_dir::log_dir;
 
@@ -37,13 +38,14 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// If a record is corrupt or unreadable, marks the store as failed and returns an error.
+    /// Returns an error if a record is corrupt or unreadable. The store remains usable until
+    /// [`fail`](Self::fail) is called, or until a request reads that record.
     pub fn scrub(&self, from: Revision, bytes: usize) -> Result<Option<Revision>, StoreError> {
         let disk = &self.shared.disk;
         if from == Revision::default() {
             drop_from_page_cache(&disk.health().path);
         }
-        let (view, mut read) = (disk.view()?, 0);
+        let (view, mut read) = (disk.view_with(Health::of(&disk.health().path))?, 0);
         for stored in view.records_from(from)? {
             let (revision, record) = stored?;
             read += HEADER_BYTES + record.key.len() + record.value.len();
@@ -52,5 +54,10 @@ impl Reader {
             }
         }
         Ok(None)
+    }
+
+    /// Marks the store as failed.
+    pub fn fail(&self, error: StoreError) {
+        self.shared.disk.health().fail(error);
     }
 }

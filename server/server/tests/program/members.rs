@@ -564,7 +564,7 @@ fn member_awaiting_snapshot_does_not_log_add_hint() {
         .split_once("waiting for a snapshot")
         .expect("log should contain the message");
     assert!(
-        !since.contains("waiting to be added to the cluster"),
+        !since.contains("waiting for the leader to contact this member"),
         "{all}"
     );
     drop(newcomer.stdin.take());
@@ -583,7 +583,7 @@ fn joining_member_logs_what_it_waits_for() {
     until("the log message", || {
         joiner
             .logged()
-            .contains("waiting to be added to the cluster; run")
+            .contains("waiting for the leader to contact this member; if it is new, run")
     });
     done(
         &server.client_url,

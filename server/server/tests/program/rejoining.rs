@@ -250,6 +250,10 @@ fn first_member_that_bootstrapped_again_stops_and_keeps_its_data() {
     assert_has(&three[1], "key");
     three[1..].iter_mut().for_each(Server::kill);
     three[0].restart();
+    assert_eq!(exit_code(&mut three[0]), NEEDS_OPERATOR);
+    let marker = format!("{}/raft/duplicate", three[0].flag("--data-dir"));
+    fs::remove_file(marker).expect("marker should exist");
+    three[0].restart();
     assert_has(&three[0], "second cluster");
 }
 

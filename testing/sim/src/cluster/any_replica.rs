@@ -95,7 +95,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         PeerReply {
             cluster: raft.config().cluster,
             instance: raft.instance(),
-            token_hash: token_hash(TOKEN),
+            token_hash: Some(token_hash(TOKEN)),
             members: raft.membership().members.clone(),
             version: String::new(),
             has_leader: raft.leader().is_some(),

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use little_raft::error::StartError;
+use little_raft::error::{StartError, StopReason};
 use little_raft::internals::{Corruption, MemberFile, cluster_id};
 use little_raft::raw::RawStateMachine;
-use little_raft_core::Identity;
+use little_raft_core::{Identity, Message};
 use little_raft_engine::startup_decision::{
-    Decision, Directory, Facts, PeerReply, Settings, decide, is_in_wrong_cluster,
+    Decision, Directory, Facts, PeerReply, Settings, decide, is_in_wrong_cluster, original_of,
 };
 
 use super::disk::DATA_DIR;
@@ -61,20 +61,48 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(identity)
     }
 
-    /// Checks once per second whether an empty replica was started for the wrong cluster.
+    /// Records that a member of another cluster has dialed a replica, as the transport does.
+    pub(super) fn note_foreign_peer(&mut self, message: &Message) {
+        let Some(host) = self
+            .hosts
+            .get_mut(&message.to.0)
+            .filter(|_| self.disks.is_some())
+        else {
+            return;
+        };
+        if host
+            .running
+            .as_ref()
+            .is_some_and(|replica| replica.raft().config().cluster != message.cluster)
+        {
+            host.foreign_peers.insert(message.from.0);
+        }
+    }
+
+    /// Checks once per second whether an empty or single-member replica belongs to another cluster.
     pub(super) fn check_cluster(&mut self, id: u64, start: u64) {
         let host = &self.hosts[&id];
         let running = host.running.as_ref().filter(|_| host.start == start);
         let raft = running.map(|replica| replica.raft());
-        let (Some(raft), Some(healing)) =
-            (raft.filter(|it| it.last().index == 0), self.healing(id))
-        else {
+        let is_alone = raft.is_some_and(|raft| raft.membership().members.len() == 1);
+        let (Some(raft), Some(healing)) = (
+            raft.filter(|it| it.last().index == 0 || is_alone),
+            self.healing(id),
+        ) else {
             return;
         };
         let file = healing.member_file().ok().flatten();
         let (settings, peers) = (self.settings(id), self.probe(id, file.as_ref()));
         let facts = facts(&settings, Directory::Empty, file.as_ref(), &peers);
-        if raft.leader().is_none() && is_in_wrong_cluster(&facts, raft.config().cluster) {
+        let own = raft
+            .instance()
+            .filter(|_| is_alone && !host.foreign_peers.is_empty());
+        let is_unused = raft.last().index == 0 && raft.leader().is_none();
+        let stored = running.map(|replica| replica.identity());
+        if let Some(peer) = own.and_then(|own| original_of(own, stored?, &settings, &peers)) {
+            self.reach("duplicate of a restored cluster stopped");
+            self.ended(id, &StopReason::ClusterConflict { peer });
+        } else if is_unused && is_in_wrong_cluster(&facts, raft.config().cluster) {
             self.begin_repair(id, RepairStep::MoveAside(Corruption::WrongCluster));
         } else {
             self.at(SECOND, SimEvent::CheckCluster { id, start });
@@ -92,8 +120,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Queries the initial members and those in the member file. A replica that is configured to
-    /// join queries the replicas of its cluster that existed before it.
+    /// Queries the initial members, those in the member file, and foreign peers. A replica that is
+    /// configured to join queries the replicas of its cluster that existed before it.
     fn probe(&self, id: u64, file: Option<&MemberFile>) -> Vec<PeerReply> {
         let bootstrap = &self.hosts[&id].setup.bootstrap;
         let joins = bootstrap.initial_members.is_empty();
@@ -104,7 +132,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         } else {
             members.map(|member| member.id.0).collect()
         };
-        let others = ids.into_iter().filter(|peer| *peer != id);
+        let others = ids
+            .union(&self.hosts[&id].foreign_peers)
+            .copied()
+            .filter(|peer| *peer != id);
         let replicas = others.filter_map(|peer| self.reachable(id, peer));
         let replies = replicas.map(|replica| replica.about());
         let is_known = |reply: &PeerReply| !joins || reply.cluster == bootstrap.cluster;

@@ -251,6 +251,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn end(&mut self, id: u64) {
         let seat = self.hosts.get_mut(&id).expect("replica should exist");
         seat.repair = None;
+        seat.foreign_peers.clear();
         if let Some(running) = seat.running.take() {
             running.end_in_the_middle(&seat.disk, &mut self.random);
         }

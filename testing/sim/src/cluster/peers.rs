@@ -72,7 +72,7 @@ impl<M: RawStateMachine<Response: Debug>> Peers for SimPeers<'_, '_, M> {
         } else {
             self.world.checks.members()
         };
-        let checked = demotion.check_directory(members);
+        let checked = demotion.check(members);
         checked.map_err(HealError::Rejected)?;
         self.request.borrow_mut().get_or_insert(DemotionRequest {
             peer: peer.id.0,

@@ -131,6 +131,8 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     pub(super) repair: Option<Repair>,
     /// The keeper of the member file, and the membership that it has last received.
     pub(super) keeper: Option<(MemberFileKeeper, Option<Membership>)>,
+    /// The members of other clusters that have dialed this process.
+    pub(super) foreign_peers: BTreeSet<u64>,
     /// The incarnation number. Events for earlier incarnations are ignored.
     pub(super) start: u64,
     pub(super) busy: BTreeSet<Part>,
@@ -386,6 +388,10 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 format!("more than {DUE_MAX} events are scheduled"),
             );
         }
+        // With disk faults, every member may have stopped permanently.
+        if self.due.is_empty() && self.disks.is_some() {
+            self.at(SECOND, SimEvent::Query);
+        }
         let ((time, _), due) = self
             .due
             .pop_first()
@@ -408,6 +414,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             }
             SimEvent::Arrive(message) => {
                 let message = self.carried(&message);
+                self.note_foreign_peer(&message);
                 let to = message.to.0;
                 let seat = self.hosts.get_mut(&to);
                 if let Some(seat) = seat.filter(|seat| seat.running.is_some()) {
@@ -534,6 +541,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             running: None,
             repair: None,
             keeper: None,
+            foreign_peers: BTreeSet::new(),
             start: 0,
             busy: BTreeSet::new(),
             wake_at: None,
@@ -744,7 +752,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
     }
 
     /// Handles a stop requested by the replica's engine.
-    fn ended(&mut self, id: u64, reason: &StopReason) {
+    pub(super) fn ended(&mut self, id: u64, reason: &StopReason) {
         if self.is_corrupted(id) && Corruption::of(reason).is_some() {
             return self.failed(id, reason);
         }

@@ -210,8 +210,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         for host in other.hosts.values_mut() {
             host.setup.stored_every = 1;
         }
+        // The ledger must not record this cluster's commands, so its clients stay idle.
+        other.injects_faults = false;
         other.start_all();
-        if let Err(violation) = other.pass(2 * SECOND) {
+        let ran = other.pass(2 * SECOND).and_then(|()| {
+            for _ in 0..other.random.between(1, 40) {
+                other.propose_foreign(other.leader().unwrap_or(1));
+            }
+            other.pass(SECOND / 2)
+        });
+        if let Err(violation) = ran {
             self.ledger.open().violation = Some(violation);
         }
         other

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use little_raft::cluster::ReplicaId;
 use little_raft::error::{StartError, StopReason};
-use little_raft::internals::HealError;
+use little_raft::internals::{HealError, MemberFile};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft_engine::{Answer, EngineInput, Submission};
@@ -122,10 +122,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if leads && !was_foreign {
             self.reach("second cluster bootstrapped");
             self.log_event(format!("{id} bootstraps a second cluster"));
-            let command = tagged(FOREIGN_TAG, &(self.workload)(&mut self.random));
-            let proposal = Submission::command(command, Answer::new().0);
-            self.give(id, EngineInput::Propose(proposal));
+            self.propose_foreign(id);
         }
+    }
+
+    /// Proposes a command that the ledger does not record.
+    pub(super) fn propose_foreign(&mut self, id: u64) {
+        let command = tagged(FOREIGN_TAG, &(self.workload)(&mut self.random));
+        let proposal = Submission::command(command, Answer::new().0);
+        self.give(id, EngineInput::Propose(proposal));
     }
 
     /// Checks that a replica has started with all the data that no fault has touched.
@@ -187,8 +192,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(in crate::cluster) fn note_move(&mut self, id: u64) -> Option<u64> {
         self.hosts[&id].durable.forget();
         let volume = self.volume(id);
+        if volume.is_foreign {
+            return None;
+        }
         volume.held_aside = volume.held_aside.max(Some(volume.held));
-        volume.directory_id.filter(|_| !volume.is_foreign)
+        volume.directory_id
     }
 
     /// Checks that the data that a repair has moved aside is deleted only if it has been replaced.
@@ -225,6 +233,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 "volume of another member rejected"
             }
             StartError::ForeignState if volume.is_foreign => "foreign state rejected at startup",
+            StartError::ClusterConflict { .. } if volume.is_foreign => {
+                "duplicate cluster refused to restart"
+            }
             _ => return false,
         };
         self.reach(what);
@@ -247,14 +258,20 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.violate("no unexpected stops", text);
         } else if matches!(reason, StopReason::ClusterConflict { .. }) {
             self.reach("duplicate cluster stopped");
+            let keeper = self.hosts[&id].keeper.iter();
+            keeper.for_each(|(keeper, _)| keeper.stopped(reason));
         }
     }
 
-    /// Checks that a repair gives up only on foreign data, or if no other full replica is known.
+    /// Checks that a repair gives up only on foreign data, or if no member file lists another full
+    /// replica of this cluster.
     pub(in crate::cluster) fn check_abandoned(&mut self, id: u64, error: &HealError) {
         let healing = self.healing(id).expect("self-healing should be enabled");
         let mut others = self.hosts.iter().filter(|(other, _)| **other != id);
-        let has_no_peers = matches!(healing.member_file(), Ok(None))
+        let is_current = |file: MemberFile| file.identity.cluster == self.cluster;
+        let has_no_peers = healing
+            .member_file()
+            .is_ok_and(|file| !file.is_some_and(is_current))
             || others.all(|(_, host)| host.setup.is_witness);
         let volume = self.volume(id);
         let is_misplaced = volume.owner.is_some_and(|owner| owner != id);

@@ -17,6 +17,8 @@ const BUILD_NANOS: u64 = 60 * SECOND;
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cluster) struct Layout {
     origin: Origin,
+    /// Whether the initial members are restored from a backup, and keep their original flags.
+    is_restored: bool,
     size: u64,
     /// Whether destructive faults are limited to those that leave a quorum of disks.
     pub(super) keeps_quorum: bool,
@@ -36,19 +38,13 @@ enum Origin {
     /// The cluster is recovered from one member. The others are added again, and keep their
     /// original flags.
     Recovered,
-    /// All members are restored from a backup, and keep their original flags.
-    Restored,
 }
 
 impl Layout {
     pub(in crate::cluster) fn draw(replicas: Option<(u64, u64)>, random: &mut Random) -> Self {
         Self {
-            origin: random.pick(&[
-                Origin::Bootstrapped,
-                Origin::Grown,
-                Origin::Recovered,
-                Origin::Restored,
-            ]),
+            origin: random.pick(&[Origin::Bootstrapped, Origin::Grown, Origin::Recovered]),
+            is_restored: random.chance(400),
             size: match replicas {
                 None => random.pick(&[2, 3, 3, 3, 3, 4, 5, 5]),
                 Some((low, high)) => random.between(low, high),
@@ -63,7 +59,7 @@ impl Layout {
     pub(in crate::cluster) fn initial_members(self) -> u64 {
         match self.origin {
             Origin::Grown => 1,
-            Origin::Bootstrapped | Origin::Recovered | Origin::Restored => self.size,
+            Origin::Bootstrapped | Origin::Recovered => self.size,
         }
     }
 }
@@ -73,6 +69,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn build_cluster(&mut self) -> Result<(), Violation> {
         let Layout {
             origin,
+            is_restored,
             size,
             has_mount_points,
             ..
@@ -80,7 +77,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         for host in self.hosts.values() {
             host.disk.set_mounted(has_mount_points);
         }
-        if origin == Origin::Restored {
+        if is_restored {
             self.restore_from_backup();
         }
         self.start_all();

@@ -63,6 +63,8 @@ pub(super) const REACHED: &[&str] = &[
     "member left over from before a recovery ignored",
     "second cluster bootstrapped",
     "duplicate cluster stopped",
+    "duplicate of a restored cluster stopped",
+    "duplicate cluster refused to restart",
     "all members repaired",
     "quorum of disks lost",
 ];

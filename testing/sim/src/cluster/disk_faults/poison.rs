@@ -4,6 +4,7 @@
 use std::fmt::Debug;
 
 use little_raft::error::EntryId;
+use little_raft::internals::SkipNote;
 use little_raft::raw::RawStateMachine;
 use little_raft_engine::{Answer, EngineInput, Submission};
 
@@ -41,6 +42,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             if self.now < began + 5 * SECOND && self.random.chance(300) {
                 self.cut_power(id);
                 self.note_fault();
+                self.check_agreement_is_kept(id);
             } else {
                 self.agree_to_skip(id);
             }
@@ -57,6 +59,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.ensure(2 * agreed > full, "skip needs a majority", || {
             format!("the entry at {index} was skipped, but only {agreed} of {full} agreed")
         })
+    }
+
+    fn check_agreement_is_kept(&mut self, id: u64) {
+        let notes = skip_notes(&self.hosts[&id].disk).all();
+        let has_failed =
+            notes.is_ok_and(|notes| notes.values().any(|note| *note == SkipNote::Failed));
+        if has_failed && self.volume(id).has_agreed {
+            self.violate(
+                "skip needs a majority",
+                format!("{id} has lost its agreement to skip the entry"),
+            );
+        }
     }
 
     /// Marks the entry for skipping, as an operator would. The tool may be killed at any point.
