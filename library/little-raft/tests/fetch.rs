@@ -14,7 +14,8 @@ use little_raft::internals::{
 };
 use little_raft::storage::{MemoryStorage, Storage};
 use little_raft_core::{
-    HardState, Identity, InstanceId, Member, Membership, Position, ReplicaId, SnapshotMeta, Write,
+    Codec, Entry, EntryKind, HardState, Identity, InstanceId, Member, Membership, Position,
+    ReplicaId, SnapshotMeta, Write,
 };
 use little_raft_engine::{FullSnapshot, MissingState};
 use tempfile::TempDir;
@@ -147,6 +148,10 @@ impl Stateless {
     }
 
     fn with_log(base: SnapshotMeta) -> Self {
+        Self::with_entries(base, Vec::new())
+    }
+
+    fn with_entries(base: SnapshotMeta, entries: Vec<Entry>) -> Self {
         let dir = TempDir::new().expect("creates");
         let healing = Healing::new(dir.path().join("data"));
         let member = Self { healing, dir };
@@ -158,7 +163,7 @@ impl Stateless {
                 ..HardState::default()
             },
             base: Some(Box::new(base)),
-            entries: [].into(),
+            entries: entries.into(),
         };
         let mut storage = member.storage();
         storage.open(&identity()).expect("opens");
@@ -311,6 +316,44 @@ fn state_can_be_fetched_before_readmission() {
     Stateless::new().fetch(&peers).expect("fetches");
 }
 
+/// The log of a restored cluster has its instance id only in an entry.
+#[test]
+fn state_of_a_restored_cluster_can_be_fetched_before_readmission() {
+    let (mut base, payload) = (meta(BASE), membership().to_bytes());
+    base.membership.instance = None;
+    let entry = Entry {
+        position: Position::new(BASE + 1, 1),
+        proposal: 0,
+        kind: EntryKind::Membership,
+        time: 0,
+        checksum: crc32c::crc32c(&payload),
+        payload,
+    };
+    let peers = FakePeers::serving(|meta| meta.membership.members[0].directory_id = Some(999));
+    Stateless::with_entries(base, vec![entry])
+        .fetch(&peers)
+        .expect("fetches");
+}
+
+/// If the identity file is missing, only the segments show that an interrupted move is incomplete.
+#[test]
+fn snapshots_are_moved_aside_before_segments() {
+    let member = Stateless::new();
+    let mut storage = member.storage();
+    storage.open(&identity()).expect("opens");
+    save_snapshot(&storage, &meta(BASE));
+    drop(storage);
+    let names = member.healing.inspect().expect("reads").names;
+    let snapshots = names
+        .iter()
+        .position(|name| name == "snapshots")
+        .expect("lists snapshots");
+    assert!(
+        names[..snapshots].iter().all(|name| name == "manifest"),
+        "{names:?}"
+    );
+}
+
 #[test]
 fn implausible_snapshot_is_rejected() {
     let peers = FakePeers::serving(|meta| meta.position.index = u64::MAX - 1);
@@ -360,23 +403,6 @@ fn second_repair_backs_off() {
     let (member, peers) = (Stateless::new(), FakePeers::new());
     member.repair(Corruption::State, &peers).expect("repairs");
     assert_waits(member.repair(Corruption::State, &peers), "previous repair");
-}
-
-#[test]
-fn demotion_requires_a_member_of_the_same_instance() {
-    let check = |id, instance| {
-        Demotion {
-            cluster: CLUSTER,
-            id: ReplicaId(id),
-            instance,
-            last: Position::default(),
-        }
-        .check(&membership())
-        .is_ok()
-    };
-    assert!(check(1, instance(1)));
-    assert!(!check(1, instance(2)));
-    assert!(!check(4, instance(1)));
 }
 
 /// A running single-member cluster, to which a test sends requests in that member's own name.
@@ -449,8 +475,16 @@ fn member_of_another_cluster_is_not_served() {
 }
 
 #[test]
-fn demotion_from_another_instance_is_rejected_permanently() {
-    let error = Source::new().await_demotion_error(instance(1), "belongs to another cluster");
+fn demotion_from_another_instance_is_retried() {
+    let error = Source::new().await_demotion_error(instance(1), "another cluster");
+    assert!(matches!(error, HealError::Waiting(_)), "{error}");
+}
+
+#[test]
+fn demotion_of_a_removed_member_is_rejected_permanently() {
+    let mut source = Source::new();
+    source.member.id = ReplicaId(9);
+    let error = source.await_demotion_error(None, "no replica");
     assert!(matches!(error, HealError::Rejected(_)), "{error}");
 }
 

@@ -94,13 +94,14 @@ fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<LogState, 
 }
 
 /// Returns a file's rank in the deletion order. The manifest is deleted first and the identity file
-/// last, because a directory that has only one of these two files is detected as corrupt.
+/// last, because a directory that has only one of these two files is detected as corrupt. The
+/// segments outlast the snapshots, because the identity file may be missing.
 fn deletion_rank(name: &str) -> Option<u8> {
     match name {
         "manifest" => Some(0),
         "snapshots" | "recovered" => Some(1),
-        _ if segment_number(name).is_some() => Some(1),
-        "identity" => Some(2),
+        _ if segment_number(name).is_some() => Some(2),
+        "identity" => Some(3),
         _ => None,
     }
 }

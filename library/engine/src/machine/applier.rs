@@ -394,9 +394,15 @@ impl<M: RawStateMachine> Applier<M> {
         self.until_install = Some(Vec::new());
     }
 
+    /// Reads entries of `first..=last` from the storage, starting at `first`. The result is empty if
+    /// the storage does not have that entry yet.
+    pub fn read_log(&self, first: u64, last: u64) -> Result<Vec<LogEntry>, StorageError> {
+        self.reader.entries(first, last, READ_BYTES_MAX)
+    }
+
     /// Reads at least one entry of `first..=last`, starting at `first`.
-    pub fn stored(&self, first: u64, last: u64) -> Result<Vec<LogEntry>, StorageError> {
-        let entries = self.reader.entries(first, last, READ_BYTES_MAX)?;
+    fn stored(&self, first: u64, last: u64) -> Result<Vec<LogEntry>, StorageError> {
+        let entries = self.read_log(first, last)?;
         if entries.is_empty() {
             Err(StorageError::fatal(
                 "the log returned no entries for a non-empty range",

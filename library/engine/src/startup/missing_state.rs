@@ -9,7 +9,7 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use little_raft_core::{Identity, Position, Restored, SnapshotMeta};
+use little_raft_core::{Entry, Identity, Position, Restored, SnapshotMeta};
 use thiserror::Error;
 
 use crate::error::{StartError, StorageError};
@@ -110,8 +110,11 @@ impl MissingState {
         let is_bound =
             own.is_some_and(|member| member.directory_id == Some(self.identity.directory_id));
         // A directory that awaits re-admission is not bound yet, but its log has the instance id.
-        let instance = self.log.base.membership.instance;
-        let is_same_instance = instance.is_some() && instance == base.membership.instance;
+        let entries = self.log.memberships.iter().filter_map(Entry::membership);
+        let mut instances = entries
+            .chain([self.log.base.membership.clone()])
+            .filter_map(|membership| membership.instance);
+        let is_same_instance = instances.any(|own| Some(own) == base.membership.instance);
         if !(is_bound || is_same_instance) || !base.is_plausible() {
             return Err(SnapshotRejected::OtherCluster);
         }

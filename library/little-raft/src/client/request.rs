@@ -76,24 +76,12 @@ pub struct Demotion {
 }
 
 impl Demotion {
-    /// Checks that the member belongs to the cluster with this committed membership. Its data
-    /// directory need not be the bound one, because a replaced volume may have returned.
+    /// Returns whether the request was sent to the instance with this committed membership. If not, the
+    /// member's data may be the only remaining copy of another cluster's.
     ///
-    /// # Errors
-    /// A member of another instance is rejected, because it may hold the only remaining data of a
-    /// former cluster.
-    pub fn check(&self, members: &Membership) -> Result<(), String> {
-        let id = self.id;
-        if self
-            .instance
-            .is_some_and(|own| members.instance != Some(own))
-        {
-            return Err(format!(
-                "the data of replica {id} belongs to another cluster"
-            ));
-        }
-        let member = members.member(id).map(drop);
-        member.ok_or_else(|| format!("the cluster has no replica {id}"))
+    /// The member's directory need not be the bound one, because a replaced volume may have returned.
+    pub fn is_for(&self, members: &Membership) -> bool {
+        self.instance.is_none() || self.instance == members.instance
     }
 }
 

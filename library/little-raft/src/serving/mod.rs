@@ -98,16 +98,18 @@ fn serve<M: RawStateMachine>(
         Request::Demote(Demotion { cluster, .. }) | Request::Chunk { cluster, .. }
             if cluster != replica()?.status().cluster_id =>
         {
-            Err(Failure::Transient(
-                "replica belongs to another cluster".into(),
-            ))
+            Err(other_cluster())
         }
         Request::Demote(demotion) => {
             let members = match members(replica, time)? {
                 Ok(members) => members,
                 Err(failure) => return Some(Err(failure)),
             };
-            if let Err(text) = demotion.check(&members) {
+            if !demotion.is_for(&members) {
+                return Some(Err(other_cluster()));
+            }
+            if members.member(demotion.id).is_none() {
+                let text = format!("the cluster has no replica {}", demotion.id);
                 return Some(Err(Failure::Rejected(text)));
             }
             let mut change = MemberChange::new().expecting(members.version).within(time);
@@ -154,6 +156,11 @@ fn chunk<M: RawStateMachine>(
     Ok(chunk
         .ok_or("the replica cannot read its snapshot")?
         .to_bytes())
+}
+
+/// The error is transient, because another peer may belong to the right cluster.
+fn other_cluster() -> Failure {
+    Failure::Transient("replica belongs to another cluster".into())
 }
 
 fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {

@@ -171,7 +171,11 @@ impl Wait {
     ) -> Result<(), StorageError> {
         let agreement = &mut self.agreement;
         while agreement.next <= last && !agreement.is_decided {
-            let entries = applier.stored(agreement.next, last)?;
+            let entries = applier.read_log(agreement.next, last)?;
+            // A snapshot has advanced `last`, and the storage has not been reset to it yet.
+            if entries.is_empty() {
+                break;
+            }
             entries.iter().for_each(|entry| agreement.read(entry));
         }
         Ok(())

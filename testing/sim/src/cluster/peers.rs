@@ -72,8 +72,12 @@ impl<M: RawStateMachine<Response: Debug>> Peers for SimPeers<'_, '_, M> {
         } else {
             self.world.checks.members()
         };
-        let checked = demotion.check(members);
-        checked.map_err(HealError::Rejected)?;
+        if !demotion.is_for(members) {
+            return Err(HealError::Waiting("it belongs to another cluster".into()));
+        }
+        if members.member(demotion.id).is_none() {
+            return Err(HealError::Rejected("it is not a member".into()));
+        }
         self.request.borrow_mut().get_or_insert(DemotionRequest {
             peer: peer.id.0,
             demotion: demotion.clone(),

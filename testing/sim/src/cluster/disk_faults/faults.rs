@@ -110,6 +110,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Corrupts a file immediately after a checkpoint, so that the corruption cannot be mistaken
     /// for a torn write. The replica may keep running until its next restart.
     fn corrupt_file(&mut self, id: u64) -> bool {
+        // If the latest checkpoint is corrupt too, corruption at the end of the log is undetectable.
+        if self.volume(id).is_corrupt {
+            return false;
+        }
         let host = self.hosts.get_mut(&id).expect("replica should exist");
         if host.running.as_mut().is_none_or(|it| it.rest().is_err()) {
             return false;

@@ -11,6 +11,7 @@ use little_raft::error::{StartError, StopReason};
 use little_raft::internals::{HealError, MemberFile};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
+use little_raft_engine::startup_decision::Directory;
 use little_raft_engine::{Answer, EngineInput, Submission};
 use little_raft_wal::CorruptDirectory;
 
@@ -226,6 +227,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// is not a refusal.
     pub(in crate::cluster) fn check_refusal(&mut self, id: u64, error: &StartError) -> bool {
         let is_mounted = self.hosts[&id].disk.is_mounted();
+        let is_unverifiable = self.has_only_restored_state(id);
         let volume = self.volume(id);
         let what = match error {
             StartError::NotMounted { .. } if !is_mounted => "missing volume detected",
@@ -233,6 +235,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 "volume of another member rejected"
             }
             StartError::ForeignState if volume.is_foreign => "foreign state rejected at startup",
+            StartError::ForeignState if is_unverifiable => {
+                volume.needs_operator = true;
+                "foreign state rejected at startup"
+            }
             StartError::ClusterConflict { .. } if volume.is_foreign => {
                 "duplicate cluster refused to restart"
             }
@@ -242,6 +248,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.log_event(format!("{id} refuses to start: {error}"));
         self.host(id).last_error = error.to_string();
         true
+    }
+
+    /// Returns whether a member has lost its log before it first persisted its state after a restore.
+    /// Such a state has no instance id, so it could belong to any cluster.
+    fn has_only_restored_state(&self, id: u64) -> bool {
+        let machine = self.machine(id, &self.hosts[&id].disk.copy());
+        let directory = machine.map(|machine| Directory::of(None, &machine));
+        self.log_files(id).is_empty() && matches!(directory, Ok(Ok(Directory::StateOnly(None))))
     }
 
     /// Returns whether an error about corruption is justified on this host.
@@ -266,13 +280,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Checks that a repair gives up only on foreign data, or if no member file lists another full
     /// replica of this cluster.
     pub(in crate::cluster) fn check_abandoned(&mut self, id: u64, error: &HealError) {
-        let healing = self.healing(id).expect("self-healing should be enabled");
         let mut others = self.hosts.iter().filter(|(other, _)| **other != id);
-        let is_current = |file: MemberFile| file.identity.cluster == self.cluster;
-        let has_no_peers = healing
-            .member_file()
-            .is_ok_and(|file| !file.is_some_and(is_current))
-            || others.all(|(_, host)| host.setup.is_witness);
+        let has_no_peers =
+            self.lacks_member_file(id) || others.all(|(_, host)| host.setup.is_witness);
         let volume = self.volume(id);
         let is_misplaced = volume.owner.is_some_and(|owner| owner != id);
         if has_no_peers && !is_misplaced {
@@ -280,6 +290,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         } else if !volume.is_foreign && !is_misplaced {
             self.violate("repair", format!("replica {id} gave up: {error}"));
         }
+    }
+
+    /// Returns whether the host has no member file for the cluster under test.
+    pub(super) fn lacks_member_file(&self, id: u64) -> bool {
+        let healing = self.healing(id).expect("self-healing should be enabled");
+        let is_current = |file: MemberFile| file.identity.cluster == self.cluster;
+        healing
+            .member_file()
+            .is_ok_and(|file| !file.is_some_and(is_current))
     }
 
     fn has_files(&self, id: u64, dir: &str) -> bool {
