@@ -65,6 +65,7 @@ impl<M: RawStateMachine> Builder<M> {
         let healing = state.into_iter().fold(Healing::new(dir), Healing::state);
         let version = self.release.clone().unwrap_or(M::VERSION.to_string());
         let mut healing = healing
+            .replica(self.id)
             .log_dir(data_dir)
             .version(version)
             .options(self.healing_options.clone());

@@ -54,6 +54,7 @@ const DIVERGED: &str = "diverged";
 pub struct Healing {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
+    replica: Option<ReplicaId>,
     pub(crate) log_dir: PathBuf,
     state: Vec<PathBuf>,
     pub(crate) options: HealingOptions,
@@ -76,6 +77,7 @@ impl Healing {
             disk,
             log_dir: dir.clone(),
             dir,
+            replica: None,
             state: Vec::new(),
             options: HealingOptions::default(),
             version: String::new(),
@@ -94,6 +96,12 @@ impl Healing {
     /// corrupt. It must be on the same file system as the log.
     pub fn state(mut self, path: impl Into<PathBuf>) -> Self {
         self.state.push(path.into());
+        self
+    }
+
+    /// Limits repairs to the data of this member, in case the wrong volume is mounted.
+    pub fn replica(mut self, id: ReplicaId) -> Self {
+        self.replica = Some(id);
         self
     }
 

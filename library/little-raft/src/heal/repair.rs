@@ -95,8 +95,8 @@ impl Healing {
         self.make_room(&file, &to, peers)
     }
 
-    /// Returns the member file, unless the directory has since been recovered or restored, in which
-    /// case the file describes the old cluster.
+    /// Returns the member file, unless it describes another member, or the cluster from before a
+    /// recovery or a restore.
     pub(super) fn member_file_for(
         &self,
         stored: Option<&Identity>,
@@ -105,6 +105,7 @@ impl Healing {
             |file: &MemberFile| stored.is_none_or(|it| it.cluster == file.identity.cluster);
         self.member_file()?
             .filter(is_current)
+            .filter(|file| self.replica.is_none_or(|id| id == file.identity.replica))
             .ok_or(HealError::Alone)
     }
 

@@ -36,7 +36,7 @@ pub(super) enum RepairStep {
 /// A repair that a stopped member is attempting.
 pub(super) struct Repair {
     step: RepairStep,
-    began: u64,
+    pub(super) began: u64,
     demotion: Option<Pending<Membership, MembersError>>,
 }
 
@@ -51,7 +51,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let mut options = HealingOptions::default();
         options.repairs_per_day = 1_000;
         let healing = Healing::on(Arc::new(disk.clone()), DATA_DIR);
-        let healing = healing.log_dir(LOG_DIR).state(MACHINE_DIR);
+        let healing = healing
+            .replica(ReplicaId(id))
+            .log_dir(LOG_DIR)
+            .state(MACHINE_DIR);
         self.hosts[&id]
             .setup
             .heals

@@ -77,7 +77,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Wipes the hosts that have the data of another cluster or cannot repair themselves.
     fn wipe_stuck_hosts(&mut self) {
         for id in self.hosts.keys().copied().collect::<Vec<_>>() {
-            let has_no_peers = self.hosts[&id].repair.is_some() && self.lacks_member_file(id);
+            let has_no_peers = self.hosts[&id]
+                .repair
+                .as_ref()
+                .is_some_and(|repair| self.now > repair.began + SECOND)
+                && self.lacks_member_file(id);
             if self.volume(id).is_foreign || self.volume(id).needs_operator || has_no_peers {
                 self.log_event(format!("the operator wipes {id}"));
                 self.stop_host(id);

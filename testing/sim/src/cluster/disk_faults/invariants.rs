@@ -227,7 +227,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// is not a refusal.
     pub(in crate::cluster) fn check_refusal(&mut self, id: u64, error: &StartError) -> bool {
         let is_mounted = self.hosts[&id].disk.is_mounted();
-        let is_unverifiable = self.has_only_restored_state(id);
+        // Without a log, a member cannot determine which of two clusters is the original.
+        let mut replicas = self.hosts.values().filter_map(|host| host.running.as_ref());
+        let has_second_cluster = replicas.any(|it| is_foreign(self.disks.as_ref(), it.raft()));
+        let is_unverifiable =
+            self.has_only_restored_state(id) || has_second_cluster && self.log_files(id).is_empty();
         let volume = self.volume(id);
         let what = match error {
             StartError::NotMounted { .. } if !is_mounted => "missing volume detected",
@@ -281,8 +285,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// replica of this cluster.
     pub(in crate::cluster) fn check_abandoned(&mut self, id: u64, error: &HealError) {
         let mut others = self.hosts.iter().filter(|(other, _)| **other != id);
+        // The only other member is not a majority.
+        let is_pair = self.hosts.len() == 2 && matches!(error, HealError::OtherVersion(_));
         let has_no_peers =
-            self.lacks_member_file(id) || others.all(|(_, host)| host.setup.is_witness);
+            is_pair || self.lacks_member_file(id) || others.all(|(_, host)| host.setup.is_witness);
         let volume = self.volume(id);
         let is_misplaced = volume.owner.is_some_and(|owner| owner != id);
         if has_no_peers && !is_misplaced {
