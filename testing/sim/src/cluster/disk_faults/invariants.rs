@@ -231,7 +231,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let mut replicas = self.hosts.values().filter_map(|host| host.running.as_ref());
         let has_second_cluster = replicas.any(|it| is_foreign(self.disks.as_ref(), it.raft()));
         let is_unverifiable =
-            self.has_only_restored_state(id) || has_second_cluster && self.log_files(id).is_empty();
+            self.has_only_former_state(id) || has_second_cluster && self.log_files(id).is_empty();
         let volume = self.volume(id);
         let what = match error {
             StartError::NotMounted { .. } if !is_mounted => "missing volume detected",
@@ -254,12 +254,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         true
     }
 
-    /// Returns whether a member has lost its log before it first persisted its state after a restore.
-    /// Such a state has no instance id, so it could belong to any cluster.
-    fn has_only_restored_state(&self, id: u64) -> bool {
+    /// Returns whether a member has lost its log before it first persisted its state after a
+    /// restore or a recovery. Such a state does not have the cluster's instance id yet.
+    fn has_only_former_state(&self, id: u64) -> bool {
         let machine = self.machine(id, &self.hosts[&id].disk.copy());
         let directory = machine.map(|machine| Directory::of(None, &machine));
-        self.log_files(id).is_empty() && matches!(directory, Ok(Ok(Directory::StateOnly(None))))
+        let original = self.disks.as_ref().and_then(|disks| disks.original);
+        self.log_files(id).is_empty()
+            && matches!(directory, Ok(Ok(Directory::StateOnly(own))) if own != original)
     }
 
     /// Returns whether an error about corruption is justified on this host.
