@@ -215,7 +215,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let is_kept = self.hosts[&id].disk.paths().iter().any(|it| is_kept(it));
         let unmounted = disks.unmounted.iter().map(|(volume, _)| volume);
         let mut volumes = disks.mounted.values().chain(unmounted);
-        if !is_kept && !volumes.any(|volume| !volume.is_foreign && volume.held >= aside) {
+        let has_copy = aside == 0 || volumes.any(|it| !it.is_foreign && it.held >= aside);
+        if !is_kept && !has_copy {
             let text = format!("{id} deleted the last copy of the entries up to {aside}");
             self.violate("intact copies are kept", text);
         }
@@ -230,8 +231,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         // Without a log, a member cannot determine which of two clusters is the original.
         let mut replicas = self.hosts.values().filter_map(|host| host.running.as_ref());
         let has_second_cluster = replicas.any(|it| is_foreign(self.disks.as_ref(), it.raft()));
-        let is_unverifiable =
-            self.has_only_former_state(id) || has_second_cluster && self.log_files(id).is_empty();
+        let has_lost_log = self.log_files(id).is_empty() || self.volume(id).is_corrupt;
+        let is_unverifiable = self.has_only_former_state(id) || has_second_cluster && has_lost_log;
         let volume = self.volume(id);
         let what = match error {
             StartError::NotMounted { .. } if !is_mounted => "missing volume detected",
