@@ -1,12 +1,14 @@
 //! Periodically reads every record in the store, so that corruption is detected while other members
 //! still have intact copies.
 
+use std::future::pending;
+use std::panic::resume_unwind;
 use std::time::Duration;
 
 use little_raft::cluster::{Member, Membership};
 use little_raft::internals::RemotePeers;
 use little_raft::status::Status;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::store::{Reader, Revision, StoreError};
@@ -38,10 +40,7 @@ pub(super) async fn run(
         }
     };
     for attempt in 0.. {
-        if spawn_blocking(is_dispensable.clone())
-            .await
-            .unwrap_or(false)
-        {
+        if run_blocking(is_dispensable.clone()).await {
             break;
         }
         if attempt % RETRIES_PER_WARNING == 0 {
@@ -57,13 +56,23 @@ async fn scrub(reader: &Reader) -> Result<(), StoreError> {
     let mut next = Some(Revision::default());
     while let Some(from) = next {
         let reader = reader.clone();
-        // The task is canceled only when the runtime shuts down.
-        next = spawn_blocking(move || reader.scrub(from, STEP_BYTES))
-            .await
-            .unwrap_or(Ok(None))?;
+        next = run_blocking(move || reader.scrub(from, STEP_BYTES)).await?;
         sleep(PAUSE).await;
     }
     Ok(())
+}
+
+/// Runs `work` on a blocking thread, and propagates its panic. Never returns if the runtime shuts
+/// down first.
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match spawn_blocking(work)
+        .await
+        .map_err(JoinError::try_into_panic)
+    {
+        Ok(result) => result,
+        Err(Ok(panic)) => resume_unwind(panic),
+        Err(Err(_canceled)) => pending().await,
+    }
 }
 
 /// Returns whether the other members can keep committing without this one, and can replace its
