@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use common::durable::{Counter, Disk};
 use common::{Dir, Watchdog, members, outcome, stop, timing, until};
+use little_raft::config::BootstrapOptions;
 use little_raft::error::{ReadError, StartError, StopReason};
 use little_raft::raw::DurableStateMachine;
 use little_raft::{Builder, Replica};
@@ -173,6 +174,32 @@ fn sole_member_without_its_log_needs_a_recovery() {
     stop([first, second]);
 }
 
+#[test]
+fn witness_cluster_is_recovered_from_the_only_state() {
+    let hosts = Hosts::new("rejoin-witness");
+    let witnesses = |bootstrap: &mut BootstrapOptions| bootstrap.witnesses = vec![3.into()];
+    let full = |id| hosts.of_three(id).bootstrap(witnesses);
+    let witness = Replica::builder(3).members(hosts.members.clone());
+    let witness = witness.data_dir(hosts.log(3)).timing(timing());
+    let witness = witness.bootstrap(witnesses).start_witness();
+    let witness = witness.expect("witness should start");
+    let disk = Disk::default();
+    let replicas = [start(full(1), &disk), start(full(2), &Disk::default())];
+    assert_eq!(count(&replicas[0]), 0);
+    assert_eq!(outcome(replicas[0].propose("+1".into())), Ok(1));
+    stop(replicas);
+
+    fs::remove_dir_all(hosts.log(1)).expect("delete should succeed");
+    stop([start(full(1), &disk)]);
+    recover_cluster(hosts.log(1), &Recovery::accept_data_loss()).expect("recovery should succeed");
+    let first = start(full(1), &disk);
+    hosts.wipe(2);
+    let second = start(hosts.joining(2, 1), &Disk::default());
+    assert_eq!(count(&second), 1);
+    stop([first, second]);
+    stop([witness]);
+}
+
 /// Grows a cluster from one member to three, and stops and wipes the first member.
 fn grow_and_wipe_first(hosts: &Hosts, first: Replica<Counter>) -> [Replica<Counter>; 2] {
     let others = [2, 3].map(|id| start(hosts.joining(id, 1), &Disk::default()));
@@ -257,6 +284,18 @@ fn member_that_lost_its_directory_does_not_join_a_duplicate() {
     let hosts = Hosts::new("rejoin-joins-duplicate");
     let first = start(hosts.alone(1), &run_alone(hosts.alone(1)));
     stop(grow_and_wipe_first(&hosts, first));
+    assert_second_avoids_duplicate(&hosts);
+}
+
+#[test]
+fn member_that_lost_its_directory_does_not_join_the_duplicate_of_a_restored_cluster() {
+    let hosts = Hosts::new("rejoin-joins-restored-duplicate");
+    stop(restore_grow_and_wipe_first(&hosts));
+    assert_second_avoids_duplicate(&hosts);
+}
+
+#[track_caller]
+fn assert_second_avoids_duplicate(hosts: &Hosts) {
     fs::remove_dir_all(hosts.log(2)).expect("delete should succeed");
     let duplicate = start(hosts.alone(1), &Disk::default());
     assert_eq!(count(&duplicate), 0);

@@ -394,8 +394,8 @@ impl<M: RawStateMachine> Applier<M> {
         self.until_install = Some(Vec::new());
     }
 
-    /// Reads entries of `first..=last` from the storage, starting at `first`. The result is empty if
-    /// the storage does not have that entry yet.
+    /// Reads entries of `first..=last` from the storage, starting at `first`. The result is empty
+    /// if the storage does not have that entry yet.
     pub fn read_log(&self, first: u64, last: u64) -> Result<Vec<LogEntry>, StorageError> {
         self.reader.entries(first, last, READ_BYTES_MAX)
     }

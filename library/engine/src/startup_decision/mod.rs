@@ -151,8 +151,8 @@ pub fn is_in_wrong_cluster(facts: &Facts<'_>, cluster: u64) -> bool {
 /// Returns a member of the original cluster, if the single-member cluster `own` is a duplicate that
 /// this replica bootstrapped after losing its disk.
 ///
-/// The Raft core detects this if both have the same cluster id. They do not if the original was
-/// restored or recovered. Such a cluster is never a duplicate, because it was not bootstrapped.
+/// The Raft core detects a duplicate only if it has the cluster id of the original, which is not
+/// the case after a restore or a recovery. Only a cluster that was bootstrapped can be a duplicate.
 pub fn original_of(
     own: InstanceId,
     stored: &Identity,
@@ -206,10 +206,13 @@ impl Facts<'_> {
         let Some((former, membership)) = file else {
             return Decision::Join;
         };
-        // A peer that has lost its disk too may have bootstrapped a duplicate of the cluster.
-        let is_duplicate = |peer: &PeerReply| {
-            peer.cluster == former.cluster && peer.instance != membership.instance
-        };
+        // A peer that has lost its disk too may have bootstrapped a duplicate of the cluster. The
+        // duplicate of a restored cluster has another id, which is derived from that peer alone.
+        let members = membership.members.chunks(1);
+        let sole_ids = members.map(|sole| cluster_id(&self.settings.token, sole));
+        let ids = Vec::from_iter(sole_ids.chain([former.cluster]));
+        let is_duplicate =
+            |peer: &PeerReply| ids.contains(&peer.cluster) && peer.instance != membership.instance;
         if self.peers.is_empty() || self.peers.iter().any(is_duplicate) {
             Decision::Rejoin(former.cluster)
         } else {

@@ -270,6 +270,13 @@ fn joining_member_avoids_a_duplicate_of_its_former_cluster() {
 }
 
 #[test]
+fn joining_member_avoids_a_duplicate_of_its_restored_cluster() {
+    let former = Case::empty().joining().member_file(RESTORED, 1, 3);
+    let duplicate = peer(cluster_id("", &members(2)[1..]));
+    assert_eq!(former.decide(&[duplicate]), Rejoin(RESTORED));
+}
+
+#[test]
 fn only_a_younger_bootstrapped_cluster_is_a_duplicate() {
     let restarted = Case::empty().joining();
     let stored = Identity {

@@ -76,10 +76,10 @@ pub struct Demotion {
 }
 
 impl Demotion {
-    /// Returns whether the request was sent to the instance with this committed membership. If not, the
-    /// member's data may be the only remaining copy of another cluster's.
+    /// Returns whether the request was sent to the instance with this committed membership. If not,
+    /// the member may have the only remaining copy of another cluster's data.
     ///
-    /// The member's directory need not be the bound one, because a replaced volume may have returned.
+    /// The member's directory need not be the bound one, because an old volume may have returned.
     pub fn is_for(&self, members: &Membership) -> bool {
         self.instance.is_none() || self.instance == members.instance
     }

@@ -1,6 +1,6 @@
 //! Lets a member without a log find its cluster among its peers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -22,20 +22,20 @@ pub(crate) struct Discovery {
     pub(crate) peers: RemotePeers,
 }
 
-/// The addresses from which other clusters have dialed this member. They are the only peers that a
-/// sole initial member can query, so they are kept when the runtime is replaced.
+/// The latest addresses from which other clusters have dialed this member. They are the only peers
+/// that a sole initial member can query, so they are kept when the runtime is replaced.
 #[derive(Clone, Default)]
-pub(crate) struct ForeignPeers(Arc<Mutex<BTreeSet<String>>>);
+pub(crate) struct ForeignPeers(Arc<Mutex<VecDeque<String>>>);
 
 impl ForeignPeers {
     pub(crate) fn add(&self, address: String) {
         let mut addresses = self.lock();
-        if addresses.len() < FOREIGN_PEERS_MAX {
-            addresses.insert(address);
-        }
+        addresses.retain(|known| *known != address);
+        addresses.push_front(address);
+        addresses.truncate(FOREIGN_PEERS_MAX);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<String>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -90,5 +90,20 @@ impl Discovery {
             member_file: file.map(|file| (&file.identity, &file.members)),
             peers,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_foreign_peer_replaces_the_least_recent_one() {
+        let peers = ForeignPeers::default();
+        for port in (0..FOREIGN_PEERS_MAX).chain([0, 99]) {
+            peers.add(format!("host:{port}"));
+        }
+        let is_known = |address: &str| peers.lock().contains(&address.to_owned());
+        assert!(is_known("host:99") && is_known("host:0") && !is_known("host:1"));
     }
 }

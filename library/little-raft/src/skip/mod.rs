@@ -85,6 +85,12 @@ impl PoisonEntries {
         })
     }
 
+    /// Returns whether all entries have been handled.
+    #[cfg(feature = "internals")]
+    pub fn is_empty(&self) -> bool {
+        self.remaining.is_empty()
+    }
+
     /// Determines which entries the applier must skip. The applier must not run until this returns
     /// [`SkipStep::Done`].
     ///

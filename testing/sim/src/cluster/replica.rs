@@ -212,10 +212,8 @@ impl<M: RawStateMachine> Replica<M> {
         } = begun?;
         files.snapshots = staged(snapshots.clone(), applier.machine());
         let notes = skip_notes(disk);
-        let has_notes = notes.all().is_ok_and(|notes| !notes.is_empty());
-        let poison = PoisonEntries::read(notes.clone())
-            .ok()
-            .filter(|_| has_notes);
+        let poison = PoisonEntries::read(notes.clone()).map_err(io::Error::other);
+        let poison = Some(poison.map_err(StorageError::from)?).filter(|it| !it.is_empty());
         if setup.is_recorded {
             engine.record(now);
         }
