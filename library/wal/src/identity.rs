@@ -123,9 +123,11 @@ impl Bootstrap {
         let given = describe(&self.initial_members);
         let as_before =
             self.cluster == former.cluster && given == describe(&former.initial_members);
+        // A directory that was created by rejoining does not record the configured initial members.
+        let as_rejoined = !given.is_empty() && former.initial_members.is_empty();
         let as_left = !given.is_empty() && given == describe(&recorded.initial_members);
         let as_joined = given.is_empty() && self.cluster == recorded.cluster;
-        recorded.replica == self.replica && (as_before || as_left || as_joined)
+        recorded.replica == self.replica && (as_before || as_rejoined || as_left || as_joined)
     }
 }
 
