@@ -18,6 +18,7 @@
 //! Requests
 //! propose 1 "x" [bytes=300] [after=w] [prefix=7]
 //!                            proposes "x", optionally ordered after the proposal "w"
+//! propose 1 "x" kind=skip    proposes an entry of the agreement to skip a poison entry
 //! change 1 add:4 remove:2 voter:4 learner:2 spare:4 witness:4 address:2:x priority:2:5
 //!     timing:10ms:100ms readmit:2:5@1 [expecting=2]
 //!                            proposes a membership change; `spare` adds a learner
@@ -44,6 +45,7 @@
 //! flushed 1 [first]          completes all pending writes of 1, or only the first
 //! hang 1 | unhang 1          stalls or resumes the disk
 //! accepting 1 no|yes         makes the disk full, or frees space
+//! stalled 1 yes|no           reports that the state machine is stalled, or has resumed
 //! reading 1 fails            makes log reads from storage fail
 //! slow 2                     delays apply reports until `applied 2 first|last`
 //! hold 1                     postpones the next outputs until another input or `drain 1`
@@ -66,7 +68,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::message::Class;
-use little_raft_core::{Change, Input, Message, Position, Proposal, ReplicaId, State, Timing};
+use little_raft_core::{
+    Change, EntryKind, Input, Message, Position, Proposal, ReplicaId, State, Timing,
+};
 
 use super::parse::{Words, altered, change, number, start, time};
 use super::transcript;
@@ -112,6 +116,7 @@ impl World {
             "compact" => self.step(id(1), Input::Compact(id(2))),
             "unreachable" => self.step(id(1), Input::Unreachable(ReplicaId(id(2)))),
             "accepting" => self.step(id(1), Input::HasDiskSpace(words.word(2) == "yes")),
+            "stalled" => self.step(id(1), Input::ApplyStalled(words.word(2) == "yes")),
             "timing" => {
                 let (heartbeat, election) = (time(words.word(2)), time(words.word(3)));
                 let timing = Timing {
@@ -262,6 +267,10 @@ impl World {
         };
         let after = words.option("after").and_then(ticket_of);
         let proposal = Proposal {
+            kind: match words.option("kind") {
+                Some("skip") => EntryKind::Skip,
+                _ => EntryKind::Command,
+            },
             after: after.map_or(0, |ticket| self.number(words, ticket as u64)),
             ..Proposal::command(0, payload)
         };
