@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use little_raft_api::etcdserverpb::request_op::Request;
 use little_raft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use little_raft_cli::demo::client::Client;
+use tokio::sync::Semaphore;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::common::Server;
@@ -21,9 +22,12 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum response time. It is longer than the Kubernetes timeout, to allow for a busy host.
 const LONGEST: Duration = Duration::from_secs(15);
 const ANSWERS: usize = 20;
+/// The maximum number of events that have been written but not received. Without a limit, the
+/// backlog and the response time grow indefinitely on a host that writes faster than it sends.
+const BACKLOG: usize = 16 * OPS;
 
-/// Writes to each of `prefixes` in a loop.
-async fn write(server: &Server, prefixes: Vec<usize>) {
+/// Writes to each of `prefixes` in a loop, and takes one permit from `backlog` for each event.
+async fn write(server: &Server, prefixes: Vec<usize>, backlog: &Semaphore) {
     let mut kv = server.kv().await;
     let put = |prefix: &usize| {
         let key = format!("{prefix:03}/key").into();
@@ -39,6 +43,8 @@ async fn write(server: &Server, prefixes: Vec<usize>) {
         ..TxnRequest::default()
     };
     loop {
+        let permits = backlog.acquire_many(prefixes.len() as u32).await;
+        permits.expect("semaphore should be open").forget();
         kv.txn(txn.clone()).await.expect("write should succeed");
     }
 }
@@ -51,7 +57,7 @@ struct ProgressRequest {
 }
 
 /// Requests progress periodically and returns the maximum response time.
-async fn listen(mut watches: Watches, client: Client) -> Duration {
+async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Duration {
     let (mut asked, mut told) = (VecDeque::<ProgressRequest>::new(), 0);
     let (mut answers, mut longest) = (0, Duration::ZERO);
     let mut ticks = interval(INTERVAL);
@@ -70,6 +76,7 @@ async fn listen(mut watches: Watches, client: Client) -> Duration {
                 continue;
             }
         };
+        backlog.add_permits(answer.events.len());
         let written = answer.events.iter().filter_map(|event| event.kv.as_ref());
         if let Some(first) = written.map(|kv| kv.mod_revision).min() {
             assert!(
@@ -104,11 +111,12 @@ fn progress_is_reported_while_all_watches_are_busy() {
             watches.watch(watch(&first, &end, 0)).await;
         }
         let prefixes: Vec<usize> = (0..PREFIXES).collect();
+        let backlog = Semaphore::new(BACKLOG);
         let longest = tokio::select! {
-            longest = listen(watches, server.client()) => longest,
+            longest = listen(watches, server.client(), &backlog) => longest,
             _ = async { tokio::join!(
-                write(&server, prefixes[..OPS].to_vec()),
-                write(&server, prefixes[OPS..].to_vec()),
+                write(&server, prefixes[..OPS].to_vec(), &backlog),
+                write(&server, prefixes[OPS..].to_vec(), &backlog),
             ) } => unreachable!("the writers never finish"),
         };
         println!("maximum wait for progress: {longest:?}");
