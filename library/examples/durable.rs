@@ -24,7 +24,7 @@ impl Counter {
     /// Opens the state in `dir`, and distinguishes corruption from I/O errors.
     fn open(dir: &Path) -> Result<Self, StorageError> {
         // A killed process may not have synced the directory.
-        File::open(dir)?.sync_all()?;
+        sync_dir(dir)?;
         let mut counter = Self {
             dir: dir.to_owned(),
             ..Self::default()
@@ -82,6 +82,15 @@ impl RawStateMachine for Counter {
     }
 }
 
+/// Makes the entries of a directory durable.
+fn sync_dir(dir: &Path) -> io::Result<()> {
+    let mut options = File::options();
+    // Windows requires write access and `FILE_FLAG_BACKUP_SEMANTICS`.
+    #[cfg(windows)]
+    std::os::windows::fs::OpenOptionsExt::custom_flags(options.write(true), 0x0200_0000);
+    options.read(true).open(dir)?.sync_all()
+}
+
 impl DurableStateMachine for Counter {
     fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()> {
         let numbers = [self.total, position.index, position.term].map(u64::to_le_bytes);
@@ -94,7 +103,7 @@ impl DurableStateMachine for Counter {
         file.write_all(&data)?;
         file.sync_all()?;
         fs::rename(temporary, self.dir.join("counter"))?;
-        File::open(&self.dir)?.sync_all()?;
+        sync_dir(&self.dir)?;
         self.stored = (position, library.clone());
         Ok(())
     }

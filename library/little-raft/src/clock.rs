@@ -4,6 +4,8 @@ use std::time::SystemTime;
 
 use little_raft_core::Now;
 
+use crate::platform::uptime;
+
 /// The initial value of the monotonic clock. It is one hour rather than zero, because the algorithm
 /// subtracts timeouts from the current time.
 const MONOTONIC_START: u64 = 3_600_000_000_000;
@@ -20,16 +22,6 @@ pub fn now() -> Now {
 /// Returns monotonic time in nanoseconds. Unlike `Instant`, this clock advances while the host is
 /// suspended. This is necessary because leases continue to expire on the other replicas during a
 /// suspension.
-#[cfg(target_os = "linux")]
 pub(crate) fn monotonic() -> u64 {
-    let since_boot = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    MONOTONIC_START + since_boot.tv_sec as u64 * 1_000_000_000 + since_boot.tv_nsec as u64
-}
-
-/// Returns monotonic time in nanoseconds.
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn monotonic() -> u64 {
-    static ORIGIN: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
-    let elapsed = ORIGIN.get_or_init(std::time::Instant::now).elapsed();
-    MONOTONIC_START + elapsed.as_nanos() as u64
+    MONOTONIC_START + uptime().as_nanos() as u64
 }

@@ -16,8 +16,9 @@ pub use crate::client::request::Demotion;
 pub use crate::clock::now;
 pub use crate::export::ExportedSnapshot;
 pub use crate::heal::{Corruption, HealError, Healing, MemberFile, MemberFileKeeper};
-pub use crate::heal::{Peers, RemotePeers, drop_from_page_cache};
+pub use crate::heal::{Peers, RemotePeers};
 pub use crate::partition::Partition;
+pub use crate::platform::drop_from_page_cache;
 pub use crate::random::random;
 #[cfg(feature = "recorder")]
 pub use crate::recorder::read as read_record;

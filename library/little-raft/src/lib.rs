@@ -104,6 +104,7 @@ mod members;
 mod options;
 #[cfg(feature = "internals")]
 mod partition;
+mod platform;
 mod random;
 #[cfg(feature = "recorder")]
 mod recorder;

@@ -6,7 +6,6 @@ mod common;
 
 use std::io::{self, Read};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 
 use common::durable::{Counter, Disk};
@@ -193,8 +192,7 @@ fn state_ahead_of_its_own_log_is_corruption() {
         stop([replica]);
     };
     add_one(1);
-    let copied = Command::new("cp").arg("-a").args([&log, &old_log]).status();
-    assert!(copied.expect("copies").success());
+    common::copy_dir(&log, &old_log);
     add_one(2);
 
     let error = start(&old_log)

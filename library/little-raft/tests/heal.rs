@@ -3,12 +3,10 @@
 
 mod common;
 
-use std::os::unix::fs::{FileExt, symlink};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
-use std::{fs, io};
 
 use common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, ReplicaId, Role};
@@ -180,9 +178,7 @@ fn flip_a_bit(path: &Path) {
         .position(|window| window == FIRST.as_bytes());
     let at = at.expect("file should contain the command");
     bytes[at] ^= 1;
-    let file = fs::File::options().write(true).open(path);
-    let written = file.and_then(|file| file.write_all_at(&bytes[at..=at], at as u64));
-    written.expect("write should succeed");
+    common::overwrite(path, at as u64, &bytes[at..=at]);
 }
 
 fn attempt_repair(healing: &Healing, corruption: &Corruption) -> Result<(), HealError> {
@@ -331,8 +327,7 @@ fn corrupt_segment_header_of_a_sole_member_is_repaired_in_place() {
     let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
     let mut cluster = TestCluster::with("heal-header", 1, often);
     let path = cluster.data(1).join(FIRST_SEGMENT);
-    let file = fs::File::options().write(true).open(path).expect("opens");
-    file.write_all_at(b"X", 0).expect("writes");
+    common::overwrite(&path, 0, b"X");
     assert_repaired_in_place(&mut cluster, 1, 1);
 }
 
@@ -554,10 +549,7 @@ fn corrupt_snapshots_are_repaired_in_place() {
 #[test]
 fn log_with_entries_lost_by_cluster_is_kept_without_state() {
     let mut cluster = TestCluster::new("heal-other-history");
-    let copy = |from: PathBuf, to: PathBuf| {
-        let copied = Command::new("cp").arg("-a").args([from, to]).status();
-        assert!(copied.is_ok_and(|status| status.success()));
-    };
+    let copy = |from: PathBuf, to: PathBuf| common::copy_dir(&from, &to);
     (1..=3).for_each(|id| cluster.stop(id));
     for id in [1, 2] {
         copy(cluster.data(id), cluster.data(id).with_extension("copy"));
@@ -641,8 +633,12 @@ fn zero_from_first_command(path: &Path) {
     fs::write(path, bytes).expect("writes");
 }
 
+/// Windows does not allow renaming a directory that has open files.
+#[cfg(unix)]
 #[test]
 fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
+    use std::{io, os::unix::fs::symlink, process::Command};
+
     let faults: [fn(&Path, &Path) -> io::Result<()>; 3] = [
         |data, away| fs::rename(data, away).and_then(|()| fs::remove_dir_all(away)),
         |data, away| fs::rename(data, away),

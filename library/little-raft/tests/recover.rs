@@ -164,7 +164,7 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
         .expect("the old members should form a majority");
     let said = handshake_as_old_member(old_cluster, &old[0].1);
     let expected = format!(
-        "it refused us, saying: \"it belongs to cluster {old_cluster:016x}, this replica to {:016x}",
+        "rejected by peer: \"it belongs to cluster {old_cluster:016x}, this replica to {:016x}",
         recovered.cluster
     );
     assert!(said.contains(&expected), "{said}");

@@ -4,7 +4,6 @@
 mod common;
 
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -269,19 +268,19 @@ impl Three {
 
     /// Truncates the active segment, which cannot be repaired without a restart.
     fn corrupt_log(&self) {
-        let (file, at) = self.first_command();
+        let (path, at) = self.first_command();
+        let file = fs::File::options().write(true).open(path).expect("opens");
         file.set_len(at).expect("truncates");
     }
 
     /// Returns the third replica's first segment, and the offset of the first command in it.
-    fn first_command(&self) -> (fs::File, u64) {
+    fn first_command(&self) -> (std::path::PathBuf, u64) {
         let path = self.dir.0.join("3/0000000000000001.log");
         let bytes = fs::read(&path).expect("reads");
         let at = bytes
             .windows(FIRST.len())
             .position(|window| window == FIRST.as_bytes());
-        let file = fs::File::options().write(true).open(path).expect("opens");
-        (file, at.expect("log should contain the command") as u64)
+        (path, at.expect("log should contain the command") as u64)
     }
 }
 
@@ -328,9 +327,8 @@ fn corrupt_log_is_repaired_behind_the_same_handle() {
 #[test]
 fn corrupt_applied_entry_is_dropped_without_reopening_the_state() {
     let mut three = Three::with("supervisor-in-place", |_, builder| scrub_often(builder));
-    let (file, at) = three.first_command();
-    file.write_all_at(b"X", at).expect("writes");
-    let segment = three.dir.0.join("3/0000000000000001.log");
+    let (segment, at) = three.first_command();
+    common::overwrite(&segment, at, b"X");
     until("the deletion", || (!segment.exists()).then_some(()));
     assert_eq!(three.probe.opened.load(Ordering::SeqCst), 1);
     stop(three.replicas.pop());

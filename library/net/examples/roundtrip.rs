@@ -1,4 +1,4 @@
-//! Measures the round trip of a message, and that of 64 plain bytes over the same loopback.
+//! Compares the round-trip latency of a message with that of 64 raw bytes over loopback.
 //!
 //! `cargo run --release -p littleraft-net --example roundtrip`
 
@@ -17,7 +17,8 @@ use little_raft_net::{Handler, Hello, Options, Tcp};
 const ROUNDS: usize = 21;
 const TRIPS: u32 = 2000;
 
-/// Sends every message back. With `over`, it counts the round trips down and reports their end instead.
+/// Echoes every message. If `over` is set, also counts down the round trips and signals the last
+/// one instead of echoing it.
 struct Player {
     tcp: OnceLock<Tcp>,
     over: Option<mpsc::SyncSender<()>>,
@@ -135,9 +136,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         message_times.push(begin.elapsed());
     }
     let (raw, message) = (median(raw_times), median(message_times));
-    println!("raw 64 bytes:    {raw:.2} us a round trip");
+    println!("raw 64 bytes:    {raw:.2} us per round trip");
     println!(
-        "64-byte message: {message:.2} us a round trip, {:.2} times raw",
+        "64-byte message: {message:.2} us per round trip, {:.2} times raw",
         message / raw
     );
     for player in &players {

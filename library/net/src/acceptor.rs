@@ -1,25 +1,27 @@
-//! The thread that accepts connections. Each is an [`Arrival`] until its first message has come, and then gets a thread of its own.
+//! The thread that accepts connections. A connection remains an [`Arrival`] until its first message
+//! has been received, and then gets its own thread.
 
 use std::io::{self, ErrorKind};
 use std::net::TcpListener;
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::event::PollFlags;
+use rustix::fd::AsFd;
 
 use crate::arrivals::{ARRIVALS_MAX, Arrival, Arrivals};
-use crate::dial::set_socket_options;
 use crate::handshakes::Handshakes;
 use crate::reader;
 use crate::shared::{Shared, lock};
 
-/// The most connections that are accepted in one round. Each is read in several rounds before a flood can close it.
+/// The maximum number of connections accepted per iteration. It ensures that each connection is
+/// polled several times before a flood can evict it.
 const ROUND_MAX: usize = ARRIVALS_MAX / 4;
-/// The wait before the acceptor tries again to make room for a handshake.
+/// The delay before the acceptor retries freeing a handshake slot.
 const CROWDED_PAUSE: Duration = Duration::from_millis(1);
-/// The wait after an error. The process has probably no file descriptors left, and the listener stays ready.
+/// The delay after an error. The likely cause is file descriptor exhaustion, during which the
+/// listener remains readable.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 struct Acceptor<'a> {
@@ -27,7 +29,7 @@ struct Acceptor<'a> {
     shared: &'a Arc<Shared>,
     arrivals: Arrivals,
     handshakes: Handshakes,
-    /// The number of the last connection that got a thread.
+    /// The sequence number of the last connection that was given a thread.
     number: u64,
 }
 
@@ -41,7 +43,8 @@ pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
         number: 0,
     };
     while !shared.is_stopping() {
-        // A round starts only one thread: that takes long, and the system's queue must not fill meanwhile.
+        // Spawn at most one thread per iteration, because spawning is slow and the listen backlog
+        // must not fill up in the meantime.
         let timeout = acceptor.start_next();
         if acceptor
             .accept()
@@ -71,7 +74,7 @@ impl Acceptor<'_> {
         Ok(())
     }
 
-    /// Waits until a connection or bytes come, and reads the bytes.
+    /// Waits for a new connection or incoming data, and reads the data.
     fn read(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         let deadline = self.arrivals.deadline();
         let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
@@ -85,7 +88,8 @@ impl Acceptor<'_> {
         Ok(())
     }
 
-    /// Gives a thread to the next connection, if there is a place for it. Returns the time after which this is due again.
+    /// Spawns a thread for the next connection if a handshake slot is available. Returns the delay
+    /// until this method should be called again.
     fn start_next(&mut self) -> Option<Duration> {
         if !self.arrivals.has_next() {
             return None;
@@ -97,17 +101,15 @@ impl Acceptor<'_> {
             return Some(CROWDED_PAUSE);
         }
         let arrival = self.arrivals.take_next()?;
-        // After an error the connection is closed, and its dialer tries again.
+        // An error closes the connection, and the dialer retries.
         let _ = self.start(arrival);
         Some(Duration::ZERO)
     }
 
     fn start(&mut self, arrival: Arrival) -> io::Result<()> {
-        arrival.stream.set_nonblocking(false)?;
-        set_socket_options(&arrival.stream)?;
         self.number += 1;
         let (number, shared, deadline) = (self.number, self.shared, arrival.deadline);
-        let handshake = self.handshakes.begin(arrival, &shared.options);
+        let handshake = self.handshakes.begin(arrival, &shared.options)?;
         shared.inbound.begin(number, Arc::clone(&handshake.stream));
         let spawned = thread::Builder::new()
             .name("little-raft-read".into())

@@ -1,21 +1,22 @@
-//! The addresses at which a replica looks for the others. This is a plain value without sockets, so the simulator uses it,
+//! The candidate addresses of other replicas. This module performs no I/O, so the simulator uses it
 //! too.
 //!
-//! The group records an address for each member. A member that has moved says so to every replica that it reaches, and
-//! these tell others. Nobody trusts such a report: an address counts only if the replica that answers there is the wanted
-//! one. The recorded address comes first. So a copy of a data directory at another address gets no messages while the
-//! original answers.
+//! The membership records an address for each member. A member that has moved reports its new
+//! address to every replica that it reaches, and those replicas pass the report on. Reports are not
+//! trusted: an address is used only if the expected replica responds there. The recorded address is
+//! tried first, so a copy of a data directory that runs at another address receives no messages
+//! while the original is reachable.
 
 use std::collections::BTreeMap;
 
 use little_raft_core::ReplicaId;
 
-/// The address that a replica gives for itself.
+/// The address that a replica advertises for itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// The replica.
+    /// The replica ID.
     pub replica: ReplicaId,
-    /// The number of its start. Of two reports, the one of the later start counts.
+    /// The replica's incarnation number. The report with the higher number takes precedence.
     pub boot: u64,
     /// The address, as `host:port`.
     pub address: String,
@@ -24,11 +25,11 @@ pub struct Report {
 /// The result of dialing an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answered<T> {
-    /// The wanted replica has answered.
+    /// The expected replica responded.
     Wanted(T),
-    /// Another replica of the group has answered.
+    /// A different replica of the cluster responded.
     Another,
-    /// Nobody has answered, or the connection was refused.
+    /// There was no response, or the connection was rejected.
     Nobody,
 }
 
@@ -40,17 +41,17 @@ pub struct Addresses {
 
 #[derive(Clone, Debug, Default)]
 struct Known {
-    /// The address that the group has recorded.
+    /// The address recorded in the membership.
     recorded: Option<String>,
-    /// The recorded address from before the last change. The replica may not have moved yet, or the new address may be
-    /// wrong.
+    /// The previously recorded address, which is kept because the replica may not have moved yet or
+    /// the new address may be wrong.
     former: Option<String>,
     /// The replica's own report.
     reported: Option<Report>,
 }
 
 impl Addresses {
-    /// Stores the address that the group has recorded for a replica. Returns whether it is another one than before.
+    /// Stores a replica's address from the membership. Returns whether the address changed.
     pub fn record(&mut self, id: ReplicaId, address: &str) -> bool {
         let known = self.known.entry(id).or_default();
         if known.recorded.as_deref() == Some(address) {
@@ -61,12 +62,13 @@ impl Addresses {
         true
     }
 
-    /// Returns the address that the group has recorded for a replica.
+    /// Returns a replica's address from the membership.
     pub fn recorded(&self, id: ReplicaId) -> Option<&str> {
         self.known.get(&id)?.recorded.as_deref()
     }
 
-    /// Stores a report, unless one of a later start is known. Returns whether it names another address than before.
+    /// Stores a report unless one from a later incarnation exists. Returns whether the reported
+    /// address changed.
     pub fn hear(&mut self, report: Report) -> bool {
         let known = self.known.entry(report.replica).or_default();
         let is_outdated = |before: &Report| before.boot > report.boot;
@@ -83,16 +85,18 @@ impl Addresses {
         self.known.remove(&id);
     }
 
-    /// Returns the reports of all members. Others need to hear them: one that was away may know no member's present address.
+    /// Returns the reports of all members, to be passed on to other replicas. A replica that was
+    /// offline may not have the current address of any member.
     pub fn reports(&self) -> Vec<Report> {
         let members = self.known.values().filter(|it| it.recorded.is_some());
         members.filter_map(|it| it.reported.clone()).collect()
     }
 
-    /// Searches for a replica. `dial` tries one address. Returns the result of the first success, and its address.
+    /// Searches for a replica by calling `dial` on each candidate address. Returns the first
+    /// successful result and its address.
     ///
-    /// If another replica has taken the wanted one's address, then the wanted one may have the address of any member: two
-    /// may have swapped theirs.
+    /// If a different replica responds at one of these addresses, the addresses of all other
+    /// members are tried as well, because two members may have swapped addresses.
     pub fn find<T>(
         &self,
         id: ReplicaId,
@@ -110,14 +114,14 @@ impl Addresses {
         }
     }
 
-    /// Returns the addresses at which all replicas but these may be.
+    /// Returns the candidate addresses of all replicas except `these`.
     pub fn of_others(&self, these: [ReplicaId; 2]) -> Vec<String> {
         let others = self.known.keys().filter(|id| !these.contains(id));
         let addresses = others.flat_map(|id| self.of(*id));
         addresses.map(str::to_owned).collect()
     }
 
-    /// Returns the addresses at which a replica may be, the likeliest first.
+    /// Returns the candidate addresses of a replica, most likely first.
     fn of(&self, id: ReplicaId) -> Vec<&str> {
         let Some(known) = self.known.get(&id) else {
             return Vec::new();
@@ -132,13 +136,13 @@ impl Addresses {
     }
 }
 
-/// The result of a search without success.
+/// The result of an unsuccessful search.
 struct Missed {
-    /// Whether another replica has answered at one of the addresses.
+    /// Whether a different replica responded at one of the addresses.
     is_taken: bool,
 }
 
-/// Dials the addresses in order until the wanted replica answers.
+/// Dials the addresses in order until the expected replica responds.
 fn first_of<T>(
     addresses: &[&str],
     dial: &mut impl FnMut(&str) -> Answered<T>,
@@ -178,7 +182,8 @@ mod tests {
         }
     }
 
-    /// Searches in a network where these replicas listen. Returns the address, and all that were dialed.
+    /// Searches a network that consists of the replicas in `there`. Returns the address found and
+    /// all addresses dialed.
     fn search(
         addresses: &Addresses,
         id: ReplicaId,
@@ -196,9 +201,10 @@ mod tests {
         (found.map(|(_, address)| address), dialed)
     }
 
-    /// A copy of a data directory has a later start than the original. Fails if reports come before the recorded address.
+    /// A copy of a data directory has a higher incarnation number than the original, so reports
+    /// must not take precedence over the recorded address.
     #[test]
-    fn the_recorded_address_comes_first() {
+    fn recorded_address_is_tried_first() {
         let mut addresses = recorded();
         addresses.hear(report(TWO, 9, "copy"));
         let both = [("copy", TWO), ("b", TWO)];
@@ -207,9 +213,10 @@ mod tests {
         assert_eq!(gone.0.as_deref(), Some("copy"));
     }
 
-    /// Fails if only the replica's own addresses are dialed. Replicas 2 and 3 may be the only ones that run.
+    /// Dialing only a replica's own addresses is not enough, because replicas 2 and 3 may be the
+    /// only ones running.
     #[test]
-    fn members_that_swapped_their_addresses_find_each_other() {
+    fn swapped_addresses_are_found() {
         let swapped = [("c", TWO), ("b", THREE)];
         for (id, address) in [(TWO, "c"), (THREE, "b")] {
             let found = search(&recorded(), id, &swapped);
@@ -217,15 +224,16 @@ mod tests {
         }
     }
 
-    /// Each dial of a wrong address costs time, and the replica there reports it.
+    /// Dialing a wrong address wastes time and makes the replica at that address report a
+    /// rejection.
     #[test]
-    fn a_silent_member_is_not_searched_for_at_the_others() {
+    fn silent_member_is_dialed_only_at_own_address() {
         let found = search(&recorded(), TWO, &[("a", ONE), ("c", THREE)]);
         assert_eq!(found, (None, vec!["b".to_owned()]));
     }
 
     #[test]
-    fn a_wrong_address_costs_no_connection() {
+    fn former_address_is_tried() {
         let mut addresses = recorded();
         assert!(addresses.record(TWO, "wrong"));
         assert!(!addresses.record(TWO, "wrong"));
@@ -233,15 +241,15 @@ mod tests {
         assert_eq!(found.0.as_deref(), Some("b"));
     }
 
-    /// Reports pass from replica to replica, so an old one may arrive after a newer one.
+    /// Reports are relayed between replicas, so they can arrive out of order.
     #[test]
-    fn the_report_of_the_latest_start_counts() {
+    fn latest_incarnation_report_wins() {
         let mut addresses = recorded();
         addresses.hear(report(TWO, 5, "new"));
         addresses.hear(report(TWO, 4, "old"));
         assert_eq!(addresses.reports(), [report(TWO, 5, "new")]);
         addresses.record(TWO, "new");
-        // A member that was away while it was recorded needs it, too.
+        // A member that was offline when the address was recorded still needs the report.
         assert_eq!(addresses.reports(), [report(TWO, 5, "new")]);
     }
 }

@@ -1,7 +1,9 @@
-//! The accepted connections that have no thread yet. The acceptor reads their first message, and never waits for it.
+//! Accepted connections that have no thread yet. The acceptor reads their first message without
+//! blocking.
 //!
-//! So a flood costs little, and the system's queue stays short. If there are too many, the oldest from the address that has the most is
-//! closed. So a flood from one machine closes only that machine's connections.
+//! This makes a connection flood cheap to handle and keeps the listen backlog short. At the limit,
+//! the oldest connection from the address with the most connections is evicted, so a flood from one
+//! host evicts only that host's connections.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,35 +15,36 @@ use crate::hello::{HEAD_BYTES, greeting_head};
 use crate::shared::Shared;
 use crate::{Reason, Refusal, Side};
 
-/// The most connections without a thread.
+/// The maximum number of connections without a thread.
 pub(crate) const ARRIVALS_MAX: usize = 128;
-/// A record of TLS begins with its type, a version of two bytes, and its length.
+/// The size of a TLS record header: content type, two-byte version and length.
 const RECORD_HEAD_BYTES: usize = 5;
-/// The type of the records of a TLS handshake.
+/// The content type of TLS handshake records.
 const HANDSHAKE_RECORD: u8 = 22;
 const RECORD_BYTES_MAX: usize = 16 << 10;
 
-/// An accepted connection, and the bytes that were read of it.
+/// An accepted connection and the bytes read from it so far.
 pub(crate) struct Arrival {
     pub stream: TcpStream,
     pub from: SocketAddr,
-    /// The end of the time for its handshake.
+    /// The handshake deadline.
     pub deadline: Instant,
     pub bytes: Vec<u8>,
     stage: Stage,
 }
 
-/// The state of a first message. A later stage gets its thread first.
+/// The state of a connection's first message. Later variants have priority for a thread.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     Incomplete,
-    /// It is of another protocol. Its thread only says why it is refused.
+    /// The message belongs to a different protocol. Its thread only reports the rejection.
     Foreign,
     Complete,
 }
 
 impl Arrival {
-    /// Returns the address that stands for the dialer's machine. In IPv6, one machine can use all addresses of a /64 network.
+    /// Returns the address that identifies the dialer's host. IPv6 addresses are truncated to their
+    /// /64 prefix, because one host can use the entire network.
     pub(crate) fn origin(&self) -> IpAddr {
         match self.from.ip().to_canonical() {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -49,7 +52,7 @@ impl Arrival {
         }
     }
 
-    /// Reads the bytes of the first message that have come. Returns `false` if the connection has ended.
+    /// Reads the available bytes of the first message. Returns `false` if the connection is closed.
     fn read(&mut self, shared: &Shared) -> bool {
         while self.stage == Stage::Incomplete {
             match message_bytes(&self.bytes, shared.tls.is_some()) {
@@ -60,7 +63,7 @@ impl Arrival {
                     match rest.read_to_end(&mut self.bytes) {
                         Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                         Ok(_) if self.bytes.len() == bytes => {}
-                        // A dialer that closes without a byte has only checked that somebody listens.
+                        // A connection that closes without sending data is only a port probe.
                         _ if self.bytes.is_empty() => return false,
                         _ => return self.give_up(shared),
                     }
@@ -70,7 +73,7 @@ impl Arrival {
         true
     }
 
-    /// Reports that the handshake was not completed. Returns `false`.
+    /// Reports an incomplete handshake. Always returns `false`.
     fn give_up(&self, shared: &Shared) -> bool {
         shared.refuse(Refusal {
             side: Side::Accepting,
@@ -82,8 +85,8 @@ impl Arrival {
     }
 }
 
-/// Returns the length of a first message that begins with `bytes`, or of its head while that is incomplete. Returns `None` if it is of
-/// another protocol.
+/// Returns the length of the first message that starts with `bytes`, or the length of its header if
+/// the header is incomplete. Returns `None` if the message belongs to a different protocol.
 fn message_bytes(bytes: &[u8], is_tls: bool) -> Option<usize> {
     if is_tls {
         let Some(&[kind, _, _, high, low]) = bytes.first_chunk() else {
@@ -106,7 +109,7 @@ pub(crate) struct Arrivals {
 }
 
 impl Arrivals {
-    /// Adds a connection whose socket doesn't block.
+    /// Adds a connection, whose socket must be non-blocking.
     pub(crate) fn add(&mut self, stream: TcpStream, from: SocketAddr, shared: &Shared) {
         self.all.push(Arrival {
             stream,
@@ -129,7 +132,8 @@ impl Arrivals {
         awaited.map(|it| &it.stream)
     }
 
-    /// Reads those of the [`awaited`](Self::awaited) sockets that are `ready`. Closes the connections whose time is over.
+    /// Reads from the [`awaited`](Self::awaited) sockets that are `ready`, and closes connections
+    /// whose deadline has passed.
     pub(crate) fn read(&mut self, mut ready: impl Iterator<Item = bool>, shared: &Shared) {
         let now = Instant::now();
         self.all.retain_mut(|it| {
@@ -138,17 +142,18 @@ impl Arrivals {
         });
     }
 
-    /// Returns the time at which the oldest connection is closed.
+    /// Returns the deadline of the oldest connection.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.all.first().map(|it| it.deadline)
     }
 
-    /// Returns whether a connection waits for a thread.
+    /// Returns whether any connection is waiting for a thread.
     pub(crate) fn has_next(&self) -> bool {
         self.all.iter().any(|it| it.stage != Stage::Incomplete)
     }
 
-    /// Takes the connection that gets the next thread: the newest from the address that has the fewest.
+    /// Removes and returns the next connection to get a thread, which is the newest one from the
+    /// address with the fewest connections.
     pub(crate) fn take_next(&mut self) -> Option<Arrival> {
         let counts = counts(self.all.iter().map(Arrival::origin));
         let all = self.all.iter().enumerate();
@@ -158,7 +163,7 @@ impl Arrivals {
     }
 }
 
-/// Counts how often each address occurs.
+/// Counts the occurrences of each address.
 pub(crate) fn counts(origins: impl Iterator<Item = IpAddr>) -> BTreeMap<IpAddr, usize> {
     let mut counts = BTreeMap::new();
     for origin in origins {

@@ -1,4 +1,4 @@
-//! Identifies the replica at an address, by a handshake alone.
+//! Identifies the replica at an address using only a handshake.
 
 use std::io;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use crate::call::Dialed;
 use crate::hello::{Greeting, Purpose};
 use crate::{Hello, Tls};
 
-/// Returns the replica that listens at `address`, a `host:port`, even if it is at its limit of
-/// callers. It needs certificates if the replicas use TLS.
+/// Returns the identity of the replica that listens at `address` (`host:port`), even if that
+/// replica has reached its caller limit. `tls` is required if the replicas use TLS.
 ///
 /// # Errors
-/// If no replica with this wire version responds within `timeout`.
+/// Fails if no replica with this wire version responds within `timeout`.
 pub fn ask(address: &str, timeout: Duration, tls: Option<&Tls>) -> io::Result<Hello> {
     let greeting = Greeting::of_unknown_peer(ReplicaId(0), Purpose::Identify);
     let (hello, _) = Dialed::greet(&greeting, address, timeout, tls)?;

@@ -1,31 +1,29 @@
-//! One attempt to reach a replica: a connection, and the handshake on it.
+//! A single attempt to connect to a replica and complete the handshake.
 //!
-//! Its methods never wait. So one thread can make several attempts beside each other.
+//! The methods never block, so one thread can drive several attempts concurrently.
 
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, TcpStream};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 use rustix::event::PollFlags;
-use rustix::io::Errno;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with, sockopt};
+use rustix::fd::BorrowedFd;
 
 use crate::Reason;
 use crate::call::{Channel, Dialed};
-use crate::dial::set_socket_options;
 use crate::hello::{Answer, Greeting, HEAD_BYTES, answer_head, check_body};
 use crate::shared::Shared;
+use crate::stream::Stream;
 use crate::tls::TLS_ERROR;
 
-/// The reason why an attempt has failed.
+/// The reason why an attempt failed.
 #[derive(Debug)]
 pub(crate) enum HandshakeError {
-    /// The connection was not made, or it has ended.
+    /// The connection could not be established or was closed.
     Io,
-    /// The replica there refused the connection, or this one refuses the replica.
+    /// Either side rejected the other.
     Refused(Reason),
-    /// Another replica listens there. This is its text.
+    /// A different replica listens at the address. Contains its rejection message.
     Another(String),
 }
 
@@ -47,29 +45,24 @@ impl From<Reason> for HandshakeError {
 pub(crate) struct Attempt {
     pub target: SocketAddr,
     pub dialed: Dialed,
-    /// The greeting, until the connection is made.
+    /// The greeting, which is pending until the connection is established.
     greeting: Option<Bytes>,
-    /// The part of the answer that has come.
+    /// The bytes of the answer received so far.
     answer: Vec<u8>,
 }
 
 impl Attempt {
-    /// Begins to connect to `target`, one of the addresses that `name` stands for.
+    /// Starts connecting to `target`, one of the addresses that `name` resolves to.
     pub(crate) fn begin(
         target: SocketAddr,
         name: &str,
         greeting: &Greeting,
         shared: &Shared,
     ) -> Result<Self, HandshakeError> {
-        // This comes first, because the first bytes must follow the connection at once.
+        // Create the TLS session first, because the first bytes must be sent immediately after
+        // connecting.
         let session = shared.tls.as_ref().map(|tls| tls.dial(name)).transpose()?;
-        let stream = begin_to_connect(target)?;
-        set_socket_options(&stream)?;
-        // The machine of a peer can vanish without closing the connection. Without this option it would take minutes to
-        // notice.
-        #[cfg(target_os = "linux")]
-        sockopt::set_tcp_user_timeout(&stream, shared.options.stall_timeout.as_millis() as u32)
-            .map_err(io::Error::from)?;
+        let stream = Stream::connect(target, shared.options.stall_timeout)?;
         Ok(Self {
             target,
             dialed: Dialed { stream, session },
@@ -78,13 +71,13 @@ impl Attempt {
         })
     }
 
-    /// Goes on as far as that is possible at once. Returns the answer when it is complete.
+    /// Makes as much progress as possible without blocking. Returns the answer once it is complete.
     pub(crate) fn advance(&mut self) -> Result<Option<Answer>, HandshakeError> {
         if let Some(greeting) = &self.greeting {
-            if !is_connected(&self.dialed.stream)? {
+            if !self.dialed.stream.is_connected()? {
                 return Ok(None);
             }
-            // The greeting is small, so it fits into the buffer of a new socket.
+            // The greeting is small enough to fit in the send buffer of a new socket.
             self.dialed.talk(|channel| channel.write_all(greeting))?;
             self.greeting = None;
         }
@@ -92,12 +85,12 @@ impl Attempt {
         self.dialed.talk(|channel| read_answer(channel, answer))
     }
 
-    /// Returns whether somebody has accepted the connection.
+    /// Returns whether the TCP connection is established.
     pub(crate) fn is_connected(&self) -> bool {
         self.greeting.is_none()
     }
 
-    /// Returns the event after which [`advance`](Self::advance) can go on.
+    /// Returns the readiness event that [`advance`](Self::advance) needs to make progress.
     pub(crate) fn awaits(&self) -> (BorrowedFd<'_>, PollFlags) {
         let flags = if self.is_connected() {
             PollFlags::IN
@@ -108,28 +101,7 @@ impl Attempt {
     }
 }
 
-fn begin_to_connect(target: SocketAddr) -> io::Result<TcpStream> {
-    let family = match target {
-        SocketAddr::V4(_) => AddressFamily::INET,
-        SocketAddr::V6(_) => AddressFamily::INET6,
-    };
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = socket_with(family, SocketType::STREAM, flags, None)?;
-    match connect(&socket, &target) {
-        Ok(()) | Err(Errno::INPROGRESS | Errno::INTR) => Ok(socket.into()),
-        Err(errno) => Err(errno.into()),
-    }
-}
-
-fn is_connected(stream: &TcpStream) -> io::Result<bool> {
-    sockopt::socket_error(stream)??;
-    match stream.peer_addr() {
-        Err(error) if error.kind() == ErrorKind::NotConnected => Ok(false),
-        address => address.map(|_| true),
-    }
-}
-
-/// Reads what has come of an answer, and adds it to `read`.
+/// Appends the available bytes of the answer to `read`.
 fn read_answer(
     channel: &mut dyn Channel,
     read: &mut Vec<u8>,
@@ -144,7 +116,7 @@ fn read_answer(
             }
             bytes += length;
         }
-        // No byte behind the answer may be taken.
+        // Do not read past the end of the answer.
         let mut room = vec![0; bytes - read.len()];
         match channel.read(&mut room) {
             Ok(0) => return Err(HandshakeError::Io),

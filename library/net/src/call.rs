@@ -1,4 +1,5 @@
-//! The dialing side of all connections but those between peers: of a replica that asks, and of a program outside of the group.
+//! The dialing side of connections that identify a replica or carry requests, as opposed to Raft
+//! messages.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -6,26 +7,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::ReplicaId;
-use rustix::io::Errno;
-use rustix::net::{RecvFlags, recv};
 
-use crate::dial::set_socket_options;
 use crate::frame::{self, End, Frames};
 use crate::hello::{Answer, Greeting, HEAD_BYTES, Purpose, answer_head, check_body};
+use crate::stream::Stream;
 use crate::tls::Session;
 use crate::{Hello, Options, Tls};
 
-/// The connection of a program outside of the group to a replica.
+/// A connection for sending requests to a replica from outside the cluster.
 pub struct Caller {
     dialed: Dialed,
     frames: Frames,
 }
 
 impl Caller {
-    /// Connects to the replica at `address`, a `host:port`. If the replicas speak TLS, it needs certificates.
+    /// Connects to the replica at `address` (`host:port`). `tls` is required if the replicas use
+    /// TLS.
     ///
     /// # Errors
-    /// If nobody answers within `timeout`, or the replica refuses the connection.
+    /// Fails if there is no response within `timeout` or the replica rejects the connection.
     pub fn dial(address: &str, timeout: Duration, tls: Option<&Tls>) -> io::Result<Self> {
         let greeting = Greeting::of_unknown_peer(ReplicaId(0), Purpose::Call);
         let (_, dialed) = Dialed::greet(&greeting, address, timeout, tls)?;
@@ -33,36 +33,32 @@ impl Caller {
         Ok(Self { dialed, frames })
     }
 
-    /// Returns whether an idle connection is still open. A replica sends nothing unrequested, so
-    /// any readable byte is the start of its shutdown.
+    /// Returns whether an idle connection is still open. A replica never sends unsolicited data, so
+    /// any readable byte means that it is closing the connection.
     pub(crate) fn is_open(&self) -> bool {
-        let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
-        matches!(
-            recv(&self.dialed.stream, &mut [0; 1], flags),
-            Err(Errno::WOULDBLOCK)
-        )
+        self.dialed.stream.is_idle()
     }
 
-    /// Sends a request, and returns the replica's reply.
+    /// Sends a request and returns the replica's response.
     ///
     /// # Errors
-    /// If the connection breaks, or nothing comes for as long as `timeout`. The replica may have done what was asked, and this
-    /// connection can't be used any more.
+    /// Fails if the connection breaks or no data arrives for `timeout`. In that case the replica
+    /// may have executed the request, and the connection is no longer usable.
     pub fn call(&mut self, request: &[u8], timeout: Duration) -> io::Result<Bytes> {
-        self.dialed.stream.set_read_timeout(Some(timeout))?;
-        self.dialed.stream.set_write_timeout(Some(timeout))?;
+        self.dialed.stream.set_read_timeout(timeout);
+        self.dialed.stream.set_write_timeout(timeout);
         let frames = &mut self.frames;
         self.dialed.talk(|channel| {
             channel.write_all(&frame::wrap(request))?;
             frames.next(&mut Once(channel)).map_err(|end| match end {
-                End::Closed => io::Error::new(ErrorKind::TimedOut, "no reply came"),
+                End::Closed => io::Error::new(ErrorKind::TimedOut, "no response received"),
                 End::Fault(reason) => io::Error::other(reason),
             })
         })
     }
 }
 
-/// Reads that end a connection when they take too long, in place of being tried again.
+/// A reader that treats a timeout as the end of the connection, so that the read is not retried.
 struct Once<'a>(&'a mut dyn Channel);
 
 impl Read for Once<'_> {
@@ -76,31 +72,33 @@ impl Read for Once<'_> {
     }
 }
 
-/// The bytes of a connection, under TLS if there are certificates.
+/// The byte stream of a connection, encrypted if TLS is configured.
 pub(crate) trait Channel: Read + Write {}
 impl<T: Read + Write> Channel for T {}
 
 /// A connection to a replica.
 pub(crate) struct Dialed {
-    pub stream: TcpStream,
+    pub stream: Stream,
     pub session: Option<Session>,
 }
 
 impl Dialed {
-    /// Greets the replica at `address`, a `host:port`.
+    /// Connects to the replica at `address` (`host:port`) and performs the handshake.
     pub(crate) fn greet(
         greeting: &Greeting,
         address: &str,
         timeout: Duration,
         tls: Option<&Tls>,
     ) -> io::Result<(Hello, Self)> {
-        let mut error = io::Error::new(ErrorKind::NotFound, "the name has no address");
+        let mut error = io::Error::new(ErrorKind::NotFound, "host name resolved to no addresses");
         for target in address.to_socket_addrs()? {
-            // This comes first, because the first bytes must follow the connection at once.
+            // Create the TLS session first, because the first bytes must be sent immediately after
+            // connecting.
             let session = tls.map(|tls| tls.dial(address)).transpose()?;
             let dialed = TcpStream::connect_timeout(&target, timeout).and_then(|stream| {
-                set_socket_options(&stream)?;
-                stream.set_read_timeout(Some(timeout))?;
+                let stream = Stream::new(stream)?;
+                stream.set_read_timeout(timeout);
+                stream.set_write_timeout(timeout);
                 let mut dialed = Self { stream, session };
                 let answer = dialed.talk(|channel| exchange(greeting, channel))?;
                 Ok((answer, dialed))
@@ -128,9 +126,12 @@ fn exchange(greeting: &Greeting, channel: &mut dyn Channel) -> io::Result<Answer
     channel.write_all(&greeting.encode())?;
     let mut head = [0; HEAD_BYTES];
     channel.read_exact(&mut head).map_err(|error| {
-        let text = "it ended the connection; either it speaks TLS and this side does not, or it is no replica";
+        let text = "connection closed during the handshake; the remote side either requires TLS \
+                    or is not a replica";
         match error.kind() {
-            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => io::Error::new(error.kind(), text),
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
+                io::Error::new(error.kind(), text)
+            }
             _ => error,
         }
     })?;

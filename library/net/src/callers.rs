@@ -11,31 +11,32 @@ use crate::Tls;
 use crate::call::Caller;
 use crate::shared::lock;
 
-/// The limit of idle connections, each of which occupies a thread of its replica.
+/// The maximum number of idle connections. Each occupies a thread on the remote replica.
 const IDLE_MAX: usize = 32;
 
-/// Sends requests to replicas by address, and reuses the connections. Threads may share it.
+/// Sends requests to replicas by address, reusing connections. It can be shared between threads.
 #[derive(Default)]
 pub struct Callers {
     tls: Option<Tls>,
-    /// The idle connections with their addresses, the least recently used first.
+    /// The idle connections and their addresses, least recently used first.
     idle: Mutex<VecDeque<(String, Caller)>>,
 }
 
 impl Callers {
-    /// Creates an empty pool. It needs certificates if the replicas use TLS.
+    /// Creates an empty pool. `tls` is required if the replicas use TLS.
     pub fn new(tls: Option<Tls>) -> Self {
         let idle = Mutex::default();
         Self { tls, idle }
     }
 
-    /// Sends a request to the replica at `address`, a `host:port`, and returns its response.
+    /// Sends a request to the replica at `address` (`host:port`) and returns the response.
     ///
     /// # Errors
-    /// [`ErrorKind::ConnectionRefused`] if the request was not sent, for whatever reason. After any
-    /// other error, such as no progress for `timeout`, the replica may have executed it.
+    /// Returns [`ErrorKind::ConnectionRefused`] if the request was not sent, regardless of the
+    /// cause. After any other error, such as a lack of progress for `timeout`, the replica may have
+    /// executed the request.
     pub fn request(&self, address: &str, request: &[u8], timeout: Duration) -> io::Result<Bytes> {
-        // Sockets reject a timeout of zero.
+        // `connect_timeout` rejects a zero timeout.
         let timeout = timeout.max(Duration::from_millis(1));
         let mut caller = match self.take_idle(address) {
             Some(caller) => caller,
@@ -51,8 +52,8 @@ impl Callers {
         Ok(response)
     }
 
-    /// Skips connections that the replica has closed, because a request on one of them would end
-    /// with an unknown outcome.
+    /// Takes an idle connection to `address`. Skips connections that the replica has closed,
+    /// because a request on one would have an unknown outcome.
     fn take_idle(&self, address: &str) -> Option<Caller> {
         let mut idle = lock(&self.idle);
         loop {

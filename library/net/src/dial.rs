@@ -1,13 +1,11 @@
-//! Makes a connection: finds the peer's address, resolves the name, and lets several attempts race. Each step ends early when the
-//! link is stopped or its address changes.
+//! Establishes a connection by selecting the peer's address, resolving it and racing several
+//! attempts. Each step is cancelled if the link is stopped or its address changes.
 
 use std::io;
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
-
-use rustix::net::sockopt;
 
 use crate::attempt::HandshakeError;
 use crate::hello::{Answer, Greeting, Purpose};
@@ -16,11 +14,8 @@ use crate::race::{DialError, Limits, Race};
 use crate::shared::{Shared, lock};
 use crate::{Answered, Reason, Refusal};
 
-/// The time after which an idle connection is probed, and the interval between probes.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
-
-/// Returns a connection to the link's peer that is ready for frames. Its socket never blocks. If there is none, returns the
-/// refusal of the first address that answered, if any did.
+/// Returns a non-blocking connection to the link's peer that is ready for frames. On failure,
+/// returns the rejection from the first address that responded, if any.
 pub(crate) fn dial(link: &Link, shared: &Shared) -> Result<Connection, Option<Refusal>> {
     link.begins_to_dial();
     let addresses = lock(&shared.addresses).clone();
@@ -41,7 +36,7 @@ pub(crate) fn dial(link: &Link, shared: &Shared) -> Result<Connection, Option<Re
     Ok(connection)
 }
 
-/// Dials all that the name stands for.
+/// Dials every socket address that `address` resolves to.
 fn dial_address(link: &Link, shared: &Shared, address: &str) -> Result<Connection, DialError> {
     let targets = resolve(link, address)?;
     let greeting = Greeting {
@@ -60,21 +55,8 @@ fn dial_address(link: &Link, shared: &Shared, address: &str) -> Result<Connectio
     })
 }
 
-/// Sets the options that both sides of a connection use. A connection can be idle for days. Keep-alive probes stop
-/// firewalls from forgetting it, which would lose the first vote request after a leader's death.
-pub(crate) fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    sockopt::set_socket_keepalive(stream, true)?;
-    #[cfg(target_os = "linux")]
-    {
-        sockopt::set_tcp_keepidle(stream, KEEP_ALIVE)?;
-        sockopt::set_tcp_keepintvl(stream, KEEP_ALIVE)?;
-    }
-    Ok(())
-}
-
-/// Resolves the address at each dial. The look-up can't be interrupted and stopping must not wait for it, so it has a
-/// thread of its own.
+/// Resolves `address`, which happens on every dial. The lookup runs on its own thread because it
+/// cannot be interrupted and must not delay shutdown.
 fn resolve(link: &Link, address: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(literal) = address.parse() {
         return Ok(vec![literal]);
@@ -96,9 +78,11 @@ fn resolve(link: &Link, address: &str) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// Asks the other members where all are. One of them may have heard from the peer, which has moved and can't be found.
+/// Queries the other members for the addresses reported to them. If the peer has moved, it may have
+/// contacted one of them.
 pub(crate) fn ask_others(link: &Link, shared: &Shared) {
-    /// Nobody may wait for a machine that is dead, too: the peer may come back meanwhile.
+    /// Short timeouts, so that another failed host does not delay reconnecting if the peer returns
+    /// in the meantime.
     const LIMITS: Limits = Limits {
         connect: Duration::from_millis(200),
         handshake: Duration::from_millis(400),
@@ -108,7 +92,7 @@ pub(crate) fn ask_others(link: &Link, shared: &Shared) {
     for address in others.iter().take_while(|_| !link.is_called()) {
         let targets = resolve(link, address).unwrap_or_default();
         let race = Race::new(link, shared, &greeting, address, targets);
-        // Whoever doesn't answer knows nothing.
+        // Members that do not respond are skipped.
         let _ = race.run(LIMITS, |answer| {
             if let Answer::Welcome(who, moved) = answer {
                 if who.cluster == shared.me.cluster {
@@ -120,7 +104,7 @@ pub(crate) fn ask_others(link: &Link, shared: &Shared) {
     }
 }
 
-/// Checks whether the wanted replica has accepted the connection.
+/// Checks that the expected replica accepted the connection.
 fn check(link: &Link, shared: &Shared, answer: Answer) -> Result<(), HandshakeError> {
     match answer {
         Answer::Refused(text) => Err(Reason::ByPeer(text).into()),
@@ -139,22 +123,5 @@ fn check(link: &Link, shared: &Shared, answer: Answer) -> Result<(), HandshakeEr
             shared.hear_of(moved);
             Ok(())
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::TcpListener;
-
-    use super::*;
-
-    #[test]
-    fn idle_connections_are_kept_alive() {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("it is bound");
-        let stream = TcpStream::connect(address).expect("it listens");
-        set_socket_options(&stream).expect("the system knows these options");
-        assert_eq!(sockopt::socket_keepalive(&stream), Ok(true));
-        assert_eq!(sockopt::tcp_keepidle(&stream), Ok(KEEP_ALIVE));
     }
 }

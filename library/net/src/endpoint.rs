@@ -1,4 +1,4 @@
-//! The types that users of this crate hold: first a [`Listener`], then a [`Tcp`].
+//! The public API: a [`Listener`], which becomes a [`Tcp`] endpoint when it is started.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,10 +18,11 @@ use crate::shared::{Shared, lock};
 use crate::wake::Waker;
 use crate::{BindError, Counts, Handler, Hello, Options, Tls, frame};
 
-/// The connections that may wait in the system's queue. A dialer that finds the queue full tries again only after a second.
+/// The listen backlog. A dialer that finds the backlog full retries only after a second.
 const BACKLOG: i32 = 4096;
 
-/// A bound address that does not accept connections yet. Peers that dial it wait until [`Listener::start`].
+/// A bound address that is not accepting connections yet. Incoming connections wait until
+/// [`Listener::start`] is called.
 #[derive(Debug)]
 pub struct Listener {
     sockets: Vec<TcpListener>,
@@ -32,22 +33,22 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Listens on another address, too.
+    /// Listens on an additional address.
     ///
     /// # Errors
-    /// The same as those of [`Tcp::bind`].
+    /// See [`Tcp::bind`].
     pub fn and_on(mut self, address: &str) -> Result<Self, BindError> {
         self.sockets.push(listen(address)?.0);
         Ok(self)
     }
 
-    /// Speaks TLS with all peers if there are certificates. All peers must do the same.
+    /// Uses TLS for all connections if `tls` is `Some`. Either all peers use TLS or none does.
     #[must_use]
     pub fn secured_by(self, tls: Option<Tls>) -> Self {
         Self { tls, ..self }
     }
 
-    /// Does the same as [`Tcp::set_own_address`], before the first peer is dialed.
+    /// Like [`Tcp::set_own_address`], but takes effect before the first peer is dialed.
     #[must_use]
     pub fn reached_at(self, own_address: &str) -> Self {
         let own_address = own_address.into();
@@ -57,19 +58,22 @@ impl Listener {
         }
     }
 
-    /// Returns the first address that it listens on. If port 0 was asked for, it has the port that the system chose.
+    /// Returns the first local address. If port 0 was requested, the address contains the port that
+    /// the operating system assigned.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
     }
 
-    /// Starts the endpoint: it dials `peers` and accepts their connections. An entry for this replica itself is
-    /// ignored.
+    /// Starts the endpoint, which dials `peers` and accepts their connections. An entry for this
+    /// replica is ignored.
     ///
-    /// Addresses are `host:port`. Names are resolved at each dial. The handler must not keep the endpoint alive, or
-    /// neither is ever dropped: give it a [`std::sync::Weak`], or call [`Tcp::stop`] and drop it.
+    /// Addresses have the form `host:port`, and host names are resolved on every dial. A handler
+    /// that owns the endpoint creates a reference cycle, so either give it a [`std::sync::Weak`],
+    /// or call [`Tcp::stop`] and drop it.
     ///
     /// # Errors
-    /// If the system has no threads or file descriptors left, or the certificates can't be used.
+    /// Fails if the system is out of threads or file descriptors, or if the certificates are
+    /// unusable.
     pub fn start(
         self,
         hello: Hello,
@@ -122,8 +126,8 @@ impl Listener {
     }
 }
 
-/// The endpoint through which a process talks to its peers. It is cheap to clone, and stops when the last clone is
-/// dropped.
+/// An endpoint that exchanges messages with peers. It is cheap to clone, and stops when the last
+/// clone is dropped.
 #[derive(Clone)]
 pub struct Tcp {
     endpoint: Arc<Endpoint>,
@@ -135,10 +139,10 @@ struct Endpoint {
 }
 
 impl Tcp {
-    /// Listens on `address`, a `host:port`. With port 0 the system chooses the port.
+    /// Listens on `address` (`host:port`). If the port is 0, the operating system assigns one.
     ///
     /// # Errors
-    /// If the port is in use, or the address does not belong to this machine.
+    /// Fails if the port is in use or the address does not belong to this host.
     pub fn bind(address: &str, options: Options) -> Result<Listener, BindError> {
         let (socket, address) = listen(address)?;
         Ok(Listener {
@@ -150,13 +154,14 @@ impl Tcp {
         })
     }
 
-    /// Returns the first address that it listens on.
+    /// Returns the first local address.
     pub fn local_addr(&self) -> SocketAddr {
         self.endpoint.address
     }
 
-    /// Sends, queues or drops a message. Never blocks. Messages that one thread sends to one peer in one
-    /// [class](Message::class) keep their order, unless the connection is replaced.
+    /// Sends, queues or drops a message without blocking. Messages of the same
+    /// [class](Message::class) that one thread sends to one peer are delivered in order, unless the
+    /// connection is replaced.
     pub fn send(&self, to: ReplicaId, message: Message) {
         let shared = &self.endpoint.shared;
         let Some(peer) = shared.peer(to) else {
@@ -174,6 +179,7 @@ impl Tcp {
             Body::InstallSnapshot(_) => true,
             _ => false,
         };
+        shared.note_sent(&peer);
         shared.handler.sent(to, bytes.len());
         let frame = Frame {
             bytes,
@@ -183,34 +189,35 @@ impl Tcp {
         shared.count_dropped(link.send(frame));
     }
 
-    /// Adds a peer, or changes its address. A changed address replaces the peer's connections. This replica itself is
-    /// ignored.
+    /// Adds a peer or updates its address. Changing the address replaces the peer's connections.
+    /// This replica's own ID is ignored.
     ///
     /// # Errors
-    /// If the system has no threads or file descriptors left. The peer is then not added.
+    /// Fails without adding the peer if the system is out of threads or file descriptors.
     pub fn set_peer(&self, id: ReplicaId, address: &str) -> io::Result<()> {
         self.endpoint.shared.set_member(id, address)
     }
 
-    /// Notes that a peer is no member any more. The peer may still have to learn that, so its connections stay until it
-    /// is gone.
+    /// Marks a peer as no longer being a member. Its connections stay open until it becomes
+    /// unreachable, because it may still need to learn of its removal.
     pub fn remove_peer(&self, id: ReplicaId) {
         self.endpoint.shared.remove_member(id);
     }
 
-    /// Returns the peers that it sends to: the members, the former members, and the guests, which only say that they
-    /// are members.
+    /// Returns the peers that this endpoint sends to: members, former members and guests (replicas
+    /// that claim to be members).
     pub fn peers(&self) -> Vec<ReplicaId> {
         self.endpoint.shared.peers().keys().copied().collect()
     }
 
-    /// Sets the address that peers reach this replica at. Each peer learns it in the handshake, and needs it if it does
-    /// not know this member yet. An empty address means that this replica is no member.
+    /// Sets the address that this replica advertises in the handshake. Peers need it if their
+    /// membership does not include this replica yet. An empty address means that this replica is
+    /// not a member.
     pub fn set_own_address(&self, address: &str) {
         address.clone_into(&mut lock(&self.endpoint.shared.own_address));
     }
 
-    /// Returns how often something went wrong so far.
+    /// Returns the current failure counters.
     pub fn counts(&self) -> Counts {
         let shared = &self.endpoint.shared;
         Counts {
@@ -220,9 +227,11 @@ impl Tcp {
         }
     }
 
-    /// Closes all connections, waits until all threads have ended, and drops all queued messages. The handler is not
-    /// called afterwards. A handler may call this itself, and only that call of the handler then goes on. The caller
-    /// must not hold a lock that the handler takes. A second call does nothing.
+    /// Closes all connections, joins all threads and drops all queued messages.
+    ///
+    /// The handler is not invoked after this method returns. The handler may call this method
+    /// itself, in which case only that invocation continues. The caller must not hold a lock that
+    /// the handler acquires. Subsequent calls have no effect.
     pub fn stop(&self) {
         self.endpoint.stop();
     }
@@ -232,7 +241,7 @@ impl Endpoint {
     fn stop(&self) {
         let shared = &self.shared;
         {
-            // The lock of `peers` is held here, so that no peer is added any more.
+            // Hold the `peers` lock so that no more peers can be added.
             let peers = shared.peers.write().unwrap_or_else(PoisonError::into_inner);
             shared.stopping.store(true, Ordering::Release);
             for peer in peers.values() {
@@ -240,7 +249,7 @@ impl Endpoint {
             }
         }
         shared.acceptor.wake();
-        // The acceptor ends first, so that no connection arrives after the others are closed.
+        // Join the acceptor first, so that no connection is accepted after the others are closed.
         let acceptor = lock(&shared.accepting).take();
         acceptor.into_iter().for_each(join);
         shared.inbound.close_all();
@@ -251,7 +260,7 @@ impl Endpoint {
 
 fn listen(address: &str) -> Result<(TcpListener, SocketAddr), BindError> {
     let bound = TcpListener::bind(address).and_then(|socket| {
-        rustix::net::listen(&socket, BACKLOG)?;
+        socket2::SockRef::from(&socket).listen(BACKLOG)?;
         let local = socket.local_addr()?;
         Ok((socket, local))
     });
@@ -262,7 +271,7 @@ fn listen(address: &str) -> Result<(TcpListener, SocketAddr), BindError> {
     })
 }
 
-/// Waits for a thread to end, unless it is the current one.
+/// Joins `thread` unless it is the current thread.
 fn join(thread: JoinHandle<()>) {
     if thread.thread().id() != thread::current().id() {
         let _ = thread.join();

@@ -3,26 +3,25 @@ use std::io;
 
 use little_raft_core::{DecodeError, ReplicaId};
 
-/// The reason why an endpoint can't listen.
+/// An error returned when an endpoint cannot listen on an address.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BindError {
-    /// Another process listens on the port.
+    /// Another process is listening on the port.
     #[error(
-        "can't listen on {address}: the port is in use; stop the process that has it, or choose another address"
+        "cannot listen on {address}: the port is in use; stop the process that uses it, or choose \
+         another address"
     )]
     InUse {
-        /// The address that was asked for.
+        /// The requested address.
         address: String,
     },
-    /// The address can't be resolved, or does not belong to this machine.
-    #[error(
-        "can't listen on {address}: {source}; give one of this machine's addresses as host:port"
-    )]
+    /// The address cannot be resolved or does not belong to this host.
+    #[error("cannot listen on {address}: {source}; specify a local address as host:port")]
     Address {
-        /// The address that was asked for.
+        /// The requested address.
         address: String,
-        /// The operating system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -30,22 +29,23 @@ pub enum BindError {
 /// The side of a connection that this replica is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// The other side made the connection.
+    /// The remote side initiated the connection.
     Accepting,
-    /// This replica made the connection.
+    /// This replica initiated the connection.
     Dialing,
 }
 
-/// A refused connection or message, for the log. The same refusal is reported once in ten seconds at most.
+/// A rejected connection or message, intended for logging. Identical rejections are reported at
+/// most once every ten seconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// The side that this replica is on.
     pub side: Side,
-    /// The other side, if it has named itself or this replica has dialed it.
+    /// The remote replica, if it has identified itself or this replica dialed it.
     pub peer: Option<ReplicaId>,
-    /// The other side's address.
+    /// The remote address.
     pub address: String,
-    /// The reason for the refusal.
+    /// The reason for the rejection.
     pub reason: Reason,
 }
 
@@ -63,88 +63,91 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// The reason why a connection or message was refused.
+/// The reason why a connection or message was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Reason {
-    /// The other side speaks another wire version.
-    #[error("it speaks wire version {theirs}, this replica {ours}; run matching releases")]
+    /// The remote side uses a different wire version.
+    #[error("it uses wire version {theirs}, but this replica uses {ours}; run matching releases")]
     OtherVersion {
         /// The version of this replica.
         ours: u16,
-        /// The version of the other side.
+        /// The version of the remote side.
         theirs: u16,
     },
-    /// The other side belongs to another cluster.
+    /// The remote side belongs to a different cluster.
     #[error(
-        "it belongs to cluster {theirs:016x}, this replica to {ours:016x}; compare both sides' initial members, witnesses and token; \
-         who was to join and has bootstrapped a cluster of its own must begin anew, with another directory, as one that joins"
+        "it belongs to cluster {theirs:016x}, this replica to {ours:016x}; compare the initial \
+         members, witnesses and token on both sides; a replica that bootstrapped its own cluster \
+         instead of joining must join with a new data directory"
     )]
     OtherCluster {
-        /// The cluster of this replica.
+        /// The cluster ID of this replica.
         ours: u64,
-        /// The cluster of the other side.
+        /// The cluster ID of the remote side.
         theirs: u64,
     },
-    /// The dialer wanted another replica than the one at this address.
+    /// The replica at this address is not the one that the dialer expected.
     #[error(
-        "replica {wanted} was expected at this address, but replica {found} is; correct the address"
+        "expected replica {wanted} at this address, but found replica {found}; correct the address"
     )]
     OtherReplica {
-        /// The replica that the dialer wanted.
+        /// The replica that the dialer expected.
         wanted: ReplicaId,
         /// The replica at this address.
         found: ReplicaId,
     },
-    /// The dialer is not a member, as far as the acceptor knows.
+    /// The dialer is not in the acceptor's view of the membership.
     #[error("replica {replica} is not a member here; add it first")]
     NotMember {
         /// The dialer.
         replica: ReplicaId,
     },
-    /// Two replicas run with copies of one data directory. This is only reported: no connection is closed for it.
+    /// Two replicas are running on copies of the same data directory. This is only reported, and
+    /// does not close any connection.
     #[error(
-        "another replica with a copy of its data directory runs at {other}; stop one of them, and replace this member"
+        "another replica with a copy of its data directory is running at {other}; stop one of \
+         them and replace this member"
     )]
     Copied {
-        /// The address of the other one.
+        /// The address of the other replica.
         other: String,
     },
-    /// The other side refused the connection.
-    #[error("it refused us, saying: \"{0}\"")]
+    /// The remote side rejected the connection.
+    #[error("rejected by peer: \"{0}\"")]
     ByPeer(String),
-    /// The TLS handshake failed. The text says why.
-    #[error("no connection under TLS: {0}")]
+    /// The TLS handshake failed for the given reason.
+    #[error("TLS handshake failed: {0}")]
     Tls(String),
-    /// The other side does not speak this protocol.
-    #[error("what it says is not a Little Raft greeting")]
+    /// The remote side does not use this protocol.
+    #[error("received data is not a Little Raft handshake")]
     Foreign,
-    /// The handshake took too long or ended early.
+    /// The handshake timed out or ended prematurely.
     #[error("the handshake was not completed in time")]
     Unfinished,
-    /// A frame is damaged.
-    #[error("damaged frame: {0}")]
+    /// A frame is corrupt.
+    #[error("corrupt frame: {0}")]
     Damaged(&'static str),
-    /// A frame's message can't be decoded.
-    #[error("damaged message: {0}")]
+    /// The message in a frame cannot be decoded.
+    #[error("cannot decode message: {0}")]
     Undecodable(DecodeError),
-    /// A message is larger than the limit.
-    #[error("a message of {bytes} bytes is above the limit of {limit}")]
+    /// A message exceeds the size limit.
+    #[error("message of {bytes} bytes exceeds the limit of {limit}")]
     TooBig {
-        /// The size of the message.
+        /// The size of the message in bytes.
         bytes: usize,
-        /// The limit.
+        /// The limit in bytes.
         limit: usize,
     },
     /// A frame arrived too slowly.
-    #[error("a message that had begun did not arrive in time")]
+    #[error("timed out waiting for the rest of a message")]
     TooSlow,
-    /// A message names other replicas than the handshake did.
-    #[error("a message from replica {from} to replica {to} came over a connection of others")]
+    /// A message's cluster, sender or recipient does not match the handshake.
+    #[error("message from replica {from} to replica {to} does not match the handshake")]
     Astray {
-        /// The replica that the message names as its sender.
+        /// The sender specified in the message.
         from: ReplicaId,
-        /// The replica that the message is for.
+        /// The recipient specified in the message.
         to: ReplicaId,
     },
 }

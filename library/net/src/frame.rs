@@ -1,4 +1,4 @@
-//! Frames: the form of a message on a connection. `FORMAT.md` describes the bytes.
+//! Message framing. `FORMAT.md` specifies the format.
 
 use std::io::{ErrorKind, Read};
 use std::time::{Duration, Instant};
@@ -12,9 +12,9 @@ use crate::{Options, Reason};
 pub(crate) const HEADER_BYTES: usize = 12;
 const FRAME_VERSION: u8 = 1;
 
-/// The size of the buffer for small frames. One read can fetch several of them.
+/// The size of the buffer for small frames. A single read can return several frames.
 const CHUNK_BYTES: usize = 64 << 10;
-/// The size from which a frame that has not fully arrived gets its own buffer, so that it is not copied again.
+/// The size at which a partially received frame gets a dedicated buffer, to avoid another copy.
 const LARGE_BYTES: usize = 16 << 10;
 
 /// Encodes a message as a frame.
@@ -22,7 +22,7 @@ pub(crate) fn encode(message: &Message) -> Bytes {
     frame(message.bytes(), |out| message.encode(out))
 }
 
-/// Makes a frame of a payload.
+/// Wraps a payload in a frame.
 pub(crate) fn wrap(payload: &[u8]) -> Bytes {
     frame(payload.len(), |out| out.extend_from_slice(payload))
 }
@@ -32,7 +32,7 @@ fn frame(payload_bytes: usize, put: impl FnOnce(&mut BytesMut)) -> Bytes {
     out.resize(HEADER_BYTES, 0);
     put(&mut out);
     let length =
-        u32::try_from(out.len() - HEADER_BYTES).expect("payload limits are far below 4 GiB");
+        u32::try_from(out.len() - HEADER_BYTES).expect("payload should be smaller than 4 GiB");
     out[..4].copy_from_slice(&length.to_le_bytes());
     out[4] = FRAME_VERSION;
     let checksum = checksum(&out[..8], &out[HEADER_BYTES..]);
@@ -47,9 +47,9 @@ fn checksum(head: &[u8], payload: &[u8]) -> u32 {
 /// The reason why a stream yields no more frames.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// The stream ended or broke. No side broke the protocol.
+    /// The stream was closed or failed, without a protocol violation.
     Closed,
-    /// The other side broke the protocol.
+    /// The remote side violated the protocol.
     Fault(Reason),
 }
 
@@ -62,17 +62,18 @@ struct Header {
 
 /// Splits a stream into frames.
 ///
-/// A frame's payload always has its own memory. So an entry that is kept for long does not keep its neighbours in
-/// memory.
+/// Each payload has its own allocation, so that a long-lived entry does not keep neighbouring
+/// frames in memory.
 pub(crate) struct Frames {
     chunk: Box<[u8]>,
-    /// Invariant: `start <= end <= chunk.len()`. The bytes between them are read but not taken yet.
+    /// Invariant: `start <= end <= chunk.len()`. `chunk[start..end]` has been read but not
+    /// consumed.
     start: usize,
     end: usize,
     limit: usize,
     grace: Duration,
     bytes_per_second: u32,
-    /// The time at which the wait for the rest of a frame began.
+    /// The time at which the reader started waiting for the rest of the current frame.
     begun: Option<Instant>,
 }
 
@@ -89,7 +90,8 @@ impl Frames {
         }
     }
 
-    /// Returns the next frame's payload. Reads of `source` may time out: the speed of the frame is checked then.
+    /// Returns the payload of the next frame. If a read from `source` times out, the frame's
+    /// transfer rate is checked.
     pub(crate) fn next(&mut self, source: &mut impl Read) -> Result<Bytes, End> {
         loop {
             let header = self.header()?;
@@ -146,7 +148,7 @@ impl Frames {
         (self.start, self.end) = (0, 0);
         let mut have = payload.len();
         while have < header.length {
-            // Rule 11: the buffer grows with the bytes that have arrived, not with the announced length.
+            // The announced length is untrusted, so the buffer grows only as data arrives.
             if have == payload.capacity() {
                 let step = have.clamp(CHUNK_BYTES, 1 << 20);
                 payload.reserve_exact(step.min(header.length - have));
@@ -204,7 +206,7 @@ fn check_pace(
     }
 }
 
-/// Reads at least one byte. When the source's own timeout passes, `timed_out` decides whether to go on.
+/// Reads at least one byte. Whenever `source` times out, `timed_out` decides whether to retry.
 fn read(
     source: &mut impl Read,
     room: &mut [u8],

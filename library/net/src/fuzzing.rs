@@ -1,4 +1,5 @@
-//! The decoders of this crate, for `testing/fuzz`. They need the feature `fuzzing` and are not part of the API.
+//! Exposes this crate's decoders to `testing/fuzz`. This module requires the `fuzzing` feature and
+//! is not part of the public API.
 
 use std::io::Read;
 
@@ -17,10 +18,10 @@ pub fn frame(message: &Message) -> Bytes {
     frame::encode(message)
 }
 
-/// Returns the payloads of all frames, until the stream ends.
+/// Reads frames until the end of the stream and returns their payloads.
 ///
 /// # Errors
-/// The reason why a frame is bad.
+/// Fails if a frame is invalid.
 pub fn frames(source: &mut impl Read, options: &Options) -> Result<Vec<Bytes>, Reason> {
     let mut frames = Frames::new(options);
     let mut payloads = Vec::new();
@@ -33,7 +34,7 @@ pub fn frames(source: &mut impl Read, options: &Options) -> Result<Vec<Bytes>, R
     }
 }
 
-/// Returns a dialer's greeting.
+/// Encodes a dialer's greeting.
 pub fn greeting(who: Hello, wanted: ReplicaId, address: &str) -> Bytes {
     Greeting {
         who,
@@ -44,10 +45,10 @@ pub fn greeting(who: Hello, wanted: ReplicaId, address: &str) -> Bytes {
     .encode()
 }
 
-/// Decodes a greeting. Returns the dialer.
+/// Decodes a greeting and returns the dialer's identity.
 ///
 /// # Errors
-/// The reason why the bytes are no greeting.
+/// Fails if the bytes are not a valid greeting.
 pub fn read_greeting(bytes: &[u8]) -> Result<Hello, Reason> {
     let (head, rest) = split(bytes)?;
     let (version, length) = greeting_head(head)?;
@@ -56,7 +57,7 @@ pub fn read_greeting(bytes: &[u8]) -> Result<Hello, Reason> {
     Greeting::decode(body).map(|greeting| greeting.who)
 }
 
-/// Returns an acceptor's answer: its identity, or the text of a refusal.
+/// Encodes an acceptor's answer, which is either its identity or a rejection message.
 pub fn answer(answer: Result<Hello, String>) -> Bytes {
     match answer {
         Ok(hello) => Answer::Welcome(hello, Vec::new()).encode(),
@@ -67,7 +68,7 @@ pub fn answer(answer: Result<Hello, String>) -> Bytes {
 /// Decodes an acceptor's answer.
 ///
 /// # Errors
-/// The reason why the bytes are no answer.
+/// Fails if the bytes are not a valid answer.
 pub fn read_answer(bytes: &[u8]) -> Result<Result<Hello, String>, Reason> {
     let (head, rest) = split(bytes)?;
     let (version, length) = answer_head(head)?;

@@ -1,40 +1,51 @@
-//! The places of accepted connections that have a thread, and whose dialers have not greeted yet.
+//! Slots for accepted connections that have a thread but have not sent their greeting yet.
 //!
-//! The places are few. If all are taken, a connection gives up its place to the next one:
+//! If all slots are taken, a new connection evicts one that meets both of these conditions:
 //!
-//! - It is from the address that has the most places. So a flood from one machine closes only that machine's connections.
-//! - Its dialer is late. So a flood doesn't close an honest connection from the same machine, or one whose thread is just slow.
+//! - It comes from the address that holds the most slots, so a flood from one host evicts only that
+//!   host's connections.
+//! - Its dialer is overdue, so a flood does not evict a legitimate connection from the same host,
+//!   or a connection whose thread is merely slow.
 //!
-//! If no connection has to give up its place, the next one waits without a thread (`arrivals.rs`).
+//! If no connection can be evicted, the new one waits without a thread (see `arrivals.rs`).
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
-use std::net::{IpAddr, Shutdown, TcpStream};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
-
-use rustix::io::ioctl_fionread;
 
 use crate::Options;
 use crate::arrivals::{Arrival, counts};
 use crate::shared::lock;
+use crate::stream::Stream;
 
-/// The time for the rest of a first message that TLS has cut into several records. It needs no round trip.
+/// The time allowed for the rest of a first message that spans several TLS records. It is short
+/// because no round trip is needed.
 const FIRST_BYTES: Duration = Duration::from_millis(2);
 
-/// The handshakes under way. Only the acceptor's thread has this list.
+/// The handshakes in progress. Only the acceptor thread accesses this list.
 #[derive(Default)]
 pub(crate) struct Handshakes {
-    /// A connection's thread owns its handshake, so that the socket is closed when the thread ends.
+    /// Each handshake is owned by its connection's thread, so that the socket is closed when the
+    /// thread exits.
     all: Vec<Weak<Handshake>>,
 }
 
 impl Handshakes {
-    /// Adds the handshake on this connection.
-    pub(crate) fn begin(&mut self, arrival: Arrival, options: &Options) -> Arc<Handshake> {
+    /// Registers a handshake for `arrival`.
+    pub(crate) fn begin(
+        &mut self,
+        arrival: Arrival,
+        options: &Options,
+    ) -> io::Result<Arc<Handshake>> {
+        let origin = arrival.origin();
+        let stream = Stream::new(arrival.stream)?;
+        // A dialer that does not read its replies must not occupy a thread forever.
+        stream.set_write_timeout(options.stall_timeout);
         let handshake = Arc::new(Handshake {
-            origin: arrival.origin(),
-            stream: Arc::new(arrival.stream),
+            origin,
+            stream: Arc::new(stream),
             round_trip: options.handshake_round_trip,
             progress: Mutex::new(Progress {
                 unread: arrival.bytes.into(),
@@ -42,16 +53,16 @@ impl Handshakes {
             }),
         });
         self.all.push(Arc::downgrade(&handshake));
-        handshake
+        Ok(handshake)
     }
 
-    /// Closes a connection if all `places` are taken, and one has to give up its place. Returns whether there is a place for
-    /// the next connection.
+    /// Returns whether a slot is available for the next connection. If all `places` are taken,
+    /// tries to evict a connection first.
     pub(crate) fn make_room(&mut self, places: usize) -> bool {
         let all = self.all.iter().filter_map(Weak::upgrade);
         let all: Vec<_> = all.filter(|it| !lock(&it.progress).has_ended).collect();
         self.all = all.iter().map(Arc::downgrade).collect();
-        // A closed connection has its thread for a moment longer.
+        // The thread of an evicted connection takes a moment to exit.
         if all.len() >= places.saturating_mul(2) {
             return false;
         }
@@ -61,7 +72,8 @@ impl Handshakes {
     }
 }
 
-/// Closes the connection that has to give up its place. Returns whether there is one.
+/// Evicts an overdue connection from the address with the most slots. Returns whether one was
+/// found.
 fn close_one(open: &[&Handshake]) -> bool {
     let counts = counts(open.iter().map(|it| it.origin));
     let most = counts.values().max();
@@ -69,14 +81,16 @@ fn close_one(open: &[&Handshake]) -> bool {
         .iter()
         .filter(|it| counts.get(&it.origin) == most)
         .collect();
-    // A dialer that has got an answer has done more than a silent one. Otherwise the oldest comes first.
+    // Evict silent dialers before those that got far enough to receive a response. Ties go to the
+    // oldest connection.
     crowded.sort_by_cached_key(|it| lock(&it.progress).is_answered);
     crowded.into_iter().any(|it| it.close_if_late())
 }
 
-/// An accepted connection. It is read and written like a socket, and notes for how long its dialer is awaited.
+/// An accepted connection that is read and written like a socket, and tracks how long it has been
+/// waiting for the dialer.
 pub(crate) struct Handshake {
-    pub stream: Arc<TcpStream>,
+    pub stream: Arc<Stream>,
     origin: IpAddr,
     round_trip: Duration,
     progress: Mutex<Progress>,
@@ -84,26 +98,26 @@ pub(crate) struct Handshake {
 
 #[derive(Default)]
 struct Progress {
-    /// The bytes that the acceptor has read, and the connection's thread has not.
+    /// Bytes that the acceptor has read and the connection's thread has not yet consumed.
     unread: VecDeque<u8>,
-    /// Whether this side has sent anything. Only TLS does that before the greeting.
+    /// Whether this side has sent any data. Before the greeting, this happens only with TLS.
     is_answered: bool,
-    /// The time from which the dialer is late. Bytes that come one by one don't move it.
+    /// The time at which the dialer becomes overdue. Trickling bytes does not extend it.
     late_at: Option<Instant>,
-    /// Whether the connection's thread waits for bytes.
+    /// Whether the connection's thread is waiting for data.
     is_reading: bool,
-    /// Whether the connection has given up its place.
+    /// Whether the connection has been evicted.
     is_closed: bool,
-    /// Whether the dialer has greeted.
+    /// Whether the greeting has been received.
     has_ended: bool,
 }
 
 impl Handshake {
-    pub(crate) fn stream(&self) -> &TcpStream {
+    pub(crate) fn stream(&self) -> &Stream {
         &self.stream
     }
 
-    /// Frees the place. The connection is not closed for another one any more.
+    /// Releases the slot, after which the connection cannot be evicted.
     pub(crate) fn end(&self) {
         lock(&self.progress).has_ended = true;
     }
@@ -113,10 +127,10 @@ impl Handshake {
         let is_late = progress.is_reading
             && !progress.has_ended
             && progress.late_at.is_some_and(|at| at <= Instant::now())
-            && ioctl_fionread(self.stream()).unwrap_or(0) == 0;
+            && !self.stream.has_unread_data();
         if is_late {
             progress.is_closed = true;
-            let _ = self.stream.shutdown(Shutdown::Both);
+            self.stream.shutdown();
         }
         is_late
     }

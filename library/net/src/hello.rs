@@ -1,4 +1,5 @@
-//! The two halves of the handshake as bytes, and the checks of the first. `FORMAT.md` describes them.
+//! Encoding and validation of the two handshake messages, the greeting and the answer. `FORMAT.md`
+//! specifies their format.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use little_raft_core::ReplicaId;
@@ -6,53 +7,53 @@ use little_raft_core::message::Class;
 
 use crate::{Reason, Report};
 
-/// The version of the handshake and of the frames. It is compared before anything else.
+/// The version of the handshake and frame formats. It is checked before anything else.
 pub const WIRE_VERSION: u16 = 6;
 
 const GREETING: [u8; 4] = *b"LRhi";
 const ANSWER: [u8; 4] = *b"LRan";
-/// The size of the head: magic, version, length of the rest.
+/// The size of the header: magic, version and length of the remainder.
 pub(crate) const HEAD_BYTES: usize = 8;
-/// The size limit of the bytes after the head.
+/// The maximum number of bytes after the header.
 pub(crate) const BODY_BYTES_MAX: usize = 4096;
 const TEXT_BYTES_MAX: usize = 512;
-/// The size of a greeting's body without the dialer's address.
+/// The size of a greeting's body, excluding the dialer's address.
 const GREETING_BYTES: usize = 41;
 const ADDRESS_BYTES_MAX: usize = 512;
 const HELLO_BYTES: usize = 32;
-/// The size of a report without the address.
+/// The size of a report, excluding the address.
 const REPORT_BYTES: usize = 18;
 const CHECKSUM_BYTES: usize = 4;
 
 /// The identity of a replica in the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The cluster.
+    /// The cluster ID.
     pub cluster: u64,
-    /// The replica.
+    /// The replica ID.
     pub replica: ReplicaId,
-    /// The id of its data directory.
+    /// The ID of the replica's data directory.
     pub directory_id: u64,
-    /// The boot number: how often the directory was started.
+    /// The incarnation number, which distinguishes this run of the replica from earlier runs.
     pub boot: u64,
 }
 
-/// The dialer's half of the handshake.
+/// The dialer's handshake message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Greeting {
     pub who: Hello,
     pub wanted: ReplicaId,
     pub purpose: Purpose,
-    /// The address that peers reach the dialer at. Empty if the dialer does not know itself as a member.
+    /// The dialer's advertised address. Empty if the dialer does not consider itself a member.
     pub address: String,
 }
 
-/// The reason why the dialer makes the connection.
+/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// The connection carries messages of this class.
     Carry(Class),
-    /// The dialer only asks who listens.
+    /// The dialer only requests the acceptor's identity.
     Identify,
     /// The connection carries requests and their responses.
     Call,
@@ -79,19 +80,19 @@ impl Purpose {
     }
 }
 
-/// The acceptor's half of the handshake.
+/// The acceptor's handshake message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// The acceptor, and the addresses of members that have moved.
+    /// The acceptor's identity and the addresses of members that have moved.
     Welcome(Hello, Vec<Report>),
     Refused(String),
-    /// The acceptor is another replica than the wanted one.
+    /// The acceptor is not the replica that the dialer expected.
     Another(String),
 }
 
 impl Greeting {
-    /// Returns the greeting of a dialer that knows no cluster yet. So the greeting names none, and wants no particular
-    /// replica.
+    /// Returns a greeting that specifies neither a cluster nor an expected replica, for a dialer
+    /// that has no cluster ID yet.
     pub(crate) fn of_unknown_peer(replica: ReplicaId, purpose: Purpose) -> Self {
         let who = Hello {
             cluster: 0,
@@ -133,7 +134,7 @@ impl Greeting {
         })
     }
 
-    /// Returns the reason to refuse the dialer, if there is one.
+    /// Returns the reason to reject the dialer, if any.
     pub(crate) fn reason_to_refuse(
         &self,
         me: &Hello,
@@ -145,7 +146,8 @@ impl Greeting {
                 theirs: self.who.cluster,
             });
         }
-        // Rule 7: an address may now belong to another replica, which must not receive messages for the former one.
+        // The address may have been reassigned, and its new owner must not receive messages
+        // intended for the previous one.
         if self.wanted != me.replica {
             return Some(Reason::OtherReplica {
                 wanted: self.wanted,
@@ -174,8 +176,8 @@ impl Answer {
         with_checksum(ANSWER, WIRE_VERSION, &body)
     }
 
-    /// Decodes an answer. A refusal has the same form in every version, so a replica of another version can give its
-    /// reason.
+    /// Decodes an answer. Rejections have the same format in every wire version, so their reason
+    /// can be decoded even if the versions differ.
     pub(crate) fn decode(version: u16, mut body: Bytes) -> Result<Self, Reason> {
         if !body.has_remaining() {
             return Err(Reason::Foreign);
@@ -209,17 +211,17 @@ pub(crate) fn check_version(theirs: u16) -> Result<(), Reason> {
     }
 }
 
-/// Returns the version of a greeting, and the length of the bytes after its head.
+/// Decodes a greeting's header into the wire version and the length of the remainder.
 pub(crate) fn greeting_head(head: [u8; HEAD_BYTES]) -> Result<(u16, usize), Reason> {
     decode_head(GREETING, head)
 }
 
-/// Returns the version of an answer, and the length of the bytes after its head.
+/// Decodes an answer's header into the wire version and the length of the remainder.
 pub(crate) fn answer_head(head: [u8; HEAD_BYTES]) -> Result<(u16, usize), Reason> {
     decode_head(ANSWER, head)
 }
 
-/// Checks and removes the checksum at the end of `rest`. Returns the body.
+/// Verifies and strips the checksum at the end of `rest`, and returns the body.
 pub(crate) fn check_body(head: [u8; HEAD_BYTES], mut rest: Vec<u8>) -> Result<Bytes, Reason> {
     let body = rest
         .len()
@@ -260,7 +262,7 @@ fn put_hello(out: &mut BytesMut, hello: &Hello) {
     out.put_u64_le(hello.boot);
 }
 
-/// Takes a [`Hello`] off the front of `body`. Panics if `body` has less than 32 bytes.
+/// Consumes a [`Hello`] from the front of `body`. Panics if `body` is shorter than 32 bytes.
 fn take_hello(body: &mut Bytes) -> Hello {
     Hello {
         cluster: body.get_u64_le(),
@@ -279,7 +281,8 @@ fn put_text(out: &mut BytesMut, code: u8, text: &str) {
     out.extend_from_slice(&text.as_bytes()[..end]);
 }
 
-/// Leaves the report out if there is no room for it: the replica reports its address itself, too.
+/// Appends a report if it fits. Omitting it is safe because each replica also advertises its own
+/// address.
 fn put_report(out: &mut BytesMut, report: &Report) {
     let address = report.address.as_bytes();
     let bytes = REPORT_BYTES + address.len();

@@ -1,7 +1,6 @@
-//! The accepted connections: those in their handshake, and those of known peers.
+//! Tracks accepted connections during and after their handshake.
 
 use std::collections::BTreeMap;
-use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use little_raft_core::ReplicaId;
@@ -9,32 +8,34 @@ use little_raft_core::message::Class;
 
 use crate::Hello;
 use crate::shared::lock;
+use crate::stream::Stream;
 
-/// The most connections of one peer and class through which no message has come. One more closes the oldest. A peer makes a few
-/// beside each other while it gets no answer.
+/// The maximum number of connections per peer and class that have not carried a message yet.
+/// Exceeding it closes the oldest. A peer opens several connections concurrently while it receives
+/// no answer.
 const UNUSED_MAX: usize = 32;
 
-/// The accepted connections, numbered in the order in which they got their threads.
+/// The accepted connections, numbered in the order in which their threads were spawned.
 #[derive(Default)]
 pub(crate) struct Inbound {
     connections: Mutex<BTreeMap<u64, Connection>>,
 }
 
 struct Connection {
-    stream: Arc<TcpStream>,
-    /// Whether the dialer has said what it wants.
+    stream: Arc<Stream>,
+    /// Whether the greeting has been received.
     has_greeted: bool,
-    /// The peer and class of the connection, if it is a peer's.
+    /// The peer and message class, if this is a peer connection.
     sender: Option<(ReplicaId, Class)>,
-    /// The start of that peer.
+    /// The peer's incarnation number.
     boot: u64,
-    /// Whether a message has come through it.
+    /// Whether the connection has carried a message.
     is_used: bool,
 }
 
 impl Inbound {
-    /// Registers a connection that gets a thread.
-    pub(crate) fn begin(&self, number: u64, stream: Arc<TcpStream>) {
+    /// Registers a connection before its thread is spawned.
+    pub(crate) fn begin(&self, number: u64, stream: Arc<Stream>) {
         let connection = Connection {
             stream,
             has_greeted: false,
@@ -45,7 +46,7 @@ impl Inbound {
         lock(&self.connections).insert(number, connection);
     }
 
-    /// Notes that a dialer which is no peer has said what it wants. Returns how many such connections there are.
+    /// Records a greeting from a dialer that is not a peer. Returns the number of such connections.
     pub(crate) fn greeted_by_unknown_peer(&self, number: u64) -> usize {
         let mut connections = lock(&self.connections);
         if let Some(connection) = connections.get_mut(&number) {
@@ -56,16 +57,16 @@ impl Inbound {
         unknown.count()
     }
 
-    /// Notes that a peer's handshake is done.
+    /// Records that a peer has completed its handshake.
     ///
-    /// There may be a connection of a later start. Then two replicas run with copies of one data directory. Returns the address of
-    /// the other one.
+    /// If a later incarnation of the peer is already connected, two replicas are running on copies
+    /// of the same data directory, and the address of the other one is returned.
     pub(crate) fn handshake_done(&self, number: u64, peer: &Hello, class: Class) -> Option<String> {
         let mut connections = lock(&self.connections);
         let sender = Some((peer.replica, class));
         let same = connections.values().filter(|one| one.sender == sender);
         let later = same.filter(|one| one.boot > peer.boot);
-        let mut others = later.filter_map(|one| one.stream.peer_addr().ok());
+        let mut others = later.filter_map(|one| one.stream.peer_addr());
         let other = others.next().map(|address| address.to_string());
         if let Some(connection) = connections.get_mut(&number) {
             (connection.sender, connection.boot) = (sender, peer.boot);
@@ -77,10 +78,12 @@ impl Inbound {
         other
     }
 
-    /// Notes that the first message has come through a peer's connection. Closes its older ones of the same class: the peer would not
-    /// use this one if it still had them. Before that, it may have dialed several times, and use any of these connections.
+    /// Records the first message on a peer's connection and closes its older connections of the
+    /// same class, which the peer has evidently abandoned. They cannot be closed earlier, because
+    /// the peer may have dialed several times and can choose any of the connections.
     ///
-    /// A connection of a later start stays: two replicas with copies of one data directory would close each other's for ever.
+    /// Connections from a later incarnation stay open. Otherwise, two replicas running on copies of
+    /// the same data directory would close each other's connections indefinitely.
     pub(crate) fn is_used(&self, number: u64) {
         let mut connections = lock(&self.connections);
         let Some(used) = connections.get_mut(&number) else {
@@ -97,7 +100,7 @@ impl Inbound {
         lock(&self.connections).remove(&number);
     }
 
-    /// Returns whether this peer has a connection to this replica.
+    /// Returns whether `peer` has an inbound connection.
     pub(crate) fn has_connection_from(&self, peer: ReplicaId) -> bool {
         let connections = lock(&self.connections);
         let mut senders = connections.values().filter_map(|one| one.sender);
@@ -116,7 +119,7 @@ impl Inbound {
     }
 }
 
-/// Closes a connection. Its reader thread notices the end and removes it from the list.
+/// Closes a connection. Its reader thread detects this and unregisters it.
 fn close(connection: &Connection) {
-    let _ = connection.stream.shutdown(Shutdown::Both);
+    connection.stream.shutdown();
 }

@@ -1,27 +1,34 @@
-//! The network of a replica: messages between replicas over TCP, with blocking reads and no async runtime.
+//! The TCP transport between replicas. It uses blocking reads and needs no async runtime.
 //!
-//! Input: [`Tcp::send`] takes the core's messages. Output: [`Handler::deliver`] receives the peers' messages, and
-//! [`Handler::unreachable`] says whose messages may be lost. Delivery is not guaranteed: messages can be lost, and can
-//! overtake each other when a connection is replaced. Raft needs no more.
+//! [`Tcp::send`] sends the core's messages, [`Handler::deliver`] receives messages from peers, and
+//! [`Handler::unreachable`] reports peers to which messages may have been lost. Delivery is best
+//! effort, which is all that Raft requires: messages can be lost, and can be reordered when a
+//! connection is replaced.
 //!
-//! An endpoint dials every peer. It only writes to the connections that it has dialed, and only reads from those that
-//! it has accepted. So each connection has one reader and one order. A peer has one connection for each class of
-//! messages: entries and pieces of snapshots never delay heartbeats and votes, even on a slow network.
+//! An endpoint dials every peer. It sends messages only on connections that it dialed and receives
+//! them only on connections that it accepted, so each connection has a single reader and a single
+//! order. Each message class has its own connection, so that entries and snapshot chunks never
+//! delay heartbeats and votes, even on a slow network.
 //!
-//! - **Sending** never blocks. If nothing is queued for the peer, the calling thread tries a write that does not wait.
-//!   The bytes that don't fit go to the peer's writer thread, and later messages queue behind them. The queue has a
-//!   size limit. At the limit, *all* queued appends for that peer are dropped and the peer is reported as unreachable,
-//!   because one append lost from the middle of a pipeline costs more than all of them.
-//! - **Receiving** uses one thread for each connection. [`Handler::deliver`] runs on it.
-//! - **The handshake** names both sides. Unknown peers are refused, and both sides report the reason.
-//! - **TLS** is the feature `tls`. Then both sides of each connection show a certificate first.
-//! - **No bytes from outside** can cause a panic or an allocation beyond a limit (rule 11).
+//! - **Sending** never blocks. If nothing is queued for the peer, the calling thread attempts a
+//!   non-blocking write. Any remaining bytes are passed to the peer's writer thread, and later
+//!   messages are queued after them. When the queue reaches its size limit, *all* queued appends
+//!   for that peer are dropped and the peer is reported as unreachable, because losing one append
+//!   from the middle of a pipeline is more expensive than losing all of them.
+//! - **Receiving** uses one thread per connection, on which [`Handler::deliver`] runs.
+//! - **The handshake** identifies both sides. Unknown peers are rejected, and both sides report the
+//!   reason.
+//! - **TLS** requires the `tls` feature. Both sides of a connection present a certificate before
+//!   the handshake.
+//! - **External input** never causes a panic or an unbounded allocation.
 //!
-//! Reading order: `endpoint.rs` is the API. A message leaves through `link.rs` and `writer.rs`, and arrives through
-//! `acceptor.rs` and `reader.rs`. `arrivals.rs`, `handshakes.rs` and `inbound.rs` keep the accepted connections.
-//! `dial.rs`, `race.rs`, `attempt.rs` and `hello.rs` make connections, and `addresses.rs` says
-//! where to. `peers.rs` decides who is a peer.
-//! `callers.rs`, `call.rs` and `ask.rs` send requests. `tls.rs` encrypts. `FORMAT.md` describes the bytes.
+//! To read the source, start with the API in `endpoint.rs`. Messages are sent by `link.rs` and
+//! `writer.rs`, and received by `acceptor.rs` and `reader.rs`. `arrivals.rs`, `handshakes.rs` and
+//! `inbound.rs` track accepted connections. `dial.rs`, `race.rs`, `attempt.rs` and `hello.rs`
+//! establish connections to the addresses that `addresses.rs` selects, and `peers.rs` manages the
+//! set of peers. `callers.rs`, `call.rs` and `ask.rs` send requests, and `tls.rs` implements
+//! encryption. `stream.rs` wraps a socket, and `platform.rs` contains the platform-specific code.
+//! `FORMAT.md` specifies the wire format.
 
 #![forbid(unsafe_code)]
 
@@ -45,9 +52,12 @@ mod inbound;
 mod link;
 mod options;
 mod peers;
+mod platform;
 mod race;
 mod reader;
 mod shared;
+mod silence;
+mod stream;
 #[cfg(feature = "tls")]
 mod tls;
 #[cfg(not(feature = "tls"))]

@@ -1,22 +1,22 @@
-//! The link to one peer for one class of messages: its connection, and the queue of frames.
+//! The connection and frame queue for one peer and one message class.
 //!
-//! While the queue is empty, the sending threads write to the connection themselves. Each tries a write that does not
-//! wait, under the lock that keeps the frames in order. When a frame does not fit, `queueing` is set: now only the
-//! writer thread writes, and all frames queue until it has sent everything.
+//! While the queue is empty, sending threads write directly to the connection, using non-blocking
+//! writes under the lock that keeps frames in order. When a frame does not fit, `queueing` is set.
+//! All frames are then queued, and only the writer thread writes until it has drained the queue.
 //!
-//! Under TLS, a frame is encrypted just before it is written, by the same thread. The peer can decrypt only the whole
-//! sequence. So an encrypted frame is never dropped: what doesn't fit is queued as it is, and goes out first.
+//! With TLS, the thread that writes a frame encrypts it immediately beforehand. The peer can only
+//! decrypt a sequence without gaps, so an encrypted frame is never dropped: its unwritten part is
+//! queued in encrypted form and sent first.
 
 use std::collections::VecDeque;
-use std::net::TcpStream;
+use std::io::{self, ErrorKind, IoSlice};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, Bytes};
 use little_raft_core::ReplicaId;
 use little_raft_core::message::Class;
-use rustix::io::Errno;
-use rustix::net::SendFlags;
 
+use crate::stream::Stream;
 use crate::tls::Session;
 use crate::wake::Waker;
 
@@ -24,19 +24,20 @@ use crate::wake::Waker;
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub bytes: Bytes,
-    /// Whether the frame belongs to a pipeline, which is dropped as a whole.
+    /// Whether the frame is part of a pipeline, whose frames are dropped together.
     pub pipelined: bool,
-    /// Whether these bytes make sense only on the present connection: the rest of a frame, or an encrypted one.
+    /// Whether the bytes are valid only on the current connection, because the frame is partially
+    /// written or encrypted.
     pub begun: bool,
 }
 
-/// A connection that this replica has dialed.
+/// An outgoing connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    pub stream: Arc<TcpStream>,
-    /// The address that was dialed.
+    pub stream: Arc<Stream>,
+    /// The dialed address.
     pub address: String,
-    /// Encrypts the frames, if the connection is under TLS.
+    /// The session that encrypts frames, if TLS is enabled.
     pub session: Option<Session>,
 }
 
@@ -51,39 +52,35 @@ pub(crate) struct Link {
 
 #[derive(Debug)]
 struct State {
-    /// The connection, from its handshake until it breaks.
+    /// The connection, from the end of its handshake until it breaks.
     connection: Option<Connection>,
-    /// Whether senders must queue their frames, because only the writer thread writes. Invariant: false only if there
-    /// is a connection and the queue is empty.
+    /// Whether senders must queue their frames for the writer thread. Invariant: `false` only if
+    /// there is a connection and the queue is empty.
     queueing: bool,
     queue: VecDeque<Frame>,
     queued_bytes: usize,
     signals: Signals,
 }
 
-/// The signals to the writer thread.
+/// Signals to the writer thread.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Signals {
-    /// The thread must end.
+    /// The thread must exit.
     pub stop: bool,
-    /// The address has changed, so the connection and any dial under way are useless.
+    /// The address has changed, so the connection and any dial in progress are obsolete.
     pub redial: bool,
     /// The connection broke.
     pub broken: bool,
-    /// The peer is back, so the next dial need not wait.
+    /// The peer is reachable again, so the next dial should skip the backoff.
     pub dial_now: bool,
     /// Frames were dropped, so the peer must be reported as unreachable.
     pub lost: bool,
-    /// The size of a message that exceeded the limit. It must be reported.
+    /// The size of an oversized message that must be reported.
     pub too_big: Option<usize>,
 }
 
 impl Link {
-    pub(crate) fn new(
-        peer: ReplicaId,
-        class: Class,
-        max_queue_bytes: usize,
-    ) -> std::io::Result<Self> {
+    pub(crate) fn new(peer: ReplicaId, class: Class, max_queue_bytes: usize) -> io::Result<Self> {
         Ok(Self {
             peer,
             class,
@@ -103,11 +100,12 @@ impl Link {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes or queues a frame. Never waits. Returns the number of dropped frames.
+    /// Writes or queues a frame without blocking. Returns the number of dropped frames.
     pub(crate) fn send(&self, mut frame: Frame) -> u64 {
         let mut state = self.state();
         if self.class == Class::Snapshot {
-            // Pieces of snapshots are large, so only the writer thread writes them. It may be asleep.
+            // Snapshot chunks are large, so they are always left to the writer thread, which may
+            // need to be woken.
             if !state.queueing || state.queue.is_empty() {
                 state.queueing = true;
                 self.waker.wake();
@@ -127,12 +125,13 @@ impl Link {
         self.enqueue(&mut state, frame)
     }
 
-    /// Queues a frame. At the limit it drops all queued appends and reports the peer (rule 12): a single append lost
-    /// from the middle would cost the pipeline more.
+    /// Queues a frame. If the queue is full, drops all queued appends and reports the peer as
+    /// unreachable, because losing a single append from the middle of the pipeline would be more
+    /// expensive.
     fn enqueue(&self, state: &mut State, frame: Frame) -> u64 {
         let mut dropped = 0;
         if !state.has_room(frame.bytes.len(), self.max_queue_bytes) {
-            // A partly written frame must be completed, or the stream would end in the middle of a frame.
+            // Keep a partially written frame, because dropping it would truncate it on the stream.
             dropped += state.discard(|it| it.pipelined && !it.begun);
             state.report_loss(&self.waker);
             if frame.pipelined || !state.has_room(frame.bytes.len(), self.max_queue_bytes) {
@@ -151,13 +150,13 @@ impl Link {
         state.report_loss(&self.waker);
     }
 
-    /// Ends the writer thread.
+    /// Signals the writer thread to exit.
     pub(crate) fn stop(&self) {
         self.state().signals.stop = true;
         self.waker.wake();
     }
 
-    /// Dials at once, because the peer has just dialed this replica.
+    /// Skips the backoff, for example because the peer has just dialed this replica.
     pub(crate) fn dial_now(&self) {
         let mut state = self.state();
         if state.connection.is_none() {
@@ -166,21 +165,31 @@ impl Link {
         }
     }
 
-    /// Dials anew because the peer's recorded address is now this one. A connection to this address stays.
+    /// Redials after the peer's recorded address has changed to `address`. An existing connection
+    /// to that address is kept.
     pub(crate) fn redial_at(&self, address: &str) {
         let mut state = self.state();
         let is_there = |connection: &Connection| connection.address == address;
         if !state.connection.as_ref().is_some_and(is_there) {
             state.signals.redial = true;
-            // Frames that are sent from now on are meant for the new address.
+            // Subsequent frames are intended for the new address.
             (state.connection, state.queueing) = (None, true);
+            self.waker.wake();
+        }
+    }
+
+    /// Replaces the connection, if there is one.
+    pub(crate) fn reconnect(&self) {
+        let mut state = self.state();
+        if state.connection.take().is_some() {
+            (state.signals.broken, state.queueing) = (true, true);
             self.waker.wake();
         }
     }
 
     // The methods below are for the writer thread.
 
-    /// Clears the signals that ask for a new dial, because one begins.
+    /// Clears the signals that request a new dial. Called when a dial starts.
     pub(crate) fn begins_to_dial(&self) {
         let mut state = self.state();
         state.signals.redial = false;
@@ -195,32 +204,32 @@ impl Link {
         self.state().signals.stop
     }
 
-    /// Returns whether a dial under way has become useless.
+    /// Returns whether the dial in progress is obsolete.
     pub(crate) fn must_stop_dialing(&self) -> bool {
         let signals = self.state().signals;
         signals.stop || signals.redial
     }
 
-    /// Whether the peer has just dialed this replica, or nobody needs this link any more.
+    /// Returns whether the link has been signalled to stop or to dial immediately.
     pub(crate) fn is_called(&self) -> bool {
         let signals = self.state().signals;
         signals.stop || signals.redial || signals.dial_now
     }
 
-    /// Returns the signals, and clears those that are handled once.
+    /// Returns the signals and clears the one-shot ones.
     pub(crate) fn take_signals(&self) -> Signals {
         self.state().take_signals()
     }
 
-    /// Moves queued frames into `batch`, up to a good size for one write. If the batch stays empty, the senders may
-    /// write again.
+    /// Moves queued frames into `batch`, up to a suitable size for one write. If the batch remains
+    /// empty, senders may write directly again.
     pub(crate) fn take(&self, batch: &mut VecDeque<Bytes>) -> Signals {
         const COUNT_MAX: usize = 64;
         const BYTES_MAX: usize = 256 << 10;
         let mut state = self.state();
         let state = &mut *state;
         let Some(connection) = &mut state.connection else {
-            // The connection is broken or outdated. The queued frames are for the next one.
+            // The connection is broken or obsolete, so keep the queued frames for the next one.
             return state.take_signals();
         };
         let mut bytes: usize = batch.iter().map(Bytes::len).sum();
@@ -239,23 +248,24 @@ impl Link {
         state.take_signals()
     }
 
-    /// Stores a new connection. The senders may write to it after the next [`Link::take`].
+    /// Stores a new connection. Senders may write to it after the next [`Link::take`].
     pub(crate) fn connected(&self, connection: Connection) {
         let mut state = self.state();
         state.signals.dial_now = false;
         state.connection = (!state.signals.redial).then_some(connection);
     }
 
-    /// Removes the broken connection. Drops the queued appends, because those before them are lost. Drops a partly
-    /// written frame, too. All other frames stay.
+    /// Removes the broken connection. Drops any partially written frame, and the queued appends
+    /// because their predecessors are lost. All other frames are kept.
     pub(crate) fn disconnected(&self) -> u64 {
         let mut state = self.state();
         (state.connection, state.queueing) = (None, true);
         state.discard(|it| it.pipelined || it.begun)
     }
 
-    /// Drops the queue because the peer can't be reached: the frames would be outdated by the time it can. Keeps the
-    /// queue if the address has changed, because the new one was not tried yet.
+    /// Clears the queue of an unreachable peer, because the frames would be stale by the time it is
+    /// reachable. Keeps the queue if the address has changed, because the new address has not been
+    /// tried yet.
     pub(crate) fn clear_queue(&self) -> u64 {
         let mut state = self.state();
         if state.signals.redial {
@@ -297,24 +307,18 @@ impl State {
     }
 }
 
-/// Writes what fits of a frame. The rest stays in it.
-fn write_now(connection: Option<&mut Connection>, frame: &mut Frame) -> Result<(), Errno> {
+/// Writes as much of `frame` as possible, leaving the remainder in it.
+fn write_now(connection: Option<&mut Connection>, frame: &mut Frame) -> io::Result<()> {
     let Connection {
         stream, session, ..
-    } = connection.ok_or(Errno::NOTCONN)?;
+    } = connection.ok_or(ErrorKind::NotConnected)?;
     if let Some(session) = session {
         (frame.bytes, frame.begun) = (session.seal(&frame.bytes), true);
     }
-    let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-    match rustix::net::send(stream, &frame.bytes, flags) {
-        Ok(0) | Err(Errno::WOULDBLOCK | Errno::INTR) => Ok(()),
-        Ok(count) => {
-            frame.begun = true;
-            frame.bytes.advance(count);
-            Ok(())
-        }
-        Err(errno) => Err(errno),
-    }
+    let count = stream.try_write(&[IoSlice::new(&frame.bytes)])?;
+    frame.begun |= count > 0;
+    frame.bytes.advance(count);
+    Ok(())
 }
 
 #[cfg(test)]
@@ -329,20 +333,20 @@ mod tests {
         }
     }
 
-    /// The next connection would read the rest of a frame as the beginning of one.
+    /// The next connection would misinterpret the remainder as the start of a frame.
     #[test]
-    fn a_frame_cut_off_by_one_connection_is_not_completed_on_the_next() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let stream = TcpStream::connect(listener.local_addr().expect("it is bound"));
+    fn partial_frame_is_dropped_on_disconnect() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = std::net::TcpStream::connect(listener.local_addr().unwrap());
         let link = Link::new(ReplicaId(2), Class::Bulk, usize::MAX);
-        let link = link.expect("a waker can be made");
+        let link = link.unwrap();
         link.connected(Connection {
-            stream: Arc::new(stream.expect("it listens")),
+            stream: Arc::new(stream.and_then(Stream::new).unwrap()),
             address: String::new(),
             session: None,
         });
         link.take(&mut VecDeque::new());
-        // This frame does not fit into a connection that nobody reads.
+        // This frame exceeds the socket buffers, and the other side never reads.
         assert_eq!(link.send(frame(64 << 20, false)), 0);
         assert_eq!(link.send(frame(100, false)), 0);
         assert_eq!(link.state().queue.len(), 2);
@@ -351,18 +355,19 @@ mod tests {
         assert_eq!(left, [100]);
     }
 
-    /// One append lost from the middle of a pipeline makes all later ones useless. So none of them is sent.
+    /// Losing one append from the middle of a pipeline makes all later ones useless, so none is
+    /// sent.
     #[test]
-    fn a_full_queue_drops_all_appends_and_keeps_the_rest() {
+    fn full_queue_drops_only_appends() {
         let link = Link::new(ReplicaId(2), Class::Bulk, 1000);
-        let link = link.expect("a waker can be made");
+        let link = link.unwrap();
         assert_eq!(link.send(frame(400, true)), 0);
         assert_eq!(link.send(frame(100, false)), 0);
         assert_eq!(link.send(frame(400, true)), 0);
         assert_eq!(link.send(frame(400, true)), 3);
-        assert!(link.state().signals.lost, "the peer is to be reported");
+        assert!(link.state().signals.lost, "loss should be reported");
         let left: Vec<usize> = link.state().queue.iter().map(|it| it.bytes.len()).collect();
         assert_eq!(left, [100]);
-        assert_eq!(link.send(frame(400, true)), 0, "there is room again");
+        assert_eq!(link.send(frame(400, true)), 0, "queue should have room");
     }
 }

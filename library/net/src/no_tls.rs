@@ -1,16 +1,17 @@
-//! Takes the place of `tls.rs` without the feature `tls`. There are no values of these types.
+//! Replaces `tls.rs` when the `tls` feature is disabled. All types are uninhabited.
 
 use std::convert::Infallible;
 use std::io;
-use std::net::TcpStream;
 use std::time::Instant;
 
 use bytes::Bytes;
 
-/// The kind of errors that only TLS has.
+use crate::stream::Stream;
+
+/// The error kind reserved for TLS errors.
 pub(crate) const TLS_ERROR: io::ErrorKind = io::ErrorKind::InvalidData;
 
-/// The certificates of replicas. There are none without the feature `tls`.
+/// The TLS configuration of a replica. It cannot be constructed without the `tls` feature.
 #[derive(Clone, Debug)]
 pub struct Tls(Infallible);
 
@@ -28,7 +29,7 @@ impl Tls {
 
     pub(crate) fn accept<S>(
         &self,
-        _stream: &TcpStream,
+        _stream: &Stream,
         _socket: S,
         _deadline: Instant,
     ) -> io::Result<S> {
@@ -41,7 +42,7 @@ impl Session {
         match self.0 {}
     }
 
-    pub(crate) fn over<'a>(&'a mut self, _stream: &'a TcpStream) -> &'a TcpStream {
+    pub(crate) fn over<'a>(&'a mut self, _stream: &'a Stream) -> &'a Stream {
         match self.0 {}
     }
 }

@@ -1,37 +1,41 @@
 use std::time::Duration;
 
-/// Limits and deadlines. The defaults suit one data centre.
+/// Limits and timeouts. The defaults are suitable for a single data centre.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The size limit of an encoded message, in bytes. A larger incoming message closes its connection. All replicas
-    /// need the same limit.
+    /// The maximum size of an encoded message, in bytes. Receiving a larger message closes the
+    /// connection. All replicas must use the same limit.
     pub max_frame_bytes: usize,
-    /// The size limit of the queue for one peer, in bytes. A single larger message may still be queued alone.
+    /// The maximum size of a peer's send queue, in bytes. An empty queue still accepts a single
+    /// larger message.
     pub max_queue_bytes: usize,
-    /// The time limit for a TCP connection to be made, for each address that a name resolves to.
+    /// The timeout for establishing a TCP connection to each address that a name resolves to.
     pub connect_timeout: Duration,
-    /// The time limit for both halves of a handshake together.
+    /// The timeout for the entire handshake.
     pub handshake_timeout: Duration,
-    /// The time after which a silent peer is dialed again, beside the attempts that have begun. It doubles with each further one, up
-    /// to `max_backoff`.
+    /// The delay before an unresponsive peer is dialed again, concurrently with the attempts in
+    /// progress. It doubles with each attempt, up to `max_backoff`.
     pub attempt_interval: Duration,
-    /// The time that every frame may take once it has begun. A frame that takes longer must arrive at
-    /// `min_frame_bytes_per_second` at least.
+    /// The time allowed for receiving any frame, measured from its first byte. A frame may take
+    /// longer only if it arrives at a rate of at least `min_frame_bytes_per_second`.
     pub frame_timeout: Duration,
-    /// The minimum speed of a large frame.
+    /// The minimum transfer rate of a large frame.
     pub min_frame_bytes_per_second: u32,
-    /// The time after which a connection is replaced if the peer's machine does not acknowledge any bytes.
+    /// The time after which a connection is replaced if the peer's host acknowledges no data.
     pub stall_timeout: Duration,
-    /// The wait after the first failed dial. It doubles with each further failure, and varies at random by a quarter.
+    /// The backoff after the first failed dial. It doubles with each further failure, and has a
+    /// random jitter of 25%.
     pub min_backoff: Duration,
-    /// The maximum wait between dials.
+    /// The maximum backoff between dials.
     pub max_backoff: Duration,
-    /// The maximum number of incoming handshakes that have a thread. One more closes one whose dialer is late, from the address
-    /// that has the most. If there is none, up to 128 connections wait without a thread.
+    /// The maximum number of incoming handshakes that occupy a thread. At the limit, a new
+    /// connection evicts an overdue handshake from the address with the most handshakes. If none is
+    /// overdue, up to 128 connections wait without a thread.
     pub max_handshakes: usize,
-    /// The time after which a dialer is late with its reply in the TLS handshake. It counts only while there are too many handshakes.
+    /// The time after which a dialer's reply in the TLS handshake is overdue. It applies only while
+    /// `max_handshakes` is reached.
     pub handshake_round_trip: Duration,
-    /// The maximum number of incoming connections for requests. Further ones are rejected.
+    /// The maximum number of incoming request connections. Additional connections are rejected.
     pub max_callers: usize,
 }
 
@@ -39,7 +43,8 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             max_frame_bytes: (16 << 20) + (64 << 10),
-            // This holds all that a replica forwards to its leader at a time, and one more message.
+            // Large enough for everything that a replica forwards to its leader at once, plus one
+            // message.
             max_queue_bytes: 80 << 20,
             connect_timeout: Duration::from_secs(2),
             handshake_timeout: Duration::from_secs(5),

@@ -1,12 +1,13 @@
-//! The peers that this replica sends to: the known members, and guests.
+//! The peers that this replica sends to: known members and guests.
 //!
-//! A *guest* is a replica that says it is a member, although this replica does not know it as one. It may have been
-//! added while this replica was away. It may even be the leader, and then this replica can learn about the change only
-//! from it. So its connections are accepted, and it is answered at the address that it gives. The core decides whether
-//! to use its messages.
+//! A *guest* is a replica that claims to be a member but is not in this replica's view of the
+//! membership. It may have been added while this replica was offline. It may even be the leader, in
+//! which case it is the only source of the membership change. Its connections are therefore
+//! accepted, and replies are sent to its advertised address. The core decides whether to process
+//! its messages.
 //!
-//! A member that was removed becomes a guest, too, because it may still have to learn about its removal. A guest that
-//! can't be reached any more is forgotten.
+//! A removed member also becomes a guest, because it may still need to learn of its removal. A
+//! guest is dropped when it becomes unreachable.
 
 use std::collections::VecDeque;
 use std::io;
@@ -21,13 +22,14 @@ use crate::link::Link;
 use crate::shared::{Peer, Shared, lock};
 use crate::{Report, writer};
 
-/// The maximum number of guests (rule 12). One more removes the oldest.
+/// The maximum number of guests. Adding another evicts the oldest.
 const GUESTS_MAX: usize = 8;
 
-/// Each of these methods holds the lock of `guests` until it is done. So a guest, which has several connections, is not
-/// welcomed before it can be answered, and a member is never removed as a guest.
+/// Methods that change the set of peers hold the `guests` lock throughout. This ensures that none
+/// of a guest's connections is accepted before replies can be sent to it, and that a member is
+/// never evicted as a guest.
 impl Shared {
-    /// Adds a member, or changes its address.
+    /// Adds a member or updates its address.
     pub(crate) fn set_member(self: &Arc<Self>, id: ReplicaId, address: &str) -> io::Result<()> {
         let mut guests = lock(&self.guests);
         guests.retain(|guest| *guest != id);
@@ -40,14 +42,15 @@ impl Shared {
         Ok(())
     }
 
-    /// Stores the address that a peer gives for itself when it dials.
+    /// Stores the address that a peer advertises in its greeting.
     pub(crate) fn hear(&self, greeting: &Greeting) {
         if self.peer(greeting.who.replica).is_some() {
             lock(&self.addresses).hear(report_in(greeting));
         }
     }
 
-    /// Stores what another replica says about members that have moved, and dials those that were not found.
+    /// Stores the address reports relayed by another replica, and immediately dials disconnected
+    /// peers whose address changed.
     pub(crate) fn hear_of(&self, moved: Vec<Report>) {
         for report in moved {
             let Some(peer) = self.peer(report.replica) else {
@@ -60,7 +63,7 @@ impl Shared {
         }
     }
 
-    /// Adds a guest, unless it is a peer already.
+    /// Adds a guest unless it is already a peer.
     pub(crate) fn set_guest(self: &Arc<Self>, greeting: &Greeting) -> io::Result<()> {
         let id = greeting.who.replica;
         let mut guests = lock(&self.guests);
@@ -90,7 +93,7 @@ impl Shared {
         }
     }
 
-    /// Removes a guest that can't be reached, unless it still has a connection to this replica.
+    /// Removes an unreachable guest unless it still has an inbound connection.
     pub(crate) fn remove_lost_guest(&self, id: ReplicaId) {
         let mut guests = lock(&self.guests);
         if guests.contains(&id) && !self.inbound.has_connection_from(id) {
@@ -104,7 +107,7 @@ impl Shared {
             return Ok(());
         }
         let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
-        // `stop` takes this lock, too, so no peer is added after it.
+        // `stop` also takes this lock, so no peer can be added after it has run.
         if self.is_stopping() {
             return Ok(());
         }
@@ -113,6 +116,7 @@ impl Shared {
             urgent: open(Class::Urgent)?,
             bulk: open(Class::Bulk)?,
             snapshots: open(Class::Snapshot)?,
+            silence: Arc::default(),
         };
         for link in peer.links().map(Arc::clone) {
             if let Err(error) = self.spawn_writer(link) {

@@ -1,8 +1,9 @@
-//! Attempts to reach a replica, beside each other.
+//! Concurrent attempts to connect to a replica.
 //!
-//! A handshake can fall silent for ever although the replica is well: the link was down for a moment, or a firewall between them has
-//! lost a part of it. TCP notices that late or never. So another attempt begins beside those that are silent, and the first one
-//! that is accepted counts. If a name stands for several addresses, they take turns.
+//! A handshake with a healthy replica can stall indefinitely if the network was briefly down or a
+//! firewall dropped some of its packets. TCP detects this late or never, so new attempts are
+//! started alongside the stalled ones, and the first to be accepted wins. If a name resolves to
+//! several addresses, they are tried in round-robin order.
 
 use std::io;
 use std::mem;
@@ -15,14 +16,14 @@ use crate::link::Link;
 use crate::shared::Shared;
 use crate::{Options, Reason, Refusal, Side};
 
-/// The reason why no connection was made.
+/// The reason why no connection was established.
 #[derive(Debug)]
 pub(crate) enum DialError {
-    /// Nobody answered, or the link stopped dialing.
+    /// No replica responded, or the link stopped dialing.
     Unreachable,
-    /// The replica there refused the connection.
+    /// The remote replica rejected the connection.
     Refused(Refusal),
-    /// The replica there is not the wanted one.
+    /// The remote replica is not the expected one.
     Another(Refusal),
 }
 
@@ -32,12 +33,12 @@ impl From<io::Error> for DialError {
     }
 }
 
-/// The time for all attempts together.
+/// Timeouts that apply to all attempts together.
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
-    /// The time until one of them is connected.
+    /// The timeout for any attempt to connect.
     pub connect: Duration,
-    /// The time until a handshake is done.
+    /// The timeout for any attempt to complete the handshake.
     pub handshake: Duration,
 }
 
@@ -54,17 +55,17 @@ pub(crate) struct Race<'a> {
     link: &'a Link,
     shared: &'a Shared,
     greeting: &'a Greeting,
-    /// The name that is dialed, and the addresses that it stands for.
+    /// The dialed name, which resolves to `targets`.
     name: &'a str,
     targets: Vec<SocketAddr>,
-    /// The attempts under way, the oldest first.
+    /// The attempts in progress, oldest first.
     attempts: Vec<Attempt>,
-    /// The number of attempts that have begun.
+    /// The number of attempts started so far.
     begun: usize,
-    /// The time at which the next attempt begins beside these, and the wait after it.
+    /// The start time of the next concurrent attempt. The one after it follows `interval` later.
     next: Instant,
     interval: Duration,
-    /// The error of the first attempt that was answered, if any was.
+    /// The error of the first attempt that received a response, if any.
     error: DialError,
 }
 
@@ -90,7 +91,7 @@ impl<'a> Race<'a> {
         }
     }
 
-    /// Returns the first attempt whose answer `accept` takes.
+    /// Returns the first attempt whose answer passes `accept`.
     pub(crate) fn run(
         mut self,
         limits: Limits,
@@ -125,7 +126,7 @@ impl<'a> Race<'a> {
         }
     }
 
-    /// Returns the time of the next attempt, if there is to be one.
+    /// Returns the start time of the next attempt, if any.
     fn next(&self) -> Option<Instant> {
         let is_answered = !matches!(self.error, DialError::Unreachable);
         match (self.attempts.is_empty(), self.begun < self.targets.len()) {
@@ -147,7 +148,7 @@ impl<'a> Race<'a> {
         }
     }
 
-    /// Lets all attempts go on as far as they can. Returns the first one that is accepted.
+    /// Advances all attempts and returns the first one that is accepted.
     fn advance(
         &mut self,
         accept: impl Fn(Answer) -> Result<(), HandshakeError>,
@@ -188,7 +189,7 @@ impl<'a> Race<'a> {
         self.attempts.iter().find(|attempt| attempt.is_connected())
     }
 
-    /// Returns the error after the time is over.
+    /// Returns the error to report after a timeout.
     fn given_up(self) -> DialError {
         match (&self.error, self.connected()) {
             (DialError::Unreachable, Some(silent)) => {
@@ -198,7 +199,7 @@ impl<'a> Race<'a> {
         }
     }
 
-    /// Waits until an attempt can go on, the next one is due, or the time is over.
+    /// Waits until an attempt can make progress, the next attempt is due, or `end` is reached.
     fn wait(&self, end: Instant) -> io::Result<()> {
         let until = self.next().map_or(end, |next| next.min(end));
         let left = until.saturating_duration_since(Instant::now());

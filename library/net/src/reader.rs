@@ -1,7 +1,7 @@
-//! The thread of an accepted connection: it does the handshake, then reads frames until the connection ends.
+//! The thread of an accepted connection, which performs the handshake and then reads frames until
+//! the connection is closed.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -15,13 +15,14 @@ use crate::hello::{
 };
 use crate::link::Link;
 use crate::shared::{Shared, lock};
+use crate::stream::Stream;
 use crate::tls::TLS_ERROR;
 use crate::{Reason, Refusal, Side};
 
-/// The interval at which a reader that waits for the rest of a frame checks the time.
+/// How often a reader checks the deadline while waiting for the rest of a frame.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Reads until the connection ends, this side closes it, or the peer breaks the protocol.
+/// Reads until either side closes the connection or the peer violates the protocol.
 pub(crate) fn run(number: u64, socket: &Handshake, shared: &Arc<Shared>, deadline: Instant) {
     let _end = EndOnDrop { number, shared };
     let Some(tls) = &shared.tls else {
@@ -37,7 +38,7 @@ pub(crate) fn run(number: u64, socket: &Handshake, shared: &Arc<Shared>, deadlin
     }
 }
 
-/// Does the handshake, and reads frames. All bytes go through `channel`, which reads and writes `socket`.
+/// Performs the handshake and reads frames. All I/O goes through `channel`, which wraps `socket`.
 fn talk(
     number: u64,
     socket: &Handshake,
@@ -47,7 +48,8 @@ fn talk(
 ) {
     let stream = socket.stream();
     let greeted = handshake(stream, &mut channel, shared, deadline);
-    // A connection that stays is counted among the peers or the callers from now on.
+    // From now on, a long-lived connection counts against the peer or caller limit instead of the
+    // handshake limit.
     if greeted
         .as_ref()
         .is_ok_and(|it| it.purpose != Purpose::Identify)
@@ -60,7 +62,7 @@ fn talk(
             if shared.inbound.greeted_by_unknown_peer(number) > shared.options.max_callers =>
         {
             let limit = shared.options.max_callers;
-            let text = format!("{limit} programs are connected to it already; ask another one");
+            let text = format!("too many client connections (limit: {limit}); try another replica");
             drop(channel.write_all(&Answer::Refused(text).encode()));
         }
         Ok((Purpose::Call, _)) => answer_calls(stream, channel, shared),
@@ -86,16 +88,17 @@ fn talk(
     }
 }
 
-/// Answers a peer, and reads its messages.
+/// Completes the handshake with a peer and reads its messages.
 fn serve(
     number: u64,
-    stream: &TcpStream,
+    stream: &Stream,
     mut channel: impl Read + Write,
     shared: &Arc<Shared>,
     greeting: &Greeting,
 ) {
     let peer = greeting.who.replica;
-    // This comes before the answer. So if two members have moved and greet at the same time, one of them hears of the other.
+    // Record the address before answering, so that if two members have moved and connect at the
+    // same time, at least one learns the other's address.
     shared.hear(greeting);
     if !welcome(stream, &mut channel, shared) {
         return;
@@ -109,11 +112,9 @@ fn serve(
     }
 }
 
-/// Answers a program outside of the group, one request after the other.
-fn answer_calls(stream: &TcpStream, mut channel: impl Read + Write, shared: &Shared) {
-    // Nobody else waits for a program that takes no answers, but its thread is needed.
-    let patience = Some(shared.options.stall_timeout);
-    if stream.set_write_timeout(patience).is_err() || !welcome(stream, &mut channel, shared) {
+/// Serves the requests on a connection sequentially.
+fn answer_calls(stream: &Stream, mut channel: impl Read + Write, shared: &Shared) {
+    if !welcome(stream, &mut channel, shared) {
         return;
     }
     let mut frames = Frames::new(&shared.options);
@@ -145,21 +146,21 @@ impl Drop for EndOnDrop<'_> {
     }
 }
 
-fn refuse(stream: &TcpStream, shared: &Shared, peer: Option<ReplicaId>, reason: Reason) {
+fn refuse(stream: &Stream, shared: &Shared, peer: Option<ReplicaId>, reason: Reason) {
     let address = stream.peer_addr();
     shared.refuse(Refusal {
         side: Side::Accepting,
         peer,
-        address: address.map_or_else(|_| "a closed connection".into(), |it| it.to_string()),
+        address: address.map_or_else(|| "a closed connection".into(), |it| it.to_string()),
         reason,
     });
 }
 
-fn welcome(stream: &TcpStream, channel: &mut impl Write, shared: &Shared) -> bool {
+fn welcome(stream: &Stream, channel: &mut impl Write, shared: &Shared) -> bool {
     let reports = lock(&shared.addresses).reports();
     let answer = Answer::Welcome(shared.me, reports);
+    stream.set_read_timeout(READ_TIMEOUT);
     channel.write_all(&answer.encode()).is_ok()
-        && stream.set_read_timeout(Some(READ_TIMEOUT)).is_ok()
 }
 
 fn read_frames(number: u64, channel: &mut impl Read, shared: &Shared, peer: ReplicaId) -> End {
@@ -180,6 +181,7 @@ fn read_frames(number: u64, channel: &mut impl Read, shared: &Shared, peer: Repl
                     is_used = true;
                     shared.inbound.is_used(number);
                 }
+                shared.note_received(peer);
                 shared.handler.deliver(message);
             }
             Ok(Message { from, to, .. }) => return End::Fault(Reason::Astray { from, to }),
@@ -188,14 +190,15 @@ fn read_frames(number: u64, channel: &mut impl Read, shared: &Shared, peer: Repl
     }
 }
 
-/// Rule 7: a message is delivered only if it names the two replicas of the handshake.
+/// Returns whether the message's cluster, sender and recipient match the handshake. Misdirected
+/// messages must not be delivered.
 fn is_between(message: &Message, peer: ReplicaId, shared: &Shared) -> bool {
     let me = &shared.me;
     message.cluster == me.cluster && message.from == peer && message.to == me.replica
 }
 
 fn handshake(
-    stream: &TcpStream,
+    stream: &Stream,
     channel: &mut impl Read,
     shared: &Arc<Shared>,
     deadline: Instant,
@@ -218,13 +221,13 @@ fn handshake(
     }
 }
 
-/// Accepts the dialer as a guest if it gives an address, because only members do.
+/// Admits the dialer as a guest if it advertises an address, which only members do.
 fn is_guest(greeting: &Greeting, shared: &Arc<Shared>) -> bool {
     !greeting.address.is_empty() && shared.set_guest(greeting).is_ok()
 }
 
 fn read_greeting(
-    stream: &TcpStream,
+    stream: &Stream,
     channel: &mut impl Read,
     deadline: Instant,
 ) -> Result<Greeting, End> {
@@ -240,7 +243,7 @@ fn read_greeting(
 }
 
 fn read_exact(
-    stream: &TcpStream,
+    stream: &Stream,
     channel: &mut impl Read,
     mut room: &mut [u8],
     deadline: Instant,
@@ -251,11 +254,9 @@ fn read_exact(
         if left.is_zero() {
             return Err(End::Fault(Reason::Unfinished));
         }
-        stream
-            .set_read_timeout(Some(left))
-            .map_err(|_| End::Closed)?;
+        stream.set_read_timeout(left);
         match channel.read(room) {
-            // A dialer that closes without a byte has only checked that somebody listens.
+            // A connection that closes without sending data is only a port probe.
             Ok(0) if begun => return Err(End::Fault(Reason::Unfinished)),
             Ok(0) => return Err(End::Closed),
             Ok(count) => {
@@ -269,7 +270,7 @@ fn read_exact(
     Ok(())
 }
 
-/// Returns what an error means for the connection.
+/// Classifies an I/O error as a protocol fault or a closed connection.
 fn end_of(error: &io::Error) -> End {
     match error.kind() {
         TLS_ERROR => End::Fault(Reason::Tls(error.to_string())),

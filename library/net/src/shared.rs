@@ -1,4 +1,4 @@
-//! The state that all threads of an endpoint share.
+//! The state shared by all threads of an endpoint.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,80 +12,86 @@ use little_raft_core::{Message, ReplicaId};
 
 use crate::inbound::Inbound;
 use crate::link::Link;
+use crate::platform::HAS_USER_TIMEOUT;
+use crate::silence::Silence;
 use crate::wake::Waker;
 use crate::{Addresses, Hello, Options, Refusal, Tls};
 
-/// The receiver of an endpoint's messages and reports. The endpoint calls it on its own threads, and holds none of its
-/// locks then.
+/// Receives an endpoint's messages and events. The endpoint invokes the handler on its own threads,
+/// without holding any of its locks.
 ///
-/// Several threads may call it at once. A call may use [`Tcp`](crate::Tcp), even [`Tcp::stop`](crate::Tcp::stop). While
-/// [`deliver`](Self::deliver) runs, nothing more is read from that connection. The handler must not panic: a panic ends
+/// Methods may be called concurrently, and may use [`Tcp`](crate::Tcp), including
+/// [`Tcp::stop`](crate::Tcp::stop). No further data is read from a connection while
+/// [`deliver`](Self::deliver) is running for it. The handler must not panic, because a panic closes
 /// the connection.
 pub trait Handler: Send + Sync + 'static {
-    /// Receives a message from a peer. Its cluster, sender and receiver agree with the handshake. Everything else is
-    /// unchecked.
+    /// Receives a message from a peer. Only its cluster, sender and recipient have been validated,
+    /// by comparison with the handshake.
     fn deliver(&self, message: Message);
 
-    /// Reports that recent messages to this peer may be lost. The report is repeated as long as the peer can't be
-    /// reached.
+    /// Reports that recent messages to `peer` may have been lost. Called repeatedly while the peer
+    /// is unreachable.
     fn unreachable(&self, peer: ReplicaId);
 
-    /// Counts the bytes of a message that is about to leave for this peer.
+    /// Reports the size of a message that is about to be sent to a peer.
     fn sent(&self, to: ReplicaId, bytes: usize) {
         let _ = (to, bytes);
     }
 
-    /// Counts the bytes of a message that has come from this peer.
+    /// Reports the size of a message received from a peer.
     fn received(&self, from: ReplicaId, bytes: usize) {
         let _ = (from, bytes);
     }
 
-    /// Reports that a peer was reached at this address. It may be another one than the group has recorded.
+    /// Reports that `peer` was reached at `address`, which may differ from its address in the
+    /// membership.
     fn found(&self, peer: ReplicaId, address: &str) {
         let _ = (peer, address);
     }
 
-    /// Reports that a member of another cluster, which listens at `address`, has dialed this
-    /// replica's id. The connection is refused.
+    /// Reports that a member of another cluster, which listens at `address`, dialed this replica's
+    /// ID. The connection is rejected.
     fn foreign_peer(&self, address: &str) {
         let _ = address;
     }
 
-    /// Answers a request of a program outside of the group. This call may take as long as the request. `None` ends the connection.
+    /// Handles a request from outside the cluster. This method may block until the request
+    /// completes. Returning `None` closes the connection.
     fn call(&self, request: Bytes) -> Option<Bytes> {
         let _ = request;
         None
     }
 
-    /// Reports a refused connection or message, for the log.
+    /// Reports a rejected connection or message, so that it can be logged.
     fn refused(&self, refusal: Refusal) {
         let _ = refusal;
     }
 }
 
-/// The number of failures since the start.
+/// Failure counters since the endpoint was started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// The messages that were dropped: the peer was unknown or unreachable, the queue was full, or the message was too
-    /// large.
+    /// The number of messages dropped because the peer was unknown or unreachable, the queue was
+    /// full, or the message was too large.
     pub dropped: u64,
-    /// The refused connections, on either side, and the messages that were too large to send.
+    /// The number of connections rejected by either side, plus messages that were too large to
+    /// send.
     pub refused: u64,
-    /// The accepted connections that were closed because the peer broke the protocol after the handshake.
+    /// The number of accepted connections that were closed because the peer violated the protocol
+    /// after the handshake.
     pub faults: u64,
 }
 
 pub(crate) struct Shared {
     pub me: Hello,
     pub options: Options,
-    /// The certificates, if the connections are under TLS.
     pub tls: Option<Tls>,
     pub handler: Arc<dyn Handler>,
     pub peers: RwLock<BTreeMap<ReplicaId, Peer>>,
     pub addresses: Mutex<Addresses>,
-    /// The peers that are guests, in the order in which they came.
+    /// The peers that are guests, oldest first.
     pub guests: Mutex<VecDeque<ReplicaId>>,
-    /// The address that peers reach this replica at. Empty unless this replica knows that it is a member.
+    /// This replica's advertised address. Empty unless this replica considers itself a member.
     pub own_address: Mutex<String>,
     pub inbound: Inbound,
     pub acceptor: Waker,
@@ -104,6 +110,7 @@ pub(crate) struct Peer {
     pub urgent: Arc<Link>,
     pub bulk: Arc<Link>,
     pub snapshots: Arc<Link>,
+    pub silence: Arc<Mutex<Silence>>,
 }
 
 impl Peer {
@@ -137,14 +144,28 @@ impl Shared {
         self.peers().get(&id).cloned()
     }
 
+    /// Records a sent message, and replaces the connections to a peer that has stopped responding.
+    pub(crate) fn note_sent(&self, peer: &Peer) {
+        let timeout = self.options.stall_timeout;
+        if !HAS_USER_TIMEOUT && lock(&peer.silence).sent(Instant::now(), timeout) {
+            peer.each(Link::reconnect);
+        }
+    }
+
+    pub(crate) fn note_received(&self, from: ReplicaId) {
+        if let Some(peer) = (!HAS_USER_TIMEOUT).then(|| self.peer(from)).flatten() {
+            lock(&peer.silence).received();
+        }
+    }
+
     pub(crate) fn count_dropped(&self, count: u64) {
         if count > 0 {
             self.dropped.fetch_add(count, Ordering::Relaxed);
         }
     }
 
-    /// Counts a refusal. Reports it unless the same one was reported recently, because an unknown peer may dial many times a
-    /// second.
+    /// Counts a rejection and reports it, unless an identical one was reported recently. An unknown
+    /// peer may dial many times per second.
     pub(crate) fn refuse(&self, refusal: Refusal) {
         self.refused.fetch_add(1, Ordering::Relaxed);
         if self.should_report(&refusal) {
@@ -158,7 +179,7 @@ impl Shared {
         let mut reported = lock(&self.reported);
         reported.retain(|(when, _)| when.elapsed() < QUIET);
         let known = |(_, old): &(Instant, Refusal)| {
-            // A dialer has a new port each time, so its address is not compared.
+            // Ignore the address, because a dialer uses a new source port each time.
             (old.side, old.peer, &old.reason) == (refusal.side, refusal.peer, &refusal.reason)
         };
         if reported.iter().any(known) || reported.len() == REMEMBERED {
@@ -169,7 +190,8 @@ impl Shared {
     }
 }
 
-/// Takes a lock, even if another thread has panicked with it. All data under these locks is valid after each statement.
+/// Locks `mutex`, ignoring poisoning. This is safe because the protected data is valid after every
+/// statement.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

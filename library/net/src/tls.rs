@@ -1,12 +1,12 @@
-//! TLS between replicas. Each side of a connection shows a certificate, and checks the other's.
+//! Mutual TLS between replicas.
 //!
-//! A connection carries messages in one direction, so its two sides need different things. The dialer has a [`Session`], which
-//! encrypts what any of its threads writes. The acceptor has an [`Accepted`], which its one thread reads like a socket.
+//! A connection carries messages in one direction, so its two sides use different types. The dialer
+//! has a [`Session`], which encrypts data written by any of its threads. The acceptor has an
+//! [`Accepted`] stream, which a single thread reads like a socket.
 
 use std::fmt;
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,19 +17,21 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, Error, ServerConfig, ServerConnection,
-    Stream, StreamOwned,
+    StreamOwned,
 };
 
+use crate::stream::Stream;
 use crate::trust::{self, Condition, Trust};
 
-/// The certificates with which replicas prove to each other that they belong together. Whoever has one that is signed by the
-/// same authority can speak as any member.
+/// The TLS configuration with which replicas authenticate each other. Anyone who holds a
+/// certificate signed by the same CA can impersonate any member.
 ///
-/// They are asked for at each new connection. So they can be exchanged while a replica runs; connections that exist stay.
+/// Certificates are loaded for each new connection, so they can be rotated while a replica is
+/// running. Existing connections are not affected.
 #[derive(Clone)]
 pub struct Tls {
     source: Arc<dyn Fn() -> io::Result<Certificates> + Send + Sync>,
-    /// The certificate and key for connections that this replica begins, if they are others.
+    /// A separate certificate and key for outgoing connections, if any.
     dialing: Option<(PathBuf, PathBuf)>,
     name: Option<String>,
     revoked: Option<PathBuf>,
@@ -37,20 +39,20 @@ pub struct Tls {
     cipher_suites: Option<Vec<u16>>,
 }
 
-/// The certificates of one replica, as PEM text.
+/// The PEM-encoded certificates and key of a replica.
 #[derive(Clone)]
 pub struct Certificates {
-    /// The replica's own certificate, followed by those between it and its authority. It must be valid for the host at which
-    /// peers reach the replica.
+    /// The replica's certificate, followed by any intermediate certificates. It must be valid for
+    /// the host name or IP address that peers dial.
     pub own: Vec<u8>,
-    /// The key of the replica's own certificate.
+    /// The private key of the replica's certificate.
     pub key: Vec<u8>,
-    /// The certificates of the authorities that may have signed those of peers.
+    /// The certificates of the CAs that are trusted to sign peer certificates.
     pub authorities: Vec<u8>,
 }
 
 impl Tls {
-    /// Takes the certificates from `source` at each new connection.
+    /// Loads the certificates from `source` for each new connection.
     pub fn new(source: impl Fn() -> io::Result<Certificates> + Send + Sync + 'static) -> Self {
         Self {
             source: Arc::new(source),
@@ -62,8 +64,8 @@ impl Tls {
         }
     }
 
-    /// Reads the certificates from PEM files at each new connection: the replica's own certificate, its key, and the
-    /// certificates of the authorities that may have signed those of peers.
+    /// Loads the replica's certificate, its private key and the trusted CA certificates from PEM
+    /// files for each new connection.
     pub fn from_files(
         own: impl Into<PathBuf>,
         key: impl Into<PathBuf>,
@@ -79,53 +81,58 @@ impl Tls {
         })
     }
 
-    /// Shows peers another certificate on the connections that this replica begins. Many authorities sign a certificate either for
-    /// servers or for clients, and a replica is both. The certificate and its key are read from PEM files at each such connection.
+    /// Presents a separate certificate on outgoing connections.
+    ///
+    /// A replica is both a server and a client, but many CAs issue a certificate for only one of
+    /// these roles. The certificate and key are loaded from PEM files for each outgoing connection.
     #[must_use]
     pub fn dial_with(self, own: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         let dialing = Some((own.into(), key.into()));
         Self { dialing, ..self }
     }
 
-    /// Expects this host name in the certificates of all peers, wherever they are reached.
+    /// Verifies all peer certificates against this host name instead of the dialed address.
     #[must_use]
     pub fn for_name(self, name: &str) -> Self {
         let name = Some(name.into());
         Self { name, ..self }
     }
 
-    /// Refuses peers whose certificate is in this list of revoked ones. The file is read at each new connection. The list must
-    /// be signed by the authority of these certificates.
+    /// Rejects peers whose certificate is in the given certificate revocation list (CRL). The file
+    /// is loaded for each new connection, and must be signed by the CA that issued the
+    /// certificates.
     #[must_use]
     pub fn refuse_revoked(self, list: impl Into<PathBuf>) -> Self {
         let revoked = Some(list.into());
         Self { revoked, ..self }
     }
 
-    /// Refuses peers whose certificate doesn't fulfil `condition`, whoever has signed it. The condition gets the certificate in DER.
+    /// Rejects peers whose certificate does not satisfy `condition`, regardless of its issuer. The
+    /// condition receives the DER-encoded certificate.
     #[must_use]
     pub fn only_if(mut self, condition: impl Fn(&[u8]) -> bool + Send + Sync + 'static) -> Self {
         self.condition = Some(Arc::new(condition));
         self
     }
 
-    /// Uses only these cipher suites, by their numbers at IANA. They may be of TLS 1.2, too. By default, all of TLS 1.3 are used.
+    /// Restricts the cipher suites to those with the given IANA numbers, which may include TLS 1.2
+    /// suites. By default, all TLS 1.3 suites are enabled.
     #[must_use]
     pub fn cipher_suites(mut self, numbers: impl Into<Vec<u16>>) -> Self {
         self.cipher_suites = Some(numbers.into());
         self
     }
 
-    /// Checks that the certificates can be read, and fit each other.
+    /// Checks that the certificates and keys can be loaded and match each other.
     ///
     /// # Errors
-    /// If they can't be used; the text says why.
+    /// Returns an error that describes why they are unusable.
     pub fn check(&self) -> io::Result<()> {
         self.server_config()?;
         self.client_config().map(drop)
     }
 
-    /// Begins a connection to a peer at `address`, a `host:port`.
+    /// Creates a client session for the peer at `address` (`host:port`).
     pub(crate) fn dial(&self, address: &str) -> io::Result<Session> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let name = self
@@ -136,15 +143,16 @@ impl Tls {
         let name = ServerName::try_from(name.to_owned()).map_err(unusable)?;
         let config = self.client_config()?.into();
         let mut connection = ClientConnection::new(config, name).map_err(unusable)?;
-        // `seal` empties the buffer each time.
+        // No limit is needed, because `seal` always drains the buffer.
         connection.set_buffer_limit(None);
         Ok(Session(connection))
     }
 
-    /// Does the TLS handshake with a dialer. All bytes go through `socket`, which reads and writes `stream`.
+    /// Performs the server side of the TLS handshake. All I/O goes through `socket`, which wraps
+    /// `stream`.
     pub(crate) fn accept<S: Read + Write>(
         &self,
-        stream: &TcpStream,
+        stream: &Stream,
         mut socket: S,
         deadline: Instant,
     ) -> io::Result<Accepted<S>> {
@@ -155,12 +163,12 @@ impl Tls {
             if left.is_zero() {
                 return Err(ErrorKind::TimedOut.into());
             }
-            stream.set_read_timeout(Some(left))?;
+            stream.set_read_timeout(left);
             if connection.read_tls(&mut socket)? == 0 {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
             let outcome = connection.process_new_packets();
-            // After an error, this tells the dialer what was wrong.
+            // After an error, this sends the alert to the dialer.
             while connection.wants_write() {
                 connection.write_tls(&mut socket)?;
             }
@@ -186,7 +194,7 @@ impl Tls {
             .map_err(unusable)?
             .with_client_cert_verifier(trust.in_clients().map_err(unusable)?);
         let mut config = builder.with_single_cert(own, key).map_err(unusable)?;
-        // A dialer takes any byte after the handshake for the end of the connection.
+        // A dialer treats any data after the handshake as the end of the connection.
         config.send_tls13_tickets = 0;
         Ok(config)
     }
@@ -211,13 +219,14 @@ impl Tls {
         let lists = CertificateRevocationListDer::pem_slice_iter(&list);
         let lists: Vec<_> = lists.collect::<Result<_, _>>().map_err(unusable)?;
         if lists.is_empty() {
-            Err(unusable("the file of revoked ones has no list of them"))
+            Err(unusable("the revocation list file contains no CRL"))
         } else {
             Ok(lists)
         }
     }
 
-    /// Returns the certificates, with `other` in place of the replica's own one.
+    /// Loads and parses the certificates. If `other` is given, it replaces the replica's
+    /// certificate and key.
     fn parsed(&self, other: Option<&(PathBuf, PathBuf)>) -> io::Result<Parsed> {
         let mut pem = (self.source)().map_err(unusable)?;
         if let Some((own, key)) = other {
@@ -249,65 +258,66 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path).map_err(named)
 }
 
-/// The errors of TLS have this kind, which no socket gives.
+/// The error kind of TLS errors. Sockets never return it.
 pub(crate) const TLS_ERROR: ErrorKind = ErrorKind::InvalidData;
 
 fn unusable(error: impl fmt::Display) -> io::Error {
-    let text = format!("this replica's own certificates can't be used: {error}");
+    let text = format!("cannot use this replica's certificates: {error}");
     io::Error::new(TLS_ERROR, text)
 }
 
-/// Adds what to do, as far as that is known.
+/// Converts a TLS error to an I/O error, adding a hint if one applies.
 fn explained(error: Error) -> io::Error {
     let advice = match &error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "; its certificate must be signed by an authority that this replica knows"
+            "; its certificate must be signed by a CA that this replica trusts"
         }
         Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure) => {
-            "; its certificate is not among those that this replica allows"
+            "; its certificate is not allowed by this replica"
         }
         Error::InvalidCertificate(_) | Error::NoCertificatesPresented => {
-            "; give it another certificate"
+            "; replace its certificate"
         }
-        Error::AlertReceived(_) => "; its log says why it refuses this replica's certificate",
-        Error::InvalidMessage(_) => "; either all replicas speak TLS, or none",
+        Error::AlertReceived(_) => "; see its log for why it rejected this replica's certificate",
+        Error::InvalidMessage(_) => "; enable TLS on all replicas or on none",
         _ => "",
     };
     io::Error::new(TLS_ERROR, format!("{error}{advice}"))
 }
 
-/// A connection that was accepted. It can be read and written like a socket.
+/// An accepted TLS connection, which is read and written like a socket.
 pub(crate) type Accepted<S> = StreamOwned<ServerConnection, S>;
 
-/// The TLS side of a dialed connection.
+/// The TLS state of a dialed connection.
 #[derive(Debug)]
 pub(crate) struct Session(ClientConnection);
 
 impl Session {
-    /// Encrypts bytes. The results must be sent in the order of the calls.
+    /// Encrypts `bytes`. The results must be sent in call order.
     pub(crate) fn seal(&mut self, bytes: &[u8]) -> Bytes {
-        // Each record of 16 KiB has 22 bytes more.
+        // Each 16 KiB record adds 22 bytes of overhead.
         let mut sealed = Vec::with_capacity(bytes.len() + bytes.len() / 512 + 64);
         let taken = self.0.writer().write_all(bytes);
-        taken.expect("the buffer has no limit");
+        taken.expect("buffer should be unlimited");
         while self.0.wants_write() {
             let written = self.0.write_tls(&mut sealed);
-            written.expect("memory takes everything");
+            written.expect("writing to a Vec should not fail");
         }
         sealed.into()
     }
 
-    /// Returns the connection for the handshake between the replicas.
-    pub(crate) fn over<'a>(&'a mut self, stream: &'a TcpStream) -> Greeting<'a> {
+    /// Returns a stream for the handshake between the replicas.
+    pub(crate) fn over<'a>(&'a mut self, stream: &'a Stream) -> Greeting<'a> {
         let session = &mut self.0;
         Greeting { session, stream }
     }
 }
 
-/// A dialed connection during its handshakes. What is written leaves with the next read: TLS has its own handshake first.
+/// A dialed connection during the TLS and replica handshakes. Writes are buffered until the next
+/// read, because the TLS handshake must complete first.
 pub(crate) struct Greeting<'a> {
     session: &'a mut ClientConnection,
-    stream: &'a TcpStream,
+    stream: &'a Stream,
 }
 
 impl Write for Greeting<'_> {
@@ -322,13 +332,13 @@ impl Write for Greeting<'_> {
 
 impl Read for Greeting<'_> {
     fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
-        let outcome = Stream::new(self.session, &mut self.stream).read(room);
+        let outcome = rustls::Stream::new(self.session, &mut self.stream).read(room);
         let has_ended = |error: &io::Error| {
             [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset].contains(&error.kind())
         };
         outcome.map_err(|error| {
             if self.session.is_handshaking() && has_ended(&error) {
-                let text = "it ended the TLS handshake; either all replicas speak TLS, or none";
+                let text = "connection closed by peer; enable TLS on all replicas or on none";
                 return io::Error::new(TLS_ERROR, text);
             }
             match error.downcast::<Error>() {
@@ -341,53 +351,54 @@ impl Read for Greeting<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
+    use std::net::{TcpListener, TcpStream};
     use std::thread;
     use std::time::Duration;
 
     use super::*;
 
-    /// After some million messages, a session takes new keys. The dialer would take an answer for the end of the connection.
+    /// A session updates its keys after several million messages. The acceptor must not respond,
+    /// because the dialer would treat the response as the end of the connection.
     #[test]
-    fn new_keys_need_no_answer() {
+    fn key_update_needs_no_response() {
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
-        let made = made.expect("it can be made");
+        let made = made.unwrap();
         let certificates = Certificates {
             own: made.cert.pem().into(),
             key: made.signing_key.serialize_pem().into(),
             authorities: made.cert.pem().into(),
         };
         let tls = Tls::new(move || Ok(certificates.clone()));
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("it is bound");
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
         let acceptor = thread::spawn({
             let tls = tls.clone();
             move || {
-                let (stream, _) = listener.accept().expect("somebody dials");
+                let (stream, _) = listener.accept().unwrap();
+                let stream = Stream::new(stream).unwrap();
                 let deadline = Instant::now() + Duration::from_secs(20);
                 let mut channel = tls
                     .accept(&stream, &stream, deadline)
-                    .expect("it is trusted");
+                    .expect("handshake should succeed");
                 let mut heard = [0; 6];
-                channel.read_exact(&mut heard[..3]).expect("it speaks");
-                channel.write_all(b"!").expect("it listens");
-                channel.read_exact(&mut heard[3..]).expect("it goes on");
+                channel.read_exact(&mut heard[..3]).unwrap();
+                channel.write_all(b"!").unwrap();
+                channel.read_exact(&mut heard[3..]).unwrap();
                 drop(channel);
                 (heard, stream)
             }
         });
-        let mut stream = TcpStream::connect(address).expect("it listens");
-        let mut session = tls.dial("localhost:1").expect("it begins");
+        let stream = Stream::new(TcpStream::connect(address).unwrap()).unwrap();
+        stream.set_read_timeout(Duration::from_secs(20));
+        let mut session = tls.dial("localhost:1").unwrap();
         let mut greeting = session.over(&stream);
-        greeting.write_all(b"one").expect("it is kept");
-        greeting.read_exact(&mut [0]).expect("it is answered");
-        session.0.refresh_traffic_keys().expect("they can be new");
+        greeting.write_all(b"one").unwrap();
+        greeting.read_exact(&mut [0]).unwrap();
+        session.0.refresh_traffic_keys().unwrap();
         let sealed = session.seal(b"two");
-        stream.write_all(&sealed).expect("it listens");
-        let (heard, _open) = acceptor.join().expect("no panic");
+        (&stream).write_all(&sealed).unwrap();
+        let (heard, _open) = acceptor.join().unwrap();
         assert_eq!(&heard, b"onetwo");
-        stream.set_nonblocking(true).expect("it can be set");
-        let answer = stream.read(&mut [0]).expect_err("there is none");
-        assert_eq!(answer.kind(), ErrorKind::WouldBlock);
+        assert!(stream.is_idle());
     }
 }

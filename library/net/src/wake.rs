@@ -1,40 +1,46 @@
-//! Waits for sockets and for other threads at the same time.
+//! Waits for socket readiness and for wake-ups from other threads at the same time.
 
 use std::io::{self, Read, Write};
-use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::event::{PollFd, PollFlags, Timespec};
+use rustix::fd::BorrowedFd;
 use rustix::io::Errno;
+use socket2::Socket;
 
-/// Wakes the one thread that waits with it. A call of [`Waker::wake`] before the wait counts.
+use crate::platform::socket_pair;
+
+/// The maximum timeout of a single `poll`. macOS and Windows reject timeouts of more than 24 days.
+const POLL_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Wakes a single waiting thread. If [`Waker::wake`] is called before the wait, the wait returns
+/// immediately.
 #[derive(Debug)]
 pub(crate) struct Waker {
-    sender: UnixStream,
-    receiver: UnixStream,
+    sender: Socket,
+    receiver: Socket,
 }
 
 impl Waker {
     pub(crate) fn new() -> io::Result<Self> {
-        let (sender, receiver) = UnixStream::pair()?;
+        let (sender, receiver) = socket_pair()?;
         sender.set_nonblocking(true)?;
         receiver.set_nonblocking(true)?;
         Ok(Self { sender, receiver })
     }
 
     pub(crate) fn wake(&self) {
-        // A full buffer means that many wake-ups are pending already.
+        // If the buffer is full, a wake-up is already pending.
         let _ = (&self.sender).write(&[1]);
     }
 
     fn drain(&self) {
         let mut sink = [0; 64];
-        while matches!((&self.receiver).read(&mut sink), Ok(count) if count == sink.len()) {}
+        while matches!((&self.receiver).read(&mut sink), Ok(1..)) {}
     }
 
-    /// Waits until another thread wakes this one, the time is over, or one of `sockets` is ready for its flags. Returns what
-    /// they are ready for.
+    /// Waits until this waker is woken, the timeout expires or one of `sockets` is ready. Returns
+    /// the union of the sockets' readiness flags.
     pub(crate) fn wait<'a>(
         &self,
         sockets: impl IntoIterator<Item = (BorrowedFd<'a>, PollFlags)>,
@@ -44,27 +50,28 @@ impl Waker {
         Ok(ready.fold(PollFlags::empty(), |all, ready| all | ready))
     }
 
-    /// Does the same, and returns the flags of each socket.
+    /// Like [`wait`](Self::wait), but returns the flags of each socket separately.
     pub(crate) fn wait_each<'a>(
         &self,
         sockets: impl IntoIterator<Item = (BorrowedFd<'a>, PollFlags)>,
         timeout: Option<Duration>,
     ) -> io::Result<Vec<PollFlags>> {
-        let timeout = timeout.map(|left| Timespec {
-            tv_sec: left.as_secs().min(1 << 30) as i64,
-            tv_nsec: left.subsec_nanos().into(),
-        });
-        let mut fds = vec![PollFd::from_borrowed_fd(
-            self.receiver.as_fd(),
-            PollFlags::IN,
-        )];
+        let mut fds = vec![PollFd::new(&self.receiver, PollFlags::IN)];
         let sockets = sockets.into_iter();
         fds.extend(sockets.map(|(fd, flags)| PollFd::from_borrowed_fd(fd, flags)));
-        match poll(&mut fds, timeout.as_ref()) {
-            Ok(_) if !fds[0].revents().is_empty() => self.drain(),
-            Ok(_) | Err(Errno::INTR) => {}
-            Err(errno) => return Err(errno.into()),
+        poll(&mut fds, timeout)?;
+        if !fds[0].revents().is_empty() {
+            self.drain();
         }
         Ok(fds[1..].iter().map(PollFd::revents).collect())
+    }
+}
+
+/// Waits until one of `sockets` is ready. May return before `timeout` has passed.
+pub(crate) fn poll(sockets: &mut [PollFd<'_>], timeout: Option<Duration>) -> io::Result<()> {
+    let timeout = timeout.and_then(|left| Timespec::try_from(left.min(POLL_TIMEOUT_MAX)).ok());
+    match rustix::event::poll(sockets, timeout.as_ref()) {
+        Ok(_) | Err(Errno::INTR) => Ok(()),
+        Err(errno) => Err(errno.into()),
     }
 }

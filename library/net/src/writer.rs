@@ -1,25 +1,22 @@
-//! The writer thread of a link: it dials, writes the queued frames, and notices when the peer is gone.
+//! A link's writer thread, which dials the peer, writes queued frames and detects disconnection.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::io::IoSlice;
-use std::net::TcpStream;
-use std::os::fd::AsFd;
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use little_raft_core::message::Class;
 use rustix::event::PollFlags;
-use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, recv, sendmsg};
 
 use crate::dial::{ask_others, dial};
 use crate::link::{Connection, Link, Signals};
 use crate::shared::Shared;
+use crate::stream::Stream;
 use crate::{Options, Reason, Refusal, Side};
 
-/// After so many failed dials, the other members are asked again where the peer is.
+/// The number of failed dials between queries to other members for the peer's address.
 const ASKS_EVERY: u32 = 10;
 
 /// Runs until the link is stopped.
@@ -58,8 +55,8 @@ pub(crate) fn run(link: &Link, shared: &Shared) {
     }
 }
 
-/// Waits until a connection is needed. Snapshots are rare, so their connection is made when there is one to send.
-/// Returns false when the link is stopped.
+/// Waits until a connection is needed. Snapshots are rare, so their connection is established on
+/// demand. Returns `false` if the link is stopped.
 fn wait_for_work(link: &Link, shared: &Shared) -> bool {
     loop {
         let signals = link.take_signals();
@@ -76,7 +73,8 @@ fn wait_for_work(link: &Link, shared: &Shared) -> bool {
     }
 }
 
-/// Waits before the next dial, unless a signal asks to dial at once. Returns false when the link is stopped.
+/// Waits for the backoff to elapse or for a signal to dial immediately. Returns `false` if the link
+/// is stopped.
 fn pause(link: &Link, shared: &Shared, wait: Duration) -> bool {
     let end = Instant::now() + wait;
     loop {
@@ -112,7 +110,7 @@ fn report(link: &Link, shared: &Shared, signals: Signals) {
     }
 }
 
-/// Writes queued frames until the connection ends or is useless.
+/// Writes queued frames until the connection is closed or obsolete.
 fn serve(link: &Link, shared: &Shared, connection: Connection) {
     let stream = Arc::clone(&connection.stream);
     link.connected(connection);
@@ -130,11 +128,11 @@ fn serve(link: &Link, shared: &Shared, connection: Connection) {
         }
         if !batch.is_empty() {
             match write(&stream, &mut batch) {
-                Ok(()) => {
+                Ok(0) => {}
+                Ok(_) => {
                     last_progress = Instant::now();
                     continue;
                 }
-                Err(Errno::WOULDBLOCK | Errno::INTR) => {}
                 Err(_) => return,
             }
         }
@@ -149,8 +147,8 @@ fn serve(link: &Link, shared: &Shared, connection: Connection) {
     }
 }
 
-/// Waits until there is more to do. Returns false if the connection has ended.
-fn wait(link: &Link, stream: &TcpStream, batch: &VecDeque<Bytes>, deadline: Instant) -> bool {
+/// Waits for more work. Returns `false` if the connection is closed or stalled.
+fn wait(link: &Link, stream: &Stream, batch: &VecDeque<Bytes>, deadline: Instant) -> bool {
     let (mut flags, mut timeout) = (PollFlags::IN, None);
     if !batch.is_empty() {
         flags |= PollFlags::OUT;
@@ -161,24 +159,18 @@ fn wait(link: &Link, stream: &TcpStream, batch: &VecDeque<Bytes>, deadline: Inst
     }
     let socket = (stream.as_fd(), flags);
     match link.waker.wait(Some(socket), timeout) {
-        Ok(ready) if ready.intersects(!PollFlags::OUT) => is_open(stream),
+        // The peer never sends on this connection, so incoming data is also a reason to close it.
+        Ok(ready) if ready.intersects(!PollFlags::OUT) => stream.is_idle(),
         Ok(_) => true,
         Err(_) => false,
     }
 }
 
-/// Returns whether the connection is still open. The peer never sends anything on it, so an end, an error and a byte
-/// all mean that it must be closed.
-fn is_open(stream: &TcpStream) -> bool {
-    let mut byte = [0; 1];
-    let outcome = recv(stream, &mut byte[..], RecvFlags::DONTWAIT);
-    matches!(outcome, Err(Errno::WOULDBLOCK | Errno::INTR))
-}
-
-fn write(stream: &TcpStream, batch: &mut VecDeque<Bytes>) -> Result<(), Errno> {
+/// Writes as much of `batch` as possible, removes the written bytes and returns their count.
+fn write(stream: &Stream, batch: &mut VecDeque<Bytes>) -> io::Result<usize> {
     let slices: Vec<IoSlice<'_>> = batch.iter().map(|bytes| IoSlice::new(bytes)).collect();
-    let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-    let mut written = sendmsg(stream, &slices, &mut SendAncillaryBuffer::default(), flags)?;
+    let total = stream.try_write(&slices)?;
+    let mut written = total;
     while let Some(first) = batch.front_mut() {
         if written < first.len() {
             first.advance(written);
@@ -187,13 +179,13 @@ fn write(stream: &TcpStream, batch: &mut VecDeque<Bytes>) -> Result<(), Errno> {
         written -= first.len();
         batch.pop_front();
     }
-    Ok(())
+    Ok(total)
 }
 
-/// The wait before the next dial.
+/// The delay before the next dial.
 struct Backoff {
     next: Duration,
-    /// The dials that have failed since the last connection.
+    /// The number of failed dials since the last connection.
     failures: u32,
     min: Duration,
     max: Duration,
@@ -218,8 +210,8 @@ impl Backoff {
         self.next = self.max;
     }
 
-    /// Sets the next wait after a connection. A connection that has lasted is replaced at once. One that broke at once
-    /// must not cause a busy loop.
+    /// Updates the backoff after a connection is closed. A long-lived connection is replaced
+    /// immediately, while a short-lived one counts as a failure to avoid a busy loop.
     fn ended_after(&mut self, life: Duration) {
         if life > self.max {
             (self.next, self.failures) = (Duration::ZERO, 0);

@@ -1,13 +1,13 @@
-//! Tests with members that the other side does not know, or knows at another address.
+//! Tests for members that the other side has no record of, or has an outdated address for.
 
 mod common;
 
 use common::*;
 use little_raft_core::ReplicaId;
 
-/// Replica 9 was added while replica 2 was away. Only replica 9 can tell replica 2 about that.
+/// Replica 9 was added while replica 2 was offline, and is the only replica that can inform it.
 #[test]
-fn a_member_that_is_not_known_yet_is_accepted_and_answered() {
+fn unknown_member_is_accepted_as_guest() {
     let (two, nine) = (listen(), listen());
     let second = address(&two);
     let two = start(two, hello(2), peers([(1, "127.0.0.1:1")]));
@@ -18,9 +18,10 @@ fn a_member_that_is_not_known_yet_is_accepted_and_answered() {
     assert_eq!(nine.recorder.wait_messages(1), [read(2, 9, 2)]);
 }
 
-/// A replica that gives no address does not know that it is a member. The refusal says that it must be added first.
+/// A replica that advertises no address does not consider itself a member, so the rejection states
+/// that it must be added first.
 #[test]
-fn a_dialer_that_gives_no_address_is_refused() {
+fn dialer_without_address_is_rejected() {
     let (two, nine) = (listen(), listen());
     let second = address(&two);
     let two = start(two, hello(2), peers([(1, "127.0.0.1:1")]));
@@ -29,7 +30,7 @@ fn a_dialer_that_gives_no_address_is_refused() {
 }
 
 #[test]
-fn a_peer_that_moved_is_answered_where_it_says_it_is() {
+fn moved_peer_is_reached_at_advertised_address() {
     let (one, two) = (listen(), listen());
     let second = address(&two);
     let two = start(two, hello(2), peers([(1, "127.0.0.1:1")]));
@@ -44,10 +45,10 @@ fn a_peer_that_moved_is_answered_where_it_says_it_is() {
     });
 }
 
-/// A majority of three has moved at once, and knows only old addresses of each other. Fails if replica 1 does not tell them
-/// what it has heard.
+/// Two of three members have moved at the same time and have only each other's old address. Replica
+/// 1 must relay their new addresses.
 #[test]
-fn members_that_moved_hear_of_each_other_from_a_third() {
+fn new_addresses_are_relayed() {
     let nowhere = "127.0.0.1:1";
     let one = listen();
     let first = address(&one);
@@ -55,16 +56,16 @@ fn members_that_moved_hear_of_each_other_from_a_third() {
     let two = start_member(listen(), hello(2), peers([(1, &first), (3, nowhere)]));
     let three = start_member(listen(), hello(3), peers([(1, &first), (2, nowhere)]));
     for (from, to, id) in [(&two, &three, 3), (&three, &two, 2)] {
-        until("it is found", || {
+        until("the moved member is reached", || {
             from.tcp.send(ReplicaId(id), read(5 - id, id, 1));
             to.recorder.with(|record| !record.messages.is_empty())
         });
     }
 }
 
-/// The number of guests has a limit because each guest has its own threads and queues.
+/// Guests are limited because each has its own threads and queues.
 #[test]
-fn at_most_eight_guests_are_accepted() {
+fn oldest_guest_is_evicted_at_limit() {
     let two = listen();
     let second = address(&two);
     let two = start(two, hello(2), peers([]));
@@ -72,10 +73,10 @@ fn at_most_eight_guests_are_accepted() {
         .map(|id| {
             let guest = start_member(listen(), hello(id), peers([(2, &second)]));
             guest.tcp.send(ReplicaId(2), read(id, 2, id));
-            two.recorder.wait("its message", |record| {
+            two.recorder.wait("the guest's message", |record| {
                 record.messages.contains(&read(id, 2, id)).then_some(())
             });
-            // Otherwise it would come back as soon as it has given way.
+            // Otherwise the guest would be admitted again immediately after its eviction.
             guest.tcp.set_own_address("");
             guest
         })
@@ -86,7 +87,7 @@ fn at_most_eight_guests_are_accepted() {
     });
     let dropped = two.tcp.counts().dropped;
     two.tcp.send(ReplicaId(10), read(2, 10, 1));
-    assert_eq!(two.tcp.counts().dropped, dropped + 1, "the first gave way");
+    assert_eq!(two.tcp.counts().dropped, dropped + 1, "guest not evicted");
     two.tcp.send(ReplicaId(18), read(2, 18, 1));
     assert_eq!(guests[8].recorder.wait_messages(1), [read(2, 18, 1)]);
 }

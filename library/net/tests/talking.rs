@@ -1,4 +1,4 @@
-//! Tests of two endpoints that exchange messages, and that lose each other.
+//! Tests for message exchange and connection loss between two endpoints.
 
 mod common;
 
@@ -14,12 +14,40 @@ use little_raft_core::{Message, ReplicaId};
 use little_raft_net::{BindError, Handler, Options, Tcp};
 
 #[test]
-fn a_message_and_its_reply_arrive() {
+fn message_and_reply_are_delivered() {
     let (one, two) = pair(Options::default());
     one.tcp.send(ReplicaId(2), read(1, 2, 11));
     assert_eq!(two.recorder.wait_messages(1), [read(1, 2, 11)]);
     two.tcp.send(ReplicaId(1), read(2, 1, 12));
     assert_eq!(one.recorder.wait_messages(1), [read(2, 1, 12)]);
+}
+
+/// On Linux, the kernel detects a vanished peer instead.
+#[cfg(not(target_os = "linux"))]
+#[test]
+fn only_a_silent_peer_is_dialed_again() {
+    let stall_timeout = Duration::from_secs(2);
+    let (one, two) = pair(Options {
+        stall_timeout,
+        ..Options::default()
+    });
+    let is_reported = || one.recorder.with(|record| !record.unreachable.is_empty());
+    let began = Instant::now();
+    until("the peers have exchanged messages for a while", || {
+        one.tcp.send(ReplicaId(2), read(1, 2, 1));
+        two.tcp.send(ReplicaId(1), read(2, 1, 1));
+        began.elapsed() > stall_timeout * 3 / 2
+    });
+    assert!(!is_reported());
+    until("the silent peer is reported", || {
+        one.tcp.send(ReplicaId(2), read(1, 2, 1));
+        is_reported()
+    });
+    until("a message arrives on the new connection", || {
+        one.tcp.send(ReplicaId(2), read(1, 2, 2));
+        two.recorder
+            .with(|record| record.messages.contains(&read(1, 2, 2)))
+    });
 }
 
 #[test]
@@ -34,7 +62,7 @@ fn names_are_resolved() {
 }
 
 #[test]
-fn messages_of_each_thread_keep_their_order_under_load() {
+fn per_thread_order_is_preserved_under_load() {
     const THREADS: u64 = 8;
     const EACH: u64 = 2000;
     let options = Options {
@@ -64,7 +92,7 @@ fn messages_of_each_thread_keep_their_order_under_load() {
 }
 
 #[test]
-fn big_messages_arrive_whole() {
+fn large_messages_arrive_intact() {
     let (one, two) = pair(Options::default());
     for (number, size) in [1 << 10, 16 << 10, 64 << 10, 1 << 20, 16 << 20]
         .into_iter()
@@ -74,26 +102,26 @@ fn big_messages_arrive_whole() {
         let sent = append(1, 2, number as u64, payload);
         one.tcp.send(ReplicaId(2), sent.clone());
         let got = two.recorder.wait_messages(number + 1);
-        assert!(got[number] == sent, "{size} bytes differ");
+        assert!(got[number] == sent, "message of {size} bytes differs");
     }
 }
 
 #[test]
-fn a_message_above_the_limit_is_dropped_and_reported() {
+fn oversized_message_is_dropped_and_reported() {
     let (one, two) = pair(Options {
         max_frame_bytes: 1000,
         ..Options::default()
     });
     one.tcp
         .send(ReplicaId(2), append(1, 2, 1, vec![0; 2000].into()));
-    one.recorder.wait_refusal("above the limit of 1000");
+    one.recorder.wait_refusal("exceeds the limit of 1000");
     one.tcp.send(ReplicaId(2), read(1, 2, 2));
     assert_eq!(two.recorder.wait_messages(1), [read(1, 2, 2)]);
 }
 
 #[test]
-fn a_full_queue_drops_its_appends_and_reports_the_peer() {
-    // A peer that does the handshake and then reads nothing, because its handler is blocked.
+fn full_queue_drops_appends_and_reports_peer() {
+    // A peer that completes the handshake and then stops reading, because its handler blocks.
     struct Stuck(std::sync::Mutex<()>);
     impl Handler for Stuck {
         fn deliver(&self, _: little_raft_core::Message) {
@@ -120,7 +148,7 @@ fn a_full_queue_drops_its_appends_and_reports_the_peer() {
         one.tcp
             .send(ReplicaId(2), append(1, 2, number, vec![0; 100_000].into()));
     }
-    one.recorder.wait("a report", |record| {
+    one.recorder.wait("an unreachable report", |record| {
         record.unreachable.contains(&ReplicaId(2)).then_some(())
     });
     assert!(one.tcp.counts().dropped > 10);
@@ -129,19 +157,19 @@ fn a_full_queue_drops_its_appends_and_reports_the_peer() {
 }
 
 #[test]
-fn a_restarted_peer_is_dialed_again() {
+fn restarted_peer_is_redialed() {
     let (one, two) = pair(Options::default());
     one.tcp.send(ReplicaId(2), read(1, 2, 1));
     two.recorder.wait_messages(1);
     let (place, first) = (two.address.clone(), one.address.clone());
     two.tcp.stop();
     drop(two);
-    one.recorder.wait("a report", |record| {
+    one.recorder.wait("an unreachable report", |record| {
         record.unreachable.contains(&ReplicaId(2)).then_some(())
     });
     let again = Tcp::bind(&place, Options::default()).unwrap();
     let two = start(again, hello(2), peers([(1, &first)]));
-    // The restarted peer dials this replica, which then knows that it is back.
+    // The restarted peer dials this replica, which signals that it is reachable again.
     two.tcp.send(ReplicaId(1), read(2, 1, 2));
     one.recorder.wait_messages(1);
     until("the restarted peer gets a message", || {
@@ -150,19 +178,20 @@ fn a_restarted_peer_is_dialed_again() {
     });
 }
 
-/// A wrong address in a change of members must not cost a majority: without one the address can't be corrected.
+/// A wrong address in a membership change must not cause quorum loss, because correcting the
+/// address requires a quorum.
 #[test]
-fn a_peer_with_a_wrong_address_is_reached_where_it_was() {
+fn wrong_address_falls_back_to_former_address() {
     let (one, two) = pair(Options::default());
     one.tcp.set_peer(ReplicaId(2), "127.0.0.1:1").unwrap();
-    until("it is reached", || {
+    until("the peer is reached", || {
         one.tcp.send(ReplicaId(2), read(1, 2, 1));
         two.recorder.with(|record| !record.messages.is_empty())
     });
 }
 
 #[test]
-fn an_address_can_change_and_a_removed_peer_is_reached_while_it_runs() {
+fn moved_and_removed_peer_stays_reachable() {
     let (one, two) = pair(Options::default());
     one.tcp.send(ReplicaId(2), read(1, 2, 1));
     two.recorder.wait_messages(1);
@@ -177,13 +206,13 @@ fn an_address_can_change_and_a_removed_peer_is_reached_while_it_runs() {
     one.tcp.send(ReplicaId(2), read(1, 2, 3));
     assert_eq!(number(&moved.recorder.wait_messages(2)[1]), 3);
     drop((two, moved));
-    until("it is forgotten", || {
+    until("the removed peer is dropped", || {
         !one.tcp.peers().contains(&ReplicaId(2))
     });
 }
 
 #[test]
-fn a_port_in_use_is_reported() {
+fn port_in_use_is_reported() {
     let one = listen();
     let error = Tcp::bind(&address(&one), Options::default()).unwrap_err();
     assert!(matches!(error, BindError::InUse { .. }));
@@ -198,13 +227,13 @@ fn a_port_in_use_is_reported() {
 }
 
 #[test]
-fn stopping_ends_every_thread_soon() {
+fn stop_joins_all_threads_promptly() {
     let (one, two) = pair(Options::default());
     one.tcp.send(ReplicaId(2), read(1, 2, 1));
     one.tcp
         .send(ReplicaId(2), piece(1, 2, 1, vec![0; 1000].into()));
     two.recorder.wait_messages(2);
-    // One connection hangs in its handshake, and one peer never answers.
+    // One connection stalls in its handshake, and one peer never responds.
     let _silent = std::net::TcpStream::connect(&two.address).unwrap();
     let deaf = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     two.tcp
@@ -217,13 +246,13 @@ fn stopping_ends_every_thread_soon() {
         "{:?}",
         begin.elapsed()
     );
-    // Every thread has held the handler through the shared state.
+    // Every thread held a reference to the handler through the shared state.
     drop(two.tcp);
     assert_eq!(Arc::strong_count(&two.recorder), 1);
 }
 
 #[test]
-fn p53_a_snapshot_does_not_delay_messages() {
+fn p53_snapshot_does_not_delay_messages() {
     urgent_overtakes(|number, data| piece(1, 2, number, data));
 }
 
@@ -269,25 +298,25 @@ fn urgent_overtakes(big: impl Fn(u64, Bytes) -> Message) {
     assert!(all[1..].iter().map(number).eq(0..100));
 }
 
-/// A link to replica 2 that carries nothing before the test says so.
+/// A proxy to replica 2 that forwards data only when the test instructs it to.
 struct Way {
     listener: TcpListener,
     to: String,
-    /// The connections for other messages than urgent ones stay silent.
+    /// Connections for non-urgent messages, which are never forwarded.
     silent: Vec<TcpStream>,
 }
 
-/// A connection whose greeting was read, and not carried on.
+/// A connection whose greeting has been read but not forwarded.
 struct Held {
     stream: TcpStream,
     greeting: [u8; 53],
 }
 
 impl Way {
-    /// Returns replicas 1 and 2. The first one reaches the second one only this way.
+    /// Returns replicas 1 and 2, and the proxy that is the only route from 1 to 2.
     fn between_two() -> (End, End, Self) {
         let options = Options {
-            // This time limit must not end the connections here.
+            // The handshake timeout must not close connections in this test.
             handshake_timeout: Duration::from_secs(60),
             ..Options::default()
         };
@@ -305,10 +334,10 @@ impl Way {
         (one, two, way)
     }
 
-    /// Waits for the next connection that is for urgent messages.
+    /// Waits for the next connection for urgent messages.
     fn next(&mut self) -> Held {
         let mut next = None;
-        until("it is dialed", || {
+        until("the proxy is dialed", || {
             let Ok((mut stream, _)) = self.listener.accept() else {
                 return false;
             };
@@ -325,7 +354,7 @@ impl Way {
         next.unwrap()
     }
 
-    /// Carries a greeting to replica 2, which has welcomed it then.
+    /// Forwards a greeting to replica 2 and waits for its welcome.
     fn greet(&self, held: &Held) -> (TcpStream, [u8; 45]) {
         let mut stream = TcpStream::connect(&self.to).unwrap();
         stream.write_all(&held.greeting).unwrap();
@@ -334,7 +363,7 @@ impl Way {
         (stream, answer)
     }
 
-    /// Carries all that a connection has from now on.
+    /// Completes the handshake and forwards all further data from the dialer.
     fn carry(&self, mut held: Held) {
         let (mut there, answer) = self.greet(&held);
         held.stream.write_all(&answer).unwrap();
@@ -342,9 +371,9 @@ impl Way {
     }
 }
 
-/// A firewall has lost a part of the handshake, and neither side hears of it.
+/// Simulates a firewall that silently drops part of the handshake.
 #[test]
-fn a_peer_whose_handshake_fell_silent_is_reached_beside_it() {
+fn stalled_handshake_is_retried_concurrently() {
     let (one, two, mut way) = Way::between_two();
     let _silent = way.next();
     let second = way.next();
@@ -353,9 +382,10 @@ fn a_peer_whose_handshake_fell_silent_is_reached_beside_it() {
     two.recorder.wait_messages(1);
 }
 
-/// On a slow link, a peer greets again before it is answered. Fails if a greeting ends the connection that the peer uses.
+/// On a slow link, a peer dials again before it receives an answer. The second greeting must not
+/// close the connection in use.
 #[test]
-fn a_second_greeting_takes_nothing_from_the_first() {
+fn second_greeting_keeps_first_connection_open() {
     let (one, two, mut way) = Way::between_two();
     let (first, second) = (way.next(), way.next());
     way.carry(first);

@@ -1,4 +1,4 @@
-//! Replicas under TLS, with certificates made here.
+//! Tests for TLS between replicas, using generated certificates.
 
 mod authority;
 mod common;
@@ -16,7 +16,7 @@ use common::*;
 use little_raft_core::ReplicaId;
 use little_raft_net::{Caller, Options, Tls, ask};
 
-/// A folder for certificates, which is deleted when this value is dropped.
+/// A temporary directory for certificates, which is deleted on drop.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -37,7 +37,7 @@ fn tls(own: &Issued, authority: &Authority) -> Option<Tls> {
     Some(Tls::from_files(&own.certificate, &own.key, authority))
 }
 
-/// Returns replicas 1 and 2, which know each other.
+/// Returns replicas 1 and 2, configured as each other's peers.
 fn pair(first: Option<Tls>, second: Option<Tls>) -> (End, End) {
     let one = listen().secured_by(first);
     let two = listen().secured_by(second);
@@ -53,7 +53,7 @@ fn messages_of_every_size_arrive_in_order() {
     let authority = Authority::new(&folder.0);
     let certificates = |name| tls(&authority.issue(name), &authority);
     let (one, two) = pair(certificates("one"), certificates("two"));
-    // The large ones don't fit into the socket, so that the writer thread sends their rest.
+    // The large messages exceed the socket buffer, so the writer thread sends the remainder.
     let sizes = [0, 100, 20_000, 5 << 20, 10, 1 << 20, 0];
     let sent: Vec<_> = (0..300)
         .map(|number| {
@@ -69,7 +69,7 @@ fn messages_of_every_size_arrive_in_order() {
 }
 
 #[test]
-fn who_has_no_right_certificate_is_refused_and_both_say_why() {
+fn invalid_certificate_is_reported_on_both_sides() {
     let folder = Folder::new("refused");
     let ours = Authority::new(&folder.0.join("ours"));
     let theirs = Authority::new(&folder.0.join("theirs"));
@@ -79,23 +79,23 @@ fn who_has_no_right_certificate_is_refused_and_both_say_why() {
     let cases = [
         (
             None,
-            "either all replicas speak TLS, or none",
-            "not a Little Raft greeting",
+            "enable TLS on all replicas or on none",
+            "not a Little Raft handshake",
         ),
         (
             tls(&ours.issue_until("old", 2020), &ours),
             "certificate expired",
-            "its log says why it refuses",
+            "see its log for why it rejected",
         ),
         (
             tls(&lost, &ours),
-            "Revoked; give it another certificate",
-            "its log says why it refuses",
+            "Revoked; replace its certificate",
+            "see its log for why it rejected",
         ),
         (
             tls(&theirs.issue("foreign"), &ours),
-            "an authority that this replica knows",
-            "its log says why it refuses",
+            "a CA that this replica trusts",
+            "see its log for why it rejected",
         ),
     ];
     for (bad, said_by_good, said_by_bad) in cases {
@@ -109,9 +109,9 @@ fn who_has_no_right_certificate_is_refused_and_both_say_why() {
     }
 }
 
-/// Many authorities sign no certificate for both sides of a connection.
+/// Many CAs do not issue certificates that are valid for both clients and servers.
 #[test]
-fn a_replica_may_have_a_certificate_for_each_direction() {
+fn separate_client_and_server_certificates_work() {
     let folder = Folder::new("directions");
     let authority = Authority::new(&folder.0);
     let for_servers = |name: &str| tls(&authority.issue_for(name, Side::Server), &authority);
@@ -125,11 +125,11 @@ fn a_replica_may_have_a_certificate_for_each_direction() {
     one.recorder.wait_messages(1);
     two.recorder.wait_messages(1);
     let (three, _four) = pair(for_servers("three"), for_servers("four"));
-    three.recorder.wait_refusal("give it another certificate");
+    three.recorder.wait_refusal("replace its certificate");
 }
 
 #[test]
-fn exchanged_files_count_from_the_next_connection_on() {
+fn rotated_certificates_apply_to_new_connections() {
     let folder = Folder::new("exchanged");
     let before = Authority::new(&folder.0.join("before"));
     let after = Authority::new(&folder.0.join("after"));
@@ -149,17 +149,17 @@ fn exchanged_files_count_from_the_next_connection_on() {
 }
 
 #[test]
-fn a_file_of_revoked_ones_must_have_a_list() {
+fn revocation_file_without_crl_is_rejected() {
     let folder = Folder::new("revoked");
     let ours = Authority::new(&folder.0);
     let own = tls(&ours.issue("own"), &ours);
     let one = start(listen().secured_by(own.clone()), hello(1), peers([]));
     let wrong = own.map(|it| it.refuse_revoked(ours.certificate()));
     let error = ask(&one.address, Duration::from_secs(20), wrong.as_ref()).unwrap_err();
-    assert!(error.to_string().contains("no list of them"), "{error}");
+    assert!(error.to_string().contains("contains no CRL"), "{error}");
 }
 
-/// A dialer whose bytes the test carries to an endpoint.
+/// A dialer whose traffic the test relays to an endpoint.
 struct Relayed {
     dialer: thread::JoinHandle<bool>,
     near: TcpStream,
@@ -185,7 +185,7 @@ impl Relayed {
         }
     }
 
-    /// Carries all further bytes. Returns whether the dialer is welcomed.
+    /// Relays all remaining traffic. Returns whether the dialer was accepted.
     fn finish(self, far: &TcpStream) -> bool {
         let carry = |mut from: &TcpStream, mut to: &TcpStream| {
             let _ = io::copy(&mut from, &mut to);
@@ -199,9 +199,9 @@ impl Relayed {
     }
 }
 
-/// Fails if connections that come during an honest handshake's round trip close it.
+/// Connections that arrive during the round trip of a legitimate handshake must not evict it.
 #[test]
-fn a_flood_from_the_same_address_closes_no_handshake_that_goes_on() {
+fn flood_from_same_address_spares_active_handshake() {
     let _turn = take_turn();
     let folder = Folder::new("flood");
     let authority = Authority::new(&folder.0);
@@ -209,7 +209,7 @@ fn a_flood_from_the_same_address_closes_no_handshake_that_goes_on() {
     let listener = listen_with(patient()).secured_by(certificates.clone());
     let one = start(listener, hello(1), peers([]));
     let honest = Relayed::dial(certificates);
-    // The endpoint must have answered before the flood begins.
+    // The endpoint must respond before the flood starts.
     let answered = || {
         let mut stream = TcpStream::connect(&one.address).unwrap();
         stream.write_all(&honest.client_hello).unwrap();
@@ -219,16 +219,16 @@ fn a_flood_from_the_same_address_closes_no_handshake_that_goes_on() {
     let far = answered();
     let beginnings = [&[], &honest.client_hello[..40], b"GET / HTTP/1.1"];
     drop(flood(&one.address, &beginnings));
-    // All other places are taken, and more dialers want one.
+    // Fill all other slots, and make more dialers compete for one.
     let places = 1..Options::default().max_handshakes;
     let _others: Vec<_> = places.map(|_| answered()).collect();
     let _flood = flood(&one.address, &[&honest.client_hello]);
     assert!(honest.finish(&far));
 }
 
-/// Fails if dialers that begin like honest ones keep their places.
+/// Dialers that stall after a valid first message must not keep their slots.
 #[test]
-fn a_flood_of_begun_handshakes_keeps_no_peer_out_and_closes_no_link() {
+fn handshake_flood_does_not_disrupt_peers() {
     let _turn = take_turn();
     let folder = Folder::new("begun");
     let authority = Authority::new(&folder.0);
@@ -252,7 +252,7 @@ fn a_flood_of_begun_handshakes_keeps_no_peer_out_and_closes_no_link() {
     two.tcp.send(ReplicaId(1), read(2, 1, 2));
     one.recorder.wait_messages(2);
     let three = peer(3);
-    until("the new peer is heard", || {
+    until("the new peer's message arrives", || {
         three.tcp.send(ReplicaId(1), read(3, 1, 3));
         one.recorder.with(|record| record.messages.len() > 2)
     });

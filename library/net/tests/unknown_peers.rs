@@ -1,4 +1,4 @@
-//! Tests with hostile connections, and with other replicas than the expected ones.
+//! Tests for hostile connections and unexpected replicas.
 
 mod common;
 
@@ -23,7 +23,7 @@ fn strict() -> Options {
     }
 }
 
-/// Returns a greeting, as FORMAT.md describes it.
+/// Encodes a greeting as specified in FORMAT.md.
 fn greeting(version: u16, cluster: u64, from: u64, to: u64) -> BytesMut {
     let mut out = BytesMut::from(&b"LRhi"[..]);
     out.put_u16_le(version);
@@ -37,7 +37,7 @@ fn greeting(version: u16, cluster: u64, from: u64, to: u64) -> BytesMut {
     out
 }
 
-/// Returns a frame, as FORMAT.md describes it.
+/// Encodes a frame as specified in FORMAT.md.
 fn frame(payload: &[u8]) -> BytesMut {
     let mut out = BytesMut::new();
     out.put_u32_le(payload.len() as u32);
@@ -72,7 +72,7 @@ fn ends(mut stream: TcpStream) {
     }
 }
 
-/// Returns replica 2, which knows replicas 1 and 3, and replica 3, which is a good peer of it.
+/// Returns replica 2, whose peers are replicas 1 and 3, and a well-behaved replica 3.
 fn host() -> (End, End) {
     host_with(Options {
         max_frame_bytes: 1 << 20,
@@ -90,14 +90,14 @@ fn host_with(options: Options) -> (End, End) {
 
 fn still_works((two, three): &(End, End)) {
     three.tcp.send(ReplicaId(2), read(3, 2, 99));
-    two.recorder.wait("a good message", |record| {
+    two.recorder.wait("a valid message", |record| {
         record.messages.contains(&read(3, 2, 99)).then_some(())
     });
     assert_eq!(two.recorder.with(|record| record.messages.len()), 1);
 }
 
 #[test]
-fn the_documented_bytes_are_understood() {
+fn documented_wire_format_is_accepted() {
     let (two, _three) = host();
     let mut stream = greeted(&two);
     let message = read(1, 2, 5);
@@ -106,23 +106,23 @@ fn the_documented_bytes_are_understood() {
 }
 
 #[test]
-fn garbage_instead_of_a_greeting_ends_the_connection() {
+fn garbage_greeting_closes_connection() {
     let host = host();
     let mut stream = TcpStream::connect(&host.0.address).unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
     ends(stream);
-    host.0.recorder.wait_refusal("not a Little Raft greeting");
+    host.0.recorder.wait_refusal("not a Little Raft handshake");
     still_works(&host);
 }
 
 #[test]
-fn a_greeting_of_impossible_length_and_one_with_a_flipped_byte_are_refused() {
+fn oversized_or_corrupt_greeting_is_rejected() {
     let mut long = greeting(WIRE_VERSION, CLUSTER, 1, 2);
     long[6..8].copy_from_slice(&60_000_u16.to_le_bytes());
     let mut flipped = greeting(WIRE_VERSION, CLUSTER, 1, 2);
     flipped[30] ^= 1;
     for (bytes, text) in [
-        (long, "not a Little Raft greeting"),
+        (long, "not a Little Raft handshake"),
         (flipped, "checksum mismatch in the handshake"),
     ] {
         let host = host();
@@ -135,7 +135,7 @@ fn a_greeting_of_impossible_length_and_one_with_a_flipped_byte_are_refused() {
 }
 
 #[test]
-fn faulty_frames_end_their_connection_only() {
+fn invalid_frame_closes_only_its_connection() {
     let message = read(1, 2, 5).to_bytes();
     let mut flipped = frame(&message);
     *flipped.last_mut().unwrap() ^= 1;
@@ -153,11 +153,11 @@ fn faulty_frames_end_their_connection_only() {
     );
     for (bytes, text) in [
         (flipped, "checksum mismatch"),
-        (long, "above the limit"),
+        (long, "exceeds the limit"),
         (version, "unknown frame version"),
-        (frame(b"rubbish"), "damaged message"),
-        (astray, "over a connection of others"),
-        (foreign, "over a connection of others"),
+        (frame(b"rubbish"), "cannot decode message"),
+        (astray, "does not match the handshake"),
+        (foreign, "does not match the handshake"),
     ] {
         let host = host();
         let mut stream = greeted(&host.0);
@@ -170,7 +170,7 @@ fn faulty_frames_end_their_connection_only() {
 }
 
 #[test]
-fn a_half_sent_greeting_and_a_half_sent_frame_time_out() {
+fn partial_greeting_and_frame_time_out() {
     let host = host_with(strict());
     let mut stream = TcpStream::connect(&host.0.address).unwrap();
     stream
@@ -181,12 +181,14 @@ fn a_half_sent_greeting_and_a_half_sent_frame_time_out() {
     let mut stream = greeted(&host.0);
     stream.write_all(&frame(&[0; 900_000])[..30]).unwrap();
     ends(stream);
-    host.0.recorder.wait_refusal("did not arrive in time");
+    host.0
+        .recorder
+        .wait_refusal("waiting for the rest of a message");
     still_works(&host);
 }
 
 #[test]
-fn dripping_bytes_time_out() {
+fn slow_sender_times_out() {
     let host = host_with(strict());
     for (mut stream, bytes) in [
         (
@@ -196,21 +198,22 @@ fn dripping_bytes_time_out() {
         (greeted(&host.0), frame(&[0; 500])),
         (greeted(&host.0), frame(&[0; 500_000])),
     ] {
-        // This loop takes ten seconds at most. A write fails once the other side has closed the connection.
+        // This takes at most ten seconds. A write fails once the other side has closed the
+        // connection.
         let all = bytes.chunks(1).take(500).try_for_each(|byte| {
             std::thread::sleep(Duration::from_millis(20));
             stream.write_all(byte)
         });
-        assert!(all.is_err(), "it listened to all {} bytes", bytes.len());
+        assert!(all.is_err(), "no timeout for {} bytes", bytes.len());
     }
     still_works(&host);
 }
 
 #[test]
-fn many_silent_connections_do_not_keep_a_peer_out() {
+fn silent_connections_do_not_block_peers() {
     let _turn = take_turn();
     let two = listen_with(Options {
-        // This time limit must not end the connections here.
+        // The handshake timeout must not close connections in this test.
         handshake_timeout: Duration::from_secs(60),
         ..Options::default()
     });
@@ -225,10 +228,11 @@ fn many_silent_connections_do_not_keep_a_peer_out() {
     wait_until_closed(&silent, 200 - 128);
 }
 
-/// Fails if connections from one machine close the handshake of another. Only Linux has all of 127.0.0.0/8 on loopback.
+/// Connections from one host must not evict another host's handshake. Only Linux routes all of
+/// 127.0.0.0/8 to loopback.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_flood_from_another_address_closes_no_slow_handshake() {
+fn flood_from_other_address_spares_slow_handshake() {
     use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
 
     let _turn = take_turn();
@@ -248,9 +252,9 @@ fn a_flood_from_another_address_closes_no_slow_handshake() {
     drop(flood);
 }
 
-/// Fails if each greeting in a peer's name keeps a thread for ever.
+/// Greetings that use a peer's ID must not each occupy a thread indefinitely.
 #[test]
-fn connections_that_only_greet_are_bounded_and_leave_the_used_one_open() {
+fn unused_connections_are_bounded() {
     let (two, _three) = host();
     let mut used = greeted(&two);
     used.write_all(&frame(&read(1, 2, 1).to_bytes())).unwrap();
@@ -273,7 +277,7 @@ fn request_beyond_the_caller_limit_is_not_delivered() {
         .request(&two.address, b"request", TIMEOUT)
         .unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
-    assert!(refused.to_string().contains("1 programs"), "{refused}");
+    assert!(refused.to_string().contains("(limit: 1)"), "{refused}");
 }
 
 fn refuses(dialer: Hello, wanted: u64, theirs: &str) {
@@ -283,14 +287,14 @@ fn refuses(dialer: Hello, wanted: u64, theirs: &str) {
     let one = start(one, dialer, peers([(wanted, &second)]));
     one.tcp
         .send(ReplicaId(wanted), read(dialer.replica.0, wanted, 1));
-    let at_dialer = one.recorder.wait_refusal("it refused us").to_string();
+    let at_dialer = one.recorder.wait_refusal("rejected by peer").to_string();
     assert!(at_dialer.contains(theirs), "{at_dialer}");
     two.recorder.wait_refusal(theirs);
     assert!(two.recorder.with(|record| record.messages.is_empty()));
 }
 
 #[test]
-fn unknown_peers_are_refused_and_both_sides_say_why() {
+fn unknown_peer_rejection_is_reported_on_both_sides() {
     let other = Hello {
         cluster: 8,
         ..hello(1)
@@ -303,14 +307,15 @@ fn unknown_peers_are_refused_and_both_sides_say_why() {
     refuses(
         hello(1),
         5,
-        "replica 5 was expected at this address, but replica 2 is",
+        "expected replica 5 at this address, but found replica 2",
     );
     refuses(hello(9), 2, "replica 9 is not a member here");
 }
 
-/// Fails if the two close each other's connections for ever, and if nobody is told where they run.
+/// The two replicas must not keep closing each other's connections, and both of their addresses
+/// must be reported.
 #[test]
-fn p69_two_that_run_as_one_member_are_heard_and_named() {
+fn p69_duplicate_member_is_accepted_and_reported() {
     let host = listen();
     let there = address(&host);
     let host = start(host, hello(2), peers([(1, "127.0.0.1:1")]));
@@ -332,7 +337,7 @@ fn p69_two_that_run_as_one_member_are_heard_and_named() {
 }
 
 #[test]
-fn another_version_is_refused_with_text() {
+fn other_wire_version_is_rejected_with_reason() {
     let (two, _three) = host();
     let mut stream = TcpStream::connect(&two.address).unwrap();
     stream
@@ -343,31 +348,33 @@ fn another_version_is_refused_with_text() {
     assert_eq!((&answer[..4], answer[8]), (&b"LRan"[..], 1));
     let text = String::from_utf8_lossy(&answer[9..answer.len() - 4]).into_owned();
     let expected = format!(
-        "wire version {}, this replica {WIRE_VERSION}",
+        "wire version {}, but this replica uses {WIRE_VERSION}",
         WIRE_VERSION + 1
     );
     assert!(text.contains(&expected), "{text}");
     two.recorder.wait_refusal(&expected);
 }
 
-/// Fails if a message reaches the replica that has the wanted one's address, or if the wanted one is not found.
+/// Messages must reach the intended replica, and never the one that took over its address.
 #[test]
-fn p52_swapped_addresses_deliver_nothing_to_the_wrong_replica() {
+fn p52_swapped_addresses_cause_no_misdelivery() {
     let (one, two, three) = (listen(), listen(), listen());
     let [first, second, third] = [&one, &two, &three].map(address);
     let two = start(two, hello(2), peers([(1, &first)]));
     let three = start(three, hello(3), peers([(1, &first)]));
     let one = start(one, hello(1), peers([(2, &third), (3, &second)]));
     for (end, id) in [(&two, 2), (&three, 3)] {
-        // A dial that fails loses the messages that wait for it, and the first one may know only one address.
+        // A failed dial drops the queued messages, and the first dial may have only one candidate
+        // address.
         let begun = Instant::now();
         while end.recorder.with(|record| record.messages.is_empty()) {
-            assert!(begun.elapsed() < TIMEOUT, "nothing arrives at {id}");
+            assert!(begun.elapsed() < TIMEOUT, "replica {id} received nothing");
             one.tcp.send(ReplicaId(id), read(1, id, 77));
             thread::sleep(Duration::from_millis(10));
         }
         let messages = end.recorder.wait_messages(1);
         assert!(messages.iter().all(|it| *it == read(1, id, 77)));
-        end.recorder.wait_refusal(&format!("but replica {id} is"));
+        end.recorder
+            .wait_refusal(&format!("but found replica {id};"));
     }
 }

@@ -6,7 +6,7 @@
 
 use std::error::Error;
 use std::fs::OpenOptions;
-use std::os::unix::fs::FileExt;
+use std::io::{Seek, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (mut appends, mut writes) = (Vec::new(), Vec::new());
     for index in 1..=count {
         appends.push(timed(|| log.append(index))?);
-        writes.push(timed(|| bare.append(index))?);
+        writes.push(timed(|| bare.append())?);
     }
     let (append, write) = (median(appends), median(writes));
     println!("append {append:?}, plain write and fsync {write:?}");
@@ -83,15 +83,15 @@ struct Bare(std::fs::File);
 impl Bare {
     fn open(path: &Path, count: u64) -> Result<Self, Box<dyn Error>> {
         let mut options = OpenOptions::new();
-        let file = options.write(true).create_new(true).open(path)?;
-        file.write_all_at(&vec![0; BATCH_BYTES * count as usize], 0)?;
+        let mut file = options.write(true).create_new(true).open(path)?;
+        file.write_all(&vec![0; BATCH_BYTES * count as usize])?;
+        file.rewind()?;
         file.sync_all()?;
         Ok(Self(file))
     }
 
-    fn append(&mut self, index: u64) -> Result<(), Box<dyn Error>> {
-        let offset = (index - 1) * BATCH_BYTES as u64;
-        self.0.write_all_at(&[7; BATCH_BYTES], offset)?;
+    fn append(&mut self) -> Result<(), Box<dyn Error>> {
+        self.0.write_all(&[7; BATCH_BYTES])?;
         self.0.sync_data()?;
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::io::Errno;
+use crate::platform::OUT_OF_FILES;
 
 /// A file system. Paths are passed exactly as the caller built them.
 ///
@@ -193,6 +193,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 /// Returns whether `error` means that the process or the system has too many open files, in which
 /// case the operation had no effect.
 pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
-    let errno = Errno::from_io_error(error);
-    matches!(errno, Some(Errno::MFILE | Errno::NFILE))
+    error
+        .raw_os_error()
+        .is_some_and(|code| OUT_OF_FILES.contains(&code))
 }

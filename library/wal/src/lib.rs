@@ -30,6 +30,7 @@ mod identity;
 mod log_state;
 mod maintenance;
 mod manifest;
+mod platform;
 mod reader;
 mod real_disk;
 mod record;

@@ -1,14 +1,14 @@
-//! The file system implementation of `Disk`, based on `std::fs` and `flock`.
+//! The file system implementation of `Disk`.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::{FlockOperation, flock, statvfs};
+use fs4::FileExt;
 
 use crate::disk::{Disk, DiskFile, DiskLock};
+use crate::platform;
 
 /// The local file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -16,7 +16,7 @@ pub struct RealDisk;
 
 struct RealFile(File);
 
-/// A held `flock`. The operating system releases it when the process is killed.
+/// A held file lock. The operating system releases it when the process is killed.
 struct RealLock {
     file: File,
 }
@@ -29,7 +29,7 @@ impl Drop for RealLock {
     /// `exec`.
     fn drop(&mut self) {
         // An error is harmless, because closing the file eventually releases the lock as well.
-        let _ = flock(&self.file, FlockOperation::Unlock);
+        let _ = FileExt::unlock(&self.file);
     }
 }
 
@@ -62,7 +62,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        File::open(or_current_dir(dir))?.sync_all()
+        platform::sync_dir(or_current_dir(dir))
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
@@ -71,11 +71,7 @@ impl Disk for RealDisk {
         }
         let parent = dir.parent().unwrap_or(Path::new(""));
         self.create_dir(parent)?;
-        // Only the owner may read the replicated data.
-        let mut builder = DirBuilder::new();
-        #[cfg(unix)]
-        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        match builder.create(dir) {
+        match platform::create_private_dir(dir) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && dir.is_dir() => {}
             other => other?,
         }
@@ -84,17 +80,16 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         let file = private().open(path)?;
-        flock(&file, FlockOperation::NonBlockingLockExclusive)?;
+        FileExt::try_lock(&file)?;
         Ok(Box::new(RealLock { file }))
     }
 
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
-        let disk = statvfs(or_current_dir(dir)).ok()?;
-        Some(disk.f_bavail * disk.f_frsize)
+        fs4::available_space(or_current_dir(dir)).ok()
     }
 
     fn device(&self, path: &Path) -> Option<u64> {
-        Some(fs::metadata(path).ok()?.dev())
+        Some(platform::path_info(path).ok()?.device)
     }
 
     fn read_file(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
@@ -116,8 +111,8 @@ impl Disk for RealDisk {
 /// Returns options that open or create a file. A new file is accessible only to its owner, because
 /// other users may have access to the directory.
 fn private() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).mode(0o600);
+    let mut options = platform::private_file();
+    options.read(true).write(true).create(true);
     options
 }
 
@@ -130,14 +125,25 @@ fn or_current_dir(dir: &Path) -> &Path {
 }
 
 impl DiskFile for RealFile {
-    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+    fn write_at(&self, mut bytes: &[u8], mut offset: u64) -> io::Result<()> {
+        while !bytes.is_empty() {
+            match platform::write_at(&self.0, bytes, offset) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(count) => {
+                    bytes = &bytes[count..];
+                    offset += count as u64;
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     fn read_at(&self, mut buffer: &mut [u8], mut offset: u64) -> io::Result<usize> {
         let wanted = buffer.len();
         while !buffer.is_empty() {
-            match self.0.read_at(buffer, offset) {
+            match platform::read_at(&self.0, buffer, offset) {
                 Ok(0) => break,
                 Ok(count) => {
                     buffer = &mut buffer[count..];
@@ -154,16 +160,8 @@ impl DiskFile for RealFile {
         self.0.sync_data()
     }
 
-    #[cfg(target_os = "linux")]
     fn reserve(&self, bytes: u64) -> io::Result<()> {
-        use rustix::fs::{FallocateFlags, fallocate};
-        let reserve = || fallocate(&self.0, FallocateFlags::empty(), 0, bytes);
-        rustix::io::retry_on_intr(reserve).map_err(io::Error::from)
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    fn reserve(&self, _bytes: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        platform::reserve(&self.0, bytes)
     }
 
     fn length(&self) -> io::Result<u64> {
@@ -172,16 +170,16 @@ impl DiskFile for RealFile {
 
     fn is_at(&self, path: &Path) -> io::Result<bool> {
         use io::ErrorKind::{NotADirectory, NotFound};
-        let open = self.0.metadata()?;
+        let open = platform::file_info(&self.0)?;
         // This detects a deletion even if `path` is no longer accessible.
-        if open.nlink() == 0 {
+        if open.links == 0 {
             return Ok(false);
         }
-        let named = match fs::metadata(path) {
+        let named = match platform::path_info(path) {
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(false),
             named => named?,
         };
-        Ok((named.dev(), named.ino()) == (open.dev(), open.ino()))
+        Ok((named.device, named.inode) == (open.device, open.inode))
     }
 }
 
@@ -189,6 +187,7 @@ impl DiskFile for RealFile {
 mod tests {
     use super::*;
 
+    #[cfg(unix)]
     #[test]
     fn deletion_is_detected_even_if_the_path_cannot_be_resolved() {
         let name = format!("little-raft-deleted-{}", std::process::id());
@@ -209,8 +208,7 @@ mod tests {
         let name = format!("little-raft-lock-{}", std::process::id());
         let path = std::env::temp_dir().join(name);
         let file = File::create(&path).expect("temp dir should be writable");
-        flock(&file, FlockOperation::NonBlockingLockExclusive)
-            .expect("new file should not be locked");
+        FileExt::try_lock(&file).expect("new file should not be locked");
         // Simulate a child process that is being spawned, which shares the open file with its
         // parent.
         let of_the_child = file.try_clone().expect("file should be clonable");

@@ -1,16 +1,15 @@
 //! Tests of the log on the real file system.
 
+#[cfg(target_os = "linux")]
 mod skipped;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use little_raft_core::{HardState, ReplicaId, Write};
 use little_raft_wal::{Bootstrap, OpenError, Options, RealDisk, Wal};
-use skipped::skipped;
 
 /// A directory that is removed when the test ends.
 struct Scratch(PathBuf);
@@ -102,10 +101,13 @@ fn a_hundred_appends() {
 }
 
 /// Uses `strace` to check that each append is one positional write followed by one `fdatasync`.
+#[cfg(target_os = "linux")]
 #[test]
 fn append_takes_one_write_and_one_fsync() {
+    use std::process::Command;
+
     if Command::new("strace").arg("-V").output().is_err() {
-        return skipped("strace is not installed");
+        return skipped::skipped("strace is not installed");
     }
     let scratch = Scratch::new();
     fs::create_dir_all(&scratch.0).expect("makes");

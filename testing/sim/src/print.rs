@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use little_raft_sim::{Coverage, Report};
-use rustix::time::{ClockId, clock_gettime};
 
 use crate::arguments::Arguments;
 use crate::simulation;
@@ -96,7 +95,8 @@ pub(crate) fn tally(tally: &Tally, wall: Duration, arguments: &Arguments) {
     let (simulated, wall) = (tally.simulated_nanos as f64 / 1e9, wall.as_secs_f64());
     let (seeds, failed, hash) = (tally.seeds, tally.failed.len(), tally.hash);
     let operations = tally.operations as f64 / simulated.max(1e-9);
-    let (speedup, cpu) = (simulated / wall.max(1e-9), cpu_time().as_secs_f64());
+    let speedup = simulated / wall.max(1e-9);
+    let cpu = cpu_time().map_or(wall * arguments.jobs() as f64, |cpu| cpu.as_secs_f64());
     let per_core = simulated / cpu.max(1e-9);
     if arguments.json {
         let counts: Vec<String> = tally
@@ -128,7 +128,13 @@ pub(crate) fn tally(tally: &Tally, wall: Duration, arguments: &Arguments) {
 
 /// Returns the CPU time of this process. Unlike wall-clock time, CPU time does not depend on other
 /// load on the host.
-fn cpu_time() -> Duration {
-    let spent = clock_gettime(ClockId::ProcessCPUTime);
-    Duration::new(spent.tv_sec as u64, spent.tv_nsec as u32)
+#[cfg(unix)]
+fn cpu_time() -> Option<Duration> {
+    let spent = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    spent.try_into().ok()
+}
+
+#[cfg(not(unix))]
+fn cpu_time() -> Option<Duration> {
+    None
 }

@@ -1,7 +1,7 @@
 //! The timelines of different clusters never mix.
 
+use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use little_raft_tools::restore::Restoration;
 
@@ -182,14 +182,7 @@ fn concurrent_copies_of_cluster_get_separate_timelines() {
     let original = start(&dirs[0]).flushed();
     original.archive("common");
     original.stop();
-    assert!(
-        Command::new("cp")
-            .arg("-a")
-            .args(&dirs)
-            .status()
-            .expect("cp should run")
-            .success()
-    );
+    copy_dir(&dirs[0], &dirs[1]);
 
     // Both copies of the replica find the timeline's last entry in their logs, and then try to
     // write the same segment.
@@ -215,4 +208,17 @@ fn concurrent_copies_of_cluster_get_separate_timelines() {
         copies.iter().all(|copy| found.contains(&copy.list())),
         "{found:?}"
     );
+}
+
+fn copy_dir(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("directory should be created");
+    for entry in fs::read_dir(from).expect("directory should exist") {
+        let name = entry.expect("directory should be readable").file_name();
+        let (from, to) = (from.join(&name), to.join(&name));
+        if from.is_dir() {
+            copy_dir(&from, &to);
+        } else {
+            fs::copy(from, to).expect("file should be copied");
+        }
+    }
 }

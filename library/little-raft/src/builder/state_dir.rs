@@ -1,12 +1,11 @@
 //! The directory of a durable state machine.
 
-use std::fs::{DirBuilder, File};
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use little_raft_engine::error::StorageError;
 use little_raft_engine::raw::RawStateMachine;
+use little_raft_wal::{Disk, RealDisk};
 
 use super::Builder;
 
@@ -30,21 +29,8 @@ impl<M: RawStateMachine> Builder<M> {
 
 /// Durably creates a directory and its missing parents, accessible only to their owner.
 pub(super) fn create(dir: &Path) -> Result<(), StorageError> {
-    create_all(dir).map_err(|error| {
+    RealDisk.create_dir(dir).map_err(|error| {
         let text = format!("cannot create {}: {error}", dir.display());
         io::Error::new(error.kind(), text).into()
     })
-}
-
-fn create_all(dir: &Path) -> io::Result<()> {
-    if dir.is_dir() {
-        return Ok(());
-    }
-    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
-    parent.map_or(Ok(()), create_all)?;
-    match DirBuilder::new().mode(0o700).create(dir) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists && dir.is_dir() => {}
-        created => created?,
-    }
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }

@@ -24,7 +24,7 @@ mod peers;
 mod repair;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -155,16 +155,4 @@ impl Healing {
 pub(crate) fn unix_time() -> Duration {
     let elapsed = SystemTime::now().duration_since(UNIX_EPOCH);
     elapsed.unwrap_or_default()
-}
-
-/// Evicts a file from the page cache, so that later reads come from the disk. Does nothing if the
-/// file cannot be opened, or on systems other than Linux.
-pub fn drop_from_page_cache(path: &Path) {
-    #[cfg(target_os = "linux")]
-    if let Ok(file) = std::fs::File::open(path) {
-        // A failure only delays the detection of corruption.
-        let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
-    }
-    #[cfg(not(target_os = "linux"))]
-    let _ = path;
 }

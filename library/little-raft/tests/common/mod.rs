@@ -6,9 +6,10 @@ pub mod durable;
 pub mod proxy;
 pub mod straggler;
 
+use std::fs;
 use std::io::{self, Read, Write as _};
 use std::net::TcpListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::{self, FromStr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
@@ -260,16 +261,16 @@ pub struct Dir(pub PathBuf);
 impl Dir {
     pub fn new(name: &str) -> Self {
         let dir = std::env::temp_dir().join(format!("little-raft-{name}-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&dir);
+        let _ = fs::remove_dir_all(&dir);
         Self(dir)
     }
 }
 
 impl Drop for Dir {
     fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        let _ = fs::remove_dir_all(&self.0);
         // Also remove the member file, which a replica creates next to its data directory.
-        let _ = std::fs::remove_file(self.0.with_extension("member"));
+        let _ = fs::remove_file(self.0.with_extension("member"));
     }
 }
 
@@ -290,4 +291,25 @@ pub fn members(count: u64) -> Vec<(u64, String)> {
         "not enough free loopback ports"
     );
     members
+}
+
+/// Overwrites part of a file in place.
+pub fn overwrite(path: &Path, offset: u64, bytes: &[u8]) {
+    use little_raft_wal::{Disk, RealDisk};
+    let file = RealDisk.open(path).expect("file should exist");
+    file.write_at(bytes, offset).expect("write should succeed");
+}
+
+/// Copies a directory and its contents.
+pub fn copy_dir(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("directory should be created");
+    for entry in fs::read_dir(from).expect("directory should exist") {
+        let name = entry.expect("directory should be readable").file_name();
+        let (from, to) = (from.join(&name), to.join(&name));
+        if from.is_dir() {
+            copy_dir(&from, &to);
+        } else {
+            fs::copy(from, to).expect("file should be copied");
+        }
+    }
 }

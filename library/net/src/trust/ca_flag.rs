@@ -1,8 +1,10 @@
-//! Certificates with `CA:TRUE` at the end of a chain. `openssl req -x509` makes such ones by default, and Go accepts them.
+//! Support for end-entity certificates with `CA:TRUE`, which `openssl req -x509` generates by
+//! default and Go accepts.
 //!
-//! rustls refuses them, and has no option for that. So it gets a copy that says `CA:FALSE`, and makes all its checks on that copy: chain,
-//! times, names, purposes and revocation. Only the signature is checked with the flag as it was signed. A certificate can lose the
-//! right to sign others in this way, and never gain it.
+//! rustls rejects such certificates and has no option to allow them, so it is given a copy with
+//! `CA:FALSE`. It checks the chain, validity period, names, key usage and revocation on that copy.
+//! Only the signature is verified against the original flag. A certificate can thus lose the
+//! permission to sign other certificates, but never gain it.
 
 use std::sync::{Arc, LazyLock};
 
@@ -15,14 +17,15 @@ const BOOLEAN: u8 = 0x01;
 const OCTET_STRING: u8 = 0x04;
 const OBJECT_IDENTIFIER: u8 = 0x06;
 const SEQUENCE: u8 = 0x30;
-/// The tag of the extensions in a certificate.
+/// The tag of a certificate's extensions field.
 const EXTENSIONS: u8 = 0xa3;
-/// The identifier of the extension with the flag: 2.5.29.19.
+/// The OID of the basic constraints extension (2.5.29.19), which contains the CA flag.
 const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
 const TRUE: u8 = 0xff;
 const FALSE: u8 = 0;
 
-/// Returns the certificate with `CA:FALSE` in place of `CA:TRUE`. Any other one is returned as it is.
+/// Returns the certificate with `CA:TRUE` replaced by `CA:FALSE`. Other certificates are returned
+/// unchanged.
 pub(super) fn cleared(certificate: &[u8]) -> CertificateDer<'_> {
     let flag = content(certificate, SEQUENCE).and_then(flag);
     match flag.filter(|it| **it == TRUE) {
@@ -31,7 +34,7 @@ pub(super) fn cleared(certificate: &[u8]) -> CertificateDer<'_> {
     }
 }
 
-/// Returns the cryptography that takes the signature of a certificate for that of its [`cleared`] copy, too.
+/// Returns a crypto provider that also accepts a certificate's signature for its [`cleared`] copy.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     static ALL: LazyLock<Vec<Algorithm>> = LazyLock::new(|| {
         let usual = super::provider().signature_verification_algorithms.all;
@@ -70,7 +73,8 @@ impl SignatureVerificationAlgorithm for Algorithm {
     }
 }
 
-/// Returns the byte of the flag in the signed part of a certificate, at which `signed` begins (RFC 5280, 4.1 and 4.2.1.9).
+/// Returns the CA flag byte of the `TBSCertificate` at the start of `signed` (RFC 5280, sections
+/// 4.1 and 4.2.1.9).
 fn flag(signed: &[u8]) -> Option<&u8> {
     let extensions = content(content(content(signed, SEQUENCE)?, EXTENSIONS)?, SEQUENCE)?;
     let mut extensions = values(extensions).map(|(_, extension)| extension);
@@ -78,7 +82,7 @@ fn flag(signed: &[u8]) -> Option<&u8> {
     content(content(content(found, OCTET_STRING)?, SEQUENCE)?, BOOLEAN)?.first()
 }
 
-/// Returns a copy of `all` in which `byte`, which is one of its bytes, has another value.
+/// Returns a copy of `all` with `byte`, which must point into `all`, set to `value`.
 fn replaced(all: &[u8], byte: &u8, value: u8) -> Vec<u8> {
     let replace = |it: &u8| if std::ptr::eq(it, byte) { value } else { *it };
     all.iter().map(replace).collect()
@@ -89,8 +93,8 @@ fn content(der: &[u8], tag: u8) -> Option<&[u8]> {
     values(der).find_map(|(found, content)| (found == tag).then_some(content))
 }
 
-/// Returns tag and content of the values in DER that follow each other, up to the first one that can't be read. TLS has no
-/// certificates of more than 64 KiB.
+/// Iterates over the tags and contents of consecutive DER values, stopping at the first that cannot
+/// be parsed. Lengths are limited to 64 KiB, because TLS certificates are never larger.
 fn values(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     std::iter::from_fn(move || {
         let (tag, length, rest) = match der {
@@ -140,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_but_the_flag_may_differ_from_what_was_signed() {
+    fn only_ca_flag_may_differ_from_signed_data() {
         let ca = authority();
         let (params, key) = params("client", IsCa::Ca(BasicConstraints::Constrained(0)));
         let own = params.signed_by(&key, &ca).unwrap();
@@ -154,11 +158,11 @@ mod tests {
     }
 
     #[test]
-    fn no_certificate_gains_the_right_to_sign() {
+    fn ca_flag_cannot_be_forged() {
         let ca = authority();
         let (mut client, key) = params("client", IsCa::Ca(BasicConstraints::Unconstrained));
         let may_sign = CertifiedIssuer::signed_by(client.clone(), &key, &ca).unwrap();
-        // DER leaves out a flag that is false, but some authorities write it.
+        // DER omits a flag that is false, but some CAs encode it anyway.
         let without = [SEQUENCE, 3, BOOLEAN, 1, FALSE];
         let without = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 19], without.into());
         (client.is_ca, client.custom_extensions) = (IsCa::NoCa, vec![without]);

@@ -1,4 +1,5 @@
-//! The check of the other side's certificate. Replicas, the server's client port and its commands all use this one.
+//! Certificate verification, shared by replicas, the server's client port and its command-line
+//! tools.
 
 mod ca_flag;
 
@@ -16,25 +17,26 @@ use rustls::{
     SignatureScheme,
 };
 
-/// A further condition on a certificate. It gets the certificate in DER.
+/// An additional check that receives the DER-encoded certificate.
 pub type Condition = Arc<dyn Fn(&[u8]) -> bool + Send + Sync>;
 
-/// The certificates that are accepted. As in Go and OpenSSL, the other side may show one with `CA:TRUE`.
+/// Defines which certificates are accepted. As in Go and OpenSSL, the end-entity certificate may
+/// have `CA:TRUE`.
 #[derive(Clone, Default)]
 pub struct Trust {
-    /// One of these must have signed the certificate.
+    /// The trusted CAs, one of which must have signed the certificate.
     pub authorities: Vec<CertificateDer<'static>>,
-    /// The lists of revoked certificates. There may be authorities without a list.
+    /// The certificate revocation lists (CRLs). A CA does not need to have one.
     pub revoked: Vec<CertificateRevocationListDer<'static>>,
-    /// The certificate must fulfil this, too.
+    /// An additional check that the certificate must pass.
     pub condition: Option<Condition>,
 }
 
 impl Trust {
-    /// Returns the check for the side that accepts connections.
+    /// Returns a verifier for client certificates.
     ///
     /// # Errors
-    /// If there is no authority, or a list of revoked certificates can't be read.
+    /// Fails if there is no CA or a CRL cannot be parsed.
     pub fn in_clients(self) -> Result<Arc<dyn ClientCertVerifier>, VerifierBuilderError> {
         let roots = roots(self.authorities);
         let usual = WebPkiClientVerifier::builder_with_provider(roots, ca_flag::provider())
@@ -45,10 +47,10 @@ impl Trust {
         Ok(Arc::new(Verifier { usual, condition }))
     }
 
-    /// Returns the check for the side that begins connections.
+    /// Returns a verifier for server certificates.
     ///
     /// # Errors
-    /// If there is no authority, or a list of revoked certificates can't be read.
+    /// Fails if there is no CA or a CRL cannot be parsed.
     pub fn in_servers(self) -> Result<Arc<dyn ServerCertVerifier>, VerifierBuilderError> {
         let roots = roots(self.authorities);
         let usual = WebPkiServerVerifier::builder_with_provider(roots, ca_flag::provider())
@@ -66,16 +68,17 @@ impl fmt::Debug for Trust {
     }
 }
 
-/// Returns the cryptography, with all its cipher suites.
+/// Returns the crypto provider with all of its cipher suites.
 #[allow(
     deprecated,
-    reason = "the recommended one needs more than a C compiler on some machines"
+    reason = "the recommended provider needs more than a C compiler to build on some platforms"
 )]
 pub fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-/// Returns the cryptography with only these cipher suites, by their numbers at IANA. A version of TLS without a suite is not spoken.
+/// Returns the crypto provider restricted to the cipher suites with the given IANA numbers. A TLS
+/// version with no remaining suite is disabled.
 pub fn provider_with(cipher_suites: &[u16]) -> CryptoProvider {
     let mut provider = provider();
     let suites = &mut provider.cipher_suites;
@@ -89,7 +92,7 @@ fn roots(authorities: Vec<CertificateDer<'static>>) -> Arc<RootCertStore> {
     roots.into()
 }
 
-/// The verifier of rustls, with a further condition, and without its refusal of `CA:TRUE`.
+/// Wraps a rustls verifier to apply an additional check and to accept `CA:TRUE`.
 struct Verifier<V: ?Sized> {
     usual: Arc<V>,
     condition: Option<Condition>,

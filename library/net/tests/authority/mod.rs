@@ -1,6 +1,6 @@
 //! A certificate authority for tests.
 
-#![allow(dead_code)] // each test uses its part
+#![allow(dead_code)] // each test uses only a subset
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use rcgen::{
     date_time_ymd,
 };
 
-/// An authority whose files are in a folder.
+/// A CA that stores its files in a directory.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: PathBuf,
@@ -38,23 +38,23 @@ impl Authority {
         let name = folder.display().to_string();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key can be made");
-        let issuer = CertifiedIssuer::self_signed(params, key).expect("it can be signed");
-        fs::create_dir_all(folder).expect("it is writable");
-        fs::write(folder.join("ca.pem"), issuer.pem()).expect("it is writable");
+        let key = KeyPair::generate().expect("key generation should succeed");
+        let issuer = CertifiedIssuer::self_signed(params, key).expect("signing should succeed");
+        fs::create_dir_all(folder).expect("write should succeed");
+        fs::write(folder.join("ca.pem"), issuer.pem()).expect("write should succeed");
         let folder = folder.into();
         Self { issuer, folder }
     }
 
-    /// Returns the file with its own certificate.
+    /// Returns the path of the CA certificate.
     pub fn certificate(&self) -> PathBuf {
         self.folder.join("ca.pem")
     }
 
-    /// Returns its own certificate with its key.
+    /// Returns the CA's own certificate and key.
     pub fn own(&self) -> Issued {
         let key = self.folder.join("ca.key");
-        fs::write(&key, self.issuer.key().serialize_pem()).expect("it is writable");
+        fs::write(&key, self.issuer.key().serialize_pem()).expect("write should succeed");
         Issued {
             certificate: self.certificate(),
             key,
@@ -62,7 +62,7 @@ impl Authority {
         }
     }
 
-    /// Writes the list of all certificates that are revoked, and returns its file.
+    /// Writes a CRL that contains the `revoked` certificates and returns its path.
     pub fn revoke(&self, revoked: &[&Issued]) -> PathBuf {
         let revoked = revoked.iter().map(|it| RevokedCertParams {
             serial_number: it.serial_number.clone(),
@@ -78,19 +78,21 @@ impl Authority {
             revoked_certs: revoked.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let list = list.signed_by(&self.issuer).expect("it can be signed");
+        let list = list
+            .signed_by(&self.issuer)
+            .expect("signing should succeed");
         let path = self.folder.join("revoked.pem");
-        let text = list.pem().expect("it is text");
-        fs::write(&path, text).expect("it is writable");
+        let text = list.pem().expect("CRL should encode as PEM");
+        fs::write(&path, text).expect("write should succeed");
         path
     }
 
-    /// Returns a certificate for this machine.
+    /// Issues a certificate for localhost.
     pub fn issue(&self, name: &str) -> Issued {
         self.issue_until(name, 2090)
     }
 
-    /// Returns a certificate for this machine that only a server can use, or only a client.
+    /// Issues a server-only or client-only certificate for localhost.
     pub fn issue_for(&self, name: &str, side: Side) -> Issued {
         let purpose = match side {
             Side::Server => ExtendedKeyUsagePurpose::ServerAuth,
@@ -99,30 +101,30 @@ impl Authority {
         self.issue_with(name, |params| params.extended_key_usages = vec![purpose])
     }
 
-    /// Returns a certificate for this machine that ends with the year before `year`.
+    /// Issues a certificate for localhost that expires at the start of `year`.
     pub fn issue_until(&self, name: &str, year: i32) -> Issued {
         self.issue_with(name, |params| params.not_after = date_time_ymd(year, 1, 1))
     }
 
-    /// Returns a certificate for this machine, after `change` has changed its content.
+    /// Issues a certificate for localhost after applying `change` to its parameters.
     pub fn issue_with(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Issued {
         let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
-        let mut params = CertificateParams::new(hosts).expect("they are names");
+        let mut params = CertificateParams::new(hosts).expect("host names should be valid");
         params.distinguished_name.push(DnType::CommonName, name);
         params.not_after = date_time_ymd(2090, 1, 1);
         change(&mut params);
-        let key = KeyPair::generate().expect("a key can be made");
+        let key = KeyPair::generate().expect("key generation should succeed");
         let serial_number = SerialNumber::from_slice(&key.public_key_raw()[..16]);
         params.serial_number = Some(serial_number.clone());
         let certificate = params.signed_by(&key, &self.issuer);
-        let certificate = certificate.expect("it can be signed").pem();
+        let certificate = certificate.expect("signing should succeed").pem();
         let issued = Issued {
             certificate: self.folder.join(format!("{name}.pem")),
             key: self.folder.join(format!("{name}.key")),
             serial_number,
         };
-        fs::write(&issued.certificate, certificate).expect("it is writable");
-        fs::write(&issued.key, key.serialize_pem()).expect("it is writable");
+        fs::write(&issued.certificate, certificate).expect("write should succeed");
+        fs::write(&issued.key, key.serialize_pem()).expect("write should succeed");
         issued
     }
 }

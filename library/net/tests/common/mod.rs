@@ -1,5 +1,5 @@
-//! Endpoints on loopback that record what they receive.
-#![allow(dead_code, missing_docs)] // each test file uses its part
+//! Loopback endpoints that record what they receive.
+#![allow(dead_code, missing_docs)] // each test file uses only a subset
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -40,7 +40,7 @@ impl Recorder {
                 return found;
             }
             let left = end.saturating_duration_since(Instant::now());
-            assert!(!left.is_zero(), "waited in vain for {what}");
+            assert!(!left.is_zero(), "timed out waiting for {what}");
             record = self.news.wait_timeout(record, left).unwrap().0;
         }
     }
@@ -106,8 +106,8 @@ pub fn peers<const N: usize>(peers: [(u64, &str); N]) -> BTreeMap<ReplicaId, Str
     peers.into_iter().map(own).collect()
 }
 
-/// A time limit for the test that holds it. A test that exceeds the limit, such as one whose `stop` never returns,
-/// prints that and ends.
+/// A watchdog for the test that holds it. If the test times out, for example because `stop` never
+/// returns, the watchdog prints a message and exits the process.
 pub struct Bound(Option<Sender<()>>);
 
 impl Bound {
@@ -117,10 +117,10 @@ impl Bound {
         let test = thread::current().name().unwrap_or("a test").to_owned();
         thread::spawn(move || {
             if ended.recv_timeout(LIMIT) == Err(RecvTimeoutError::Timeout) {
-                // This writes to the real standard error, because the test harness would hide captured output.
+                // Write directly to stderr, because the test harness would hide captured output.
                 let _ = writeln!(
                     io::stderr(),
-                    "it hangs: {test} has not ended after {LIMIT:?}"
+                    "test hung: {test} did not finish within {LIMIT:?}"
                 );
                 std::process::exit(101);
             }
@@ -133,11 +133,11 @@ pub struct End {
     pub tcp: Tcp,
     pub recorder: Arc<Recorder>,
     pub address: String,
-    /// This field is dropped last.
+    /// Declared last so that it is dropped last.
     _bound: Bound,
 }
 
-/// Starts a replica that knows that it is a member, and gives its address to its peers.
+/// Starts a replica that considers itself a member and advertises its address.
 pub fn start_member(listener: Listener, hello: Hello, peers: BTreeMap<ReplicaId, String>) -> End {
     let own_address = address(&listener);
     start(listener.reached_at(&own_address), hello, peers)
@@ -156,7 +156,7 @@ pub fn start(listener: Listener, hello: Hello, peers: BTreeMap<ReplicaId, String
     }
 }
 
-/// Returns replicas 1 and 2, which know each other.
+/// Returns replicas 1 and 2, configured as each other's peers.
 pub fn pair(options: Options) -> (End, End) {
     let (one, two) = (listen_with(options.clone()), listen_with(options));
     let (first, second) = (address(&one), address(&two));
@@ -226,20 +226,20 @@ pub fn number(message: &Message) -> u64 {
         Body::ReadIndex(number) => *number,
         Body::AppendEntries(append) => append.stamp.number,
         Body::InstallSnapshot(piece) => piece.offset,
-        other => panic!("not sent by these tests: {other:?}"),
+        other => panic!("unexpected message: {other:?}"),
     }
 }
 
-/// Waits until `is_so` returns true. For events that a handler sees, [`Recorder::wait`] is quicker.
+/// Polls until `is_so` returns `true`. [`Recorder::wait`] is faster for handler events.
 pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let end = Instant::now() + Duration::from_secs(10);
     while !is_so() {
-        assert!(Instant::now() < end, "waited in vain until {what}");
+        assert!(Instant::now() < end, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// Returns options with which no time limit ends a handshake.
+/// Returns options with which handshakes effectively never time out.
 pub fn patient() -> Options {
     Options {
         handshake_timeout: Duration::from_secs(600),
@@ -248,18 +248,19 @@ pub fn patient() -> Options {
     }
 }
 
-/// Waits for the other tests that make many connections. Together they would need more than the usual 1,024 files.
+/// Serializes the tests that open many connections, which together would exceed the usual limit of
+/// 1,024 file descriptors.
 pub fn take_turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Makes 300 connections, each of which sends one of `beginnings`, and then nothing. Returns when the endpoint has closed all that
-/// it has no place for.
+/// Opens 300 connections that each send one of `beginnings` and then stall. Returns once the
+/// endpoint has closed those that exceed its limits.
 pub fn flood(address: &str, beginnings: &[&[u8]]) -> Vec<TcpStream> {
     let connect = |bytes: &&[u8]| {
         let mut stream = TcpStream::connect(address).unwrap();
-        // The endpoint may have closed it already.
+        // The endpoint may already have closed the connection.
         let _ = stream.write_all(bytes);
         stream
     };
@@ -275,7 +276,7 @@ pub fn wait_until_closed(all: &[TcpStream], count: usize) {
         let rest = io::copy(&mut &**stream, &mut io::sink());
         !rest.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     };
-    until("enough are closed", || {
+    until("enough connections are closed", || {
         all.iter().filter(is_closed).count() >= count
     });
 }

@@ -6,8 +6,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use rustix::io::Errno;
-
 use crate::{Disk, DiskFile, DiskLock};
 
 /// A disk operation that can be lost or can fail.
@@ -257,7 +255,9 @@ impl State {
 
     fn take_opening(&mut self) -> io::Result<()> {
         match &mut self.openings {
-            Some(0) => Err(Errno::MFILE.into()),
+            Some(0) => Err(io::Error::from_raw_os_error(
+                crate::platform::OUT_OF_FILES[0],
+            )),
             Some(left) => {
                 *left -= 1;
                 Ok(())
@@ -389,7 +389,7 @@ impl DiskFile for TestFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let state = self.disk.state();
         if state.unreadable.as_ref() == Some(&self.path) {
-            return Err(Errno::IO.into());
+            return Err(io::Error::other("simulated I/O error"));
         }
         let live = &state.contents[self.id].live;
         let from = (offset as usize).min(live.len());

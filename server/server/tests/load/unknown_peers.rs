@@ -85,7 +85,7 @@ fn garbage_on_both_ports_changes_nothing() {
         three.more(&writer, 50).await;
         assert_eq!(term(&three).await, before, "an election took place");
         for which in 0..COUNT {
-            for text in ["not a Little Raft greeting", "not completed in time"] {
+            for text in ["not a Little Raft handshake", "not completed in time"] {
                 three
                     .until(text, async |three| {
                         let logged = fs::read_to_string(three.replicas.log(which)).ok()?;

@@ -1,0 +1,34 @@
+//! The operations that differ between operating systems.
+
+use std::path::Path;
+use std::time::Duration;
+
+/// Returns the time on a monotonic clock. `Instant` would stop during a suspension.
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+pub(crate) fn uptime() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
+    #[cfg(target_os = "linux")]
+    let now = clock_gettime(ClockId::Boottime);
+    #[cfg(target_os = "macos")]
+    let now = clock_gettime(ClockId::Monotonic);
+    Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
+}
+
+/// On Windows, `Instant` uses the performance counter, which includes standby and hibernation.
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+pub(crate) fn uptime() -> Duration {
+    static ORIGIN: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
+    ORIGIN.get_or_init(std::time::Instant::now).elapsed()
+}
+
+/// Evicts a file from the page cache, so that later reads come from the disk. Does nothing if the
+/// file cannot be opened, or on systems other than Linux.
+pub fn drop_from_page_cache(path: &Path) {
+    #[cfg(target_os = "linux")]
+    if let Ok(file) = std::fs::File::open(path) {
+        // A failure only delays the detection of corruption.
+        let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = path;
+}
