@@ -39,16 +39,7 @@ pub(crate) fn create(
     dir: &Path,
     options: &Options,
     bootstrap: &Bootstrap,
-    no_identity: bool,
 ) -> Result<Identity, OpenError> {
-    let names = disk.list(dir).map_err(|error| OpenError::io(dir, error))?;
-    let logs = names
-        .iter()
-        .any(|name| name == "manifest" || segment_number(name).is_some());
-    if no_identity && logs {
-        let what = "the file is missing, but a log exists";
-        return Err(Corruption::new(dir.join("identity"), 0, what).into());
-    }
     let identity = bootstrap.unfinished();
     identity::store(disk, dir, &identity)?;
     let path = segment_path(dir, FIRST_SEGMENT);

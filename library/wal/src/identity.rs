@@ -4,6 +4,7 @@
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use little_raft_core::{Codec, Identity, Member, ReplicaId};
@@ -12,6 +13,7 @@ use crate::FORMAT_VERSION;
 use crate::disk::Disk;
 use crate::error::{Corruption, OpenError};
 use crate::recovery_plan::FormerCluster;
+use crate::segment::segment_number;
 use crate::small_file::{SmallFile, encode_small_file};
 
 const NAME: &str = "identity";
@@ -144,11 +146,15 @@ fn describe(members: &[Member]) -> String {
     named.collect::<Vec<_>>().join(",")
 }
 
-/// Reads the recorded identity. Returns `None` if the directory has none.
+/// Reads the recorded identity. Returns `None` if the directory has neither an identity nor a log.
 pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenError> {
     let path = dir.join(NAME);
     let wrong_magic = "invalid magic number for an identity file";
     let Some(file) = SmallFile::read(disk, &path, MAGIC, BYTES_MAX, wrong_magic)? else {
+        if has_log(disk, dir)? {
+            let what = "the file is missing, but a log exists";
+            return Err(Corruption::new(&path, 0, what).into());
+        }
         return Ok(None);
     };
     // Format version 0 never existed, so a version of 0 means that the file was overwritten with
@@ -159,6 +165,15 @@ pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, Open
     match Identity::from_bytes(file.content(&path)?) {
         Ok(identity) => Ok(Some(identity)),
         Err(error) => Err(Corruption::new(&path, 0, error.to_string()).into()),
+    }
+}
+
+fn has_log(disk: &dyn Disk, dir: &Path) -> Result<bool, OpenError> {
+    let is_log = |name: &String| name == "manifest" || segment_number(name).is_some();
+    match disk.list(dir) {
+        Ok(names) => Ok(names.iter().any(is_log)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(OpenError::io(dir, error)),
     }
 }
 

@@ -141,8 +141,7 @@ impl Wal {
                 if let Some(recorded) = &unfinished {
                     Plan::check_absent(&*disk, dir, recorded)?;
                 }
-                let no_identity = unfinished.is_none();
-                (create(&*disk, dir, &options, bootstrap, no_identity)?, None)
+                (create(&*disk, dir, &options, bootstrap)?, None)
             }
         };
         let manifest = Manifest::load(&*disk, dir, identity.directory_id)?;

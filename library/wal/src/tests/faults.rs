@@ -356,6 +356,19 @@ fn mismatched_identity_is_rejected() {
         .expect("an empty member list should be accepted");
 }
 
+/// A replica would otherwise treat the directory as having no log, and could refuse to start instead
+/// of repairing it.
+#[test]
+fn log_without_an_identity_file_is_corrupt() {
+    let (disk, dir) = (Arc::new(TestDisk::default()), Path::new(DIR));
+    assert!(matches!(Wal::identity(&*disk, dir), Ok(None)));
+    open(&disk).expect("opens");
+    crate::Disk::remove(&*disk, &dir.join("identity")).expect("removes");
+    for result in [Wal::identity(&*disk, dir).map(drop), open(&disk).map(drop)] {
+        assert!(matches!(result, Err(OpenError::Corrupt(_))), "{result:?}");
+    }
+}
+
 #[test]
 fn entry_with_a_bad_checksum_is_rejected() {
     let disk = Arc::new(TestDisk::default());
