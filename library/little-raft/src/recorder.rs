@@ -115,6 +115,8 @@ impl RecordFiles {
         let Some(chunk) = content(&*file)? else {
             return Ok(());
         };
+        // Some file systems on Windows cannot replace an open file.
+        drop(file);
         let packed = compress_to_vec(&chunk, LEVEL);
         let new = self.dir.join(PACKING);
         let file = self.disk.create(&new)?;
@@ -216,6 +218,7 @@ mod tests {
         std::fs::write(path("0000000004"), corrupt).expect("write should succeed");
         let chunks = read(&RealDisk, &data_dir).expect("recording should be readable");
         assert_eq!(chunks, [vec!["c", "+"], vec!["d"]]);
+        drop(files);
         std::fs::remove_dir_all(data_dir).expect("temp dir should be removable");
     }
 }

@@ -286,9 +286,7 @@ impl Shared {
         let path = segment_path(&self.dir, number);
         // The segment's name must be durable and listed in the manifest before anything is written
         // to it.
-        self.disk
-            .rename(&from, &path)
-            .map_err(prepare_error(&path))?;
+        self.rename_to_spare(upkeep, &from, &path)?;
         let failed = |path: &Path, error| PrepareError::Failed(path.to_path_buf(), error);
         let is_new = number > listed.last;
         let synced = self.disk.sync_dir(&self.dir);
@@ -315,6 +313,31 @@ impl Shared {
             file,
             bytes,
         })
+    }
+
+    /// Closes the current spare segment, if any, and replaces its file. Some file systems on Windows
+    /// cannot replace an open file.
+    fn rename_to_spare(
+        &self,
+        upkeep: &mut MaintenanceState,
+        from: &Path,
+        path: &Path,
+    ) -> Result<(), PrepareError> {
+        let closed = upkeep.spare.take().map(|spare| (spare.number, spare.bytes));
+        let Err(error) = self.disk.rename(from, path) else {
+            return Ok(());
+        };
+        // The manifest still lists the old spare segment, so a retry must not skip its number.
+        if let Some((number, bytes)) = closed {
+            let file = self.disk.open(path);
+            upkeep.spare = Some(Arc::new(Segment {
+                number,
+                path: path.into(),
+                file: file.map_err(|error| PrepareError::Failed(path.into(), error))?,
+                bytes,
+            }));
+        }
+        Err(prepare_error(path)(error))
     }
 
     /// Returns the size of the next segment. Segments start small and double until they reach the

@@ -505,6 +505,32 @@ fn oversized_append_gets_a_larger_segment() {
     assert_eq!(recovered.restored, model(&writes));
 }
 
+#[test]
+fn failed_replacement_of_the_spare_segment_can_be_retried() {
+    let mut large = write(1, 1, 1);
+    large.entries = [entry(1, 1, &[5; 100_000])].into();
+    let with_spare = || {
+        let disk = Arc::new(TestDisk::default());
+        let (wal, _) = open(&disk).expect("opens");
+        wal.maintenance().expect("upkeep");
+        disk.take_ops();
+        (disk, wal)
+    };
+    let (disk, mut wal) = with_spare();
+    wal.append(&[&large]).expect("appends");
+    let is_rename = |op: &Op| matches!(op, Op::Rename(..));
+    let rename = disk.take_ops().iter().position(is_rename);
+
+    let (disk, mut wal) = with_spare();
+    disk.fail_op(rename.expect("renames"), io::ErrorKind::StorageFull);
+    let failed = wal.append(&[&large]);
+    assert!(matches!(failed, Err(AppendError::NoSpace { .. })));
+    wal.append(&[&large]).expect("appends");
+    drop(wal);
+    let (_, recovered) = open(&disk.after_power_cut()).expect("opens");
+    assert_eq!(recovered.restored, model(&[large]));
+}
+
 /// The entries share one payload buffer, so this test needs less than a gigabyte.
 #[test]
 fn append_beyond_the_limit_is_rejected_without_writing() {
