@@ -308,9 +308,10 @@ mod tests {
         let mut leader = Leader::new();
         leader.run(100);
         assert_eq!(leader.archived, []);
-        assert_eq!(leader.find(START + 7), Translation::Unique(START + 7));
-        assert_eq!(leader.find(START - 1), Translation::Outside);
-        assert_eq!(leader.find(leader.now.wall + 1), Translation::Outside);
+        // On Windows, `SystemTime` has a resolution of 100 ns.
+        assert_eq!(leader.find(START + 700), Translation::Unique(START + 700));
+        assert_eq!(leader.find(START - 100), Translation::Outside);
+        assert_eq!(leader.find(leader.now.wall + 100), Translation::Outside);
     }
 
     #[test]

@@ -68,7 +68,7 @@ fn restart_restores_snapshot_and_replays_log() {
     for i in 0..110 {
         assert_eq!(outcome(replica.propose(format!("{i}").into())), Ok(i + 1));
     }
-    let snapshots = dir.0.join("1/snapshots");
+    let snapshots = dir.0.join("1").join("snapshots");
     until("two snapshots", || {
         let files = std::fs::read_dir(&snapshots).ok()?;
         (files.count() == 2).then_some(())
@@ -82,7 +82,8 @@ fn restart_restores_snapshot_and_replays_log() {
 /// Returns the snapshot files of replica 1 in `dir`, oldest first. Each file is named after the
 /// position of its snapshot.
 fn snapshots(dir: &Path) -> Vec<PathBuf> {
-    let files = std::fs::read_dir(dir.join("1/snapshots")).expect("directory should be readable");
+    let files =
+        std::fs::read_dir(dir.join("1").join("snapshots")).expect("directory should be readable");
     let files = files.map(|file| file.expect("directory should be readable").path());
     let mut files: Vec<PathBuf> = files
         .filter(|file| file.extension() == Some("snapshot".as_ref()))
@@ -200,7 +201,7 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
         .pop()
         .expect("a snapshot should exist");
     let name = foreign.file_name().expect("path should have a file name");
-    let misplaced = dirs[0].0.join("1/snapshots").join(name);
+    let misplaced = dirs[0].0.join("1").join("snapshots").join(name);
     std::fs::copy(&foreign, &misplaced).expect("copy should succeed");
     let rejected = start(&dirs[0], &ours)
         .map(drop)

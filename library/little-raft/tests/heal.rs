@@ -666,6 +666,8 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
     }
 }
 
+/// Wine cannot delete a directory that has open files.
+#[cfg(unix)]
 #[test]
 fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
     let dir = Dir::new("heal-failed-write");
