@@ -511,7 +511,7 @@ fn failed_replacement_of_the_spare_segment_can_be_retried() {
     large.entries = [entry(1, 1, &[5; 100_000])].into();
     let with_spare = || {
         let disk = Arc::new(TestDisk::default());
-        let (wal, _) = open(&disk).expect("opens");
+        let (mut wal, _) = open(&disk).expect("opens");
         wal.maintenance().expect("upkeep");
         disk.take_ops();
         (disk, wal)
