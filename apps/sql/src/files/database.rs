@@ -189,6 +189,27 @@ impl Database {
         open.is_none()
     }
 
+    /// Calls `action` with the main database file, if it exists. An open database lends its own
+    /// descriptor, because closing another one would release SQLite's POSIX locks.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be opened, or `action` fails.
+    #[cfg(any(test, not(target_os = "linux")))]
+    pub fn with_main_file(
+        &self,
+        action: impl FnOnce(&std::fs::File) -> std::io::Result<()>,
+    ) -> std::io::Result<()> {
+        let open = lock(&self.open);
+        if let Some(file) = open.clone() {
+            drop(open);
+            return action(&lock(&file.plain));
+        }
+        match std::fs::File::open(&self.stored().path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            file => action(&file?),
+        }
+    }
+
     /// Checks that the state machine that owns this database still exists.
     ///
     /// # Errors

@@ -98,19 +98,6 @@ pub fn sync_dir(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// Syncs the whole file system that contains `folder`.
-///
-/// # Errors
-/// Returns an error if a write has failed since `folder` was opened. Only Linux reports such
-/// errors.
-pub fn flush_file_system(folder: &File) -> io::Result<()> {
-    #[cfg(target_os = "linux")]
-    rustix::fs::syncfs(folder)?;
-    #[cfg(not(target_os = "linux"))]
-    rustix::fs::sync();
-    folder.sync_all()
-}
-
 /// Returns the free disk space in bytes.
 ///
 /// # Errors

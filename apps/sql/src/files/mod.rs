@@ -14,6 +14,7 @@ pub mod header;
 pub mod new_file;
 pub mod open;
 pub mod pages;
+pub mod platform;
 mod preimages;
 pub mod stored;
 pub mod view;

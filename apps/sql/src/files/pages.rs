@@ -194,7 +194,10 @@ impl Stamp {
 /// Returns an error if a SQLite operation fails.
 pub fn connect(path: &Path) -> rusqlite::Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    Connection::open_with_flags(path, flags)
+    let connection = Connection::open_with_flags(path, flags)?;
+    // On macOS, a checkpoint survives a power loss only if it flushes the drive's cache.
+    connection.execute_batch("PRAGMA checkpoint_fullfsync = ON")?;
+    Ok(connection)
 }
 
 /// Opens a database for page access. The connection works even if the schema is invalid.

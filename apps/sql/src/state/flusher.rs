@@ -1,8 +1,8 @@
 //! Syncs the state to disk in the background. Changes that have not been synced yet can be replayed
 //! from the Raft log after a power loss.
 //!
-//! One sync of the file system covers all databases. The catalog is written afterwards, so the
-//! database files may be newer than the catalog, but never older.
+//! The catalog is written after all databases have been synced, so the database files may be newer
+//! than the catalog, but never older.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -17,8 +17,9 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::files::databases::Databases;
-use crate::files::directory::{CATALOG, flush_file_system, write_atomically};
+use crate::files::directory::{CATALOG, write_atomically};
 use crate::files::pages::PagesError;
+use crate::files::platform::sync_databases;
 use crate::files::write_queue::lock;
 use crate::state::catalog::Catalog;
 use crate::state::staged::Progress;
@@ -169,7 +170,7 @@ fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &
 /// retains the entries in the meantime.
 fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::Result<bool> {
     use ErrorKind::{QuotaExceeded, StorageFull};
-    flush_file_system(folder)?;
+    sync_databases(databases, folder)?;
     match state.write(databases.directory()) {
         Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => return Ok(false),
         written => written?,

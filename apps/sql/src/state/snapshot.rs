@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::files::database::{Database, Reservation};
 use crate::files::databases::Databases;
-use crate::files::directory::flush_file_system;
 use crate::files::new_file::NewFile;
 use crate::files::pages::PagesError;
+use crate::files::platform::sync_databases;
 use crate::state::catalog::{Catalog, Record, is_name};
 use crate::state::staged::{Progress, StagedPages};
 
@@ -133,7 +133,7 @@ impl Stager for Receiver {
         }
         // Also sync the local files that the snapshot omitted, because their changes can no longer
         // be replayed from the log once the snapshot is installed.
-        flush_file_system(&folder)?;
+        sync_databases(&self.0, &folder)?;
         Ok(head.to_bytes())
     }
 }
