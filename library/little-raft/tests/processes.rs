@@ -69,10 +69,10 @@ fn acknowledged_writes_survive_killed_processes() {
 
     let mut processes = [0, 1, 2].map(start);
     write();
-    for index in 0..3 {
-        processes[index] = None;
+    for (index, process) in processes.iter_mut().enumerate() {
+        *process = None;
         write();
-        processes[index] = start(index);
+        *process = start(index);
     }
     drop(processes);
     let _processes = [0, 1, 2].map(start);

@@ -128,6 +128,9 @@ fn introduce(stage: &DemoState, program: &Path, page: &str) {
         .map(|which| replicas.client_address(which))
         .collect();
     let (all, program) = (all.join(","), formatting::shortest(program));
+    if cfg!(debug_assertions) {
+        text += "\nThis is a debug build, so its throughput is much lower than with `--release`.";
+    }
     text += &format!("\nOpen the dashboard:\n  {}", bold(page));
     text += "\nTry it from another terminal:";
     text += &format!("\n  ETCDCTL_API=3 etcdctl --endpoints={all} put greeting hello");

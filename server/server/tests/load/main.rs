@@ -1,6 +1,9 @@
 //! Tests of servers under load while members, disks and hosts fail. Only a few of them run
 //! concurrently.
 
+// Some imports and helpers are used only by tests that need Linux.
+#![cfg_attr(not(target_os = "linux"), allow(unused_imports, dead_code))]
+
 #[path = "../bound/mod.rs"]
 mod bound;
 #[path = "../common/mod.rs"]

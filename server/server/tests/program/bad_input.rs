@@ -270,17 +270,20 @@ fn maximum_request_size_can_be_replicated() {
     });
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn log_sync_failure_stops_the_replica() {
     a_log_that_fails_ends_the_replica("fdatasync");
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn log_write_failure_stops_the_replica() {
     a_log_that_fails_ends_the_replica("pwrite64");
 }
 
 /// Simulates a failing disk by making the system call `call` return an I/O error for the log.
+#[cfg(target_os = "linux")]
 fn a_log_that_fails_ends_the_replica(call: &str) {
     if Command::new("strace").arg("-V").output().is_err() {
         return skipped("strace is not installed");

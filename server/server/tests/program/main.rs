@@ -2,6 +2,9 @@
 //!
 //! They share one test binary because linking is slow. The CPU-heavy tests are in `load`.
 
+// Some imports and helpers are used only by tests that need Linux.
+#![cfg_attr(not(target_os = "linux"), allow(unused_imports, dead_code))]
+
 mod address_spellings;
 mod archive;
 mod auth;
@@ -17,6 +20,8 @@ mod common;
 mod connections;
 mod ctl;
 mod demo;
+#[cfg(target_os = "linux")]
+mod demo_processes;
 mod differential;
 mod directory;
 mod dispatch;
@@ -24,6 +29,7 @@ mod documented;
 mod etcd_format;
 mod etcd_migration;
 mod expiry;
+#[cfg(target_os = "linux")]
 mod flushed;
 mod gateway;
 mod generated;

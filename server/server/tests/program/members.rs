@@ -505,6 +505,7 @@ fn removal_that_would_lose_quorum_is_rejected() {
 
 /// The configuration that includes a new member reaches that member only in a snapshot. This test
 /// delays the snapshot.
+#[cfg(target_os = "linux")]
 #[test]
 fn member_awaiting_snapshot_does_not_log_add_hint() {
     if Command::new("strace").arg("-V").output().is_err() {

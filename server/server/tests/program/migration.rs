@@ -137,6 +137,7 @@ fn keys_can_be_arbitrary_bytes() {
     assert_eq!(run(&[b"del", b"\xff", b"\xff\xff"]), b"1\n");
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn file_system_without_locks_is_reported() {
     if Command::new("strace").arg("-V").output().is_err() {

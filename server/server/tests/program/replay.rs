@@ -5,6 +5,7 @@ use crate::cluster::leader;
 use crate::common::Server;
 use crate::common::skipped::skipped;
 use crate::ctl::{ctl, soon, text, until};
+#[cfg(target_os = "linux")]
 use crate::flushed::strace;
 
 /// Returns `true` if `text` contains a hexadecimal word as long as a server ID.
@@ -31,6 +32,7 @@ fn members_are_named_even_without_their_recording() {
     assert!(!has_an_id(&scenario), "{scenario}");
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn recordings_explain_election_caused_by_slow_sync() {
     let mut servers = Server::three();
