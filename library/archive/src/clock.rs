@@ -308,10 +308,12 @@ mod tests {
         let mut leader = Leader::new();
         leader.run(100);
         assert_eq!(leader.archived, []);
-        // On Windows, `SystemTime` has a resolution of 100 ns.
-        assert_eq!(leader.find(START + 700), Translation::Unique(START + 700));
-        assert_eq!(leader.find(START - 100), Translation::Outside);
-        assert_eq!(leader.find(leader.now.wall + 100), Translation::Outside);
+        // The resolution of `SystemTime`, in nanoseconds.
+        let unit = if cfg!(windows) { 100 } else { 1 };
+        let inside = START + 7 * unit;
+        assert_eq!(leader.find(inside), Translation::Unique(inside));
+        assert_eq!(leader.find(START - unit), Translation::Outside);
+        assert_eq!(leader.find(leader.now.wall + unit), Translation::Outside);
     }
 
     #[test]
