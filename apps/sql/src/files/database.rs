@@ -189,8 +189,8 @@ impl Database {
         open.is_none()
     }
 
-    /// Calls `action` with the main database file, if it exists. An open database lends its own
-    /// descriptor, because closing another one would release SQLite's POSIX locks.
+    /// Calls `action` with the main database file, if it exists. If the database is open, its
+    /// descriptor is reused, because closing another one would release SQLite's POSIX locks.
     ///
     /// # Errors
     /// Returns an error if the file cannot be opened, or `action` fails.
