@@ -301,10 +301,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Returns whether the host has no member file for the cluster under test.
+    /// Returns whether the host has no member file for the cluster under test. After a swap of
+    /// volumes, it may have the file of another member, which a repair must not use.
     pub(super) fn lacks_member_file(&self, id: u64) -> bool {
         let healing = self.healing(id).expect("self-healing should be enabled");
-        let is_current = |file: MemberFile| file.identity.cluster == self.cluster;
+        let is_current = |file: MemberFile| {
+            file.identity.cluster == self.cluster && file.identity.replica == ReplicaId(id)
+        };
         healing
             .member_file()
             .is_ok_and(|file| !file.is_some_and(is_current))
