@@ -179,7 +179,9 @@ impl DiskFile for RealFile {
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(false),
             named => named?,
         };
-        Ok((named.device, named.inode) == (open.device, open.inode))
+        // Wine reports no device for a file that was renamed while it was open.
+        let is_same_device = open.device == named.device || cfg!(windows) && open.device == 0;
+        Ok(is_same_device && open.inode == named.inode)
     }
 }
 
@@ -201,6 +203,18 @@ mod tests {
         let found = file.is_at(&path);
         fs::remove_file(&path).expect("deletes");
         assert!(!found.expect("checks"));
+    }
+
+    #[test]
+    fn open_file_is_found_at_its_new_name() {
+        let name = format!("little-raft-renamed-{}", std::process::id());
+        let old = std::env::temp_dir().join(name);
+        let new = old.with_extension("new");
+        let file = RealDisk.create(&old).expect("creates");
+        RealDisk.rename(&old, &new).expect("renames");
+        let found = [&old, &new].map(|path| file.is_at(path).expect("checks"));
+        fs::remove_file(&new).expect("deletes");
+        assert_eq!(found, [false, true]);
     }
 
     #[test]
