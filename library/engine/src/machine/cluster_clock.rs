@@ -9,6 +9,9 @@ const CORRECTION: u64 = 10;
 /// The difference between elapsed wall-clock and monotonic time that counts as a jump, in
 /// nanoseconds.
 const JUMP: u64 = 1_000_000_000;
+/// The resolution of `SystemTime` on Windows, in nanoseconds. Timestamps are multiples of it, so
+/// that state machines see the same time on every platform.
+const RESOLUTION: u64 = 100;
 
 /// The cluster time, which advances at the rate of the monotonic clock.
 ///
@@ -41,7 +44,7 @@ impl ClusterClock {
             self.at = now;
         }
         Now {
-            wall: self.time,
+            wall: self.time - self.time % RESOLUTION,
             ..now
         }
     }
@@ -102,6 +105,11 @@ mod tests {
         assert_eq!(times(-(HOUR as i64), 3), [9, 18, 27].map(tenths));
         let last = times(HOUR as i64, 11 * 3_600).pop();
         assert_eq!(last, Some(12 * HOUR), "the clock should converge");
+    }
+
+    #[test]
+    fn timestamps_are_representable_on_windows() {
+        assert_eq!(times(-1, 1), [SECOND - 100]);
     }
 
     #[test]
