@@ -50,11 +50,9 @@ fn redact(url: &str) -> String {
 
 fn find(text: &str) -> Result<Found, Box<dyn Error>> {
     // `s3:/bucket` is a typo rather than a directory.
-    if !text
-        .split('/')
-        .next()
-        .is_some_and(|first| first.contains(':'))
-    {
+    let has_scheme = (text.split('/').next()).is_some_and(|first| first.contains(':'));
+    // On Windows, an absolute path starts with a drive letter and a colon.
+    if !has_scheme || Path::new(text).is_absolute() {
         return directory(Path::new(text));
     }
     let url = Url::parse(text)?;
