@@ -3,10 +3,8 @@
 #[path = "../../group/tests/common/full_disk.rs"]
 mod full_disk;
 
-use std::process::Command;
-
-use full_disk::program::{Program, free_address};
-use full_disk::{App, Cluster, Keys, Response, ensure, eventually};
+use full_disk::program::Program;
+use full_disk::{App, Cluster, Keys, Response, ensure};
 
 const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
 
@@ -51,6 +49,9 @@ fn cluster_survives_full_disks() {
 #[test]
 #[cfg(target_os = "linux")]
 fn replica_runs_while_its_log_output_is_full() {
+    use full_disk::{eventually, program::free_address};
+    use std::process::Command;
+
     let dir = tempfile::tempdir().unwrap();
     let mut command = Command::new("sh");
     command.args(["-c", r#"exec "$0" "$@" 2>/dev/full"#, JOBS, "serve"]);

@@ -9,13 +9,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
 use common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
-use little_raft::cluster::{MemberChange, ReplicaId, Role};
+use little_raft::cluster::{MemberChange, Role};
 use little_raft::config::HealingOptions;
 use little_raft::error::{ProposeError, ReadError, StartError, StopReason, StorageError};
-use little_raft::internals::{Corruption, HealError, Healing, RemotePeers, WalStorage};
+use little_raft::internals::{Corruption, HealError, Healing, RemotePeers};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::Event;
-use little_raft::storage::{Identity, Storage, Write};
 use little_raft::{Builder, Replica};
 use little_raft_tools::recover::inspect_cluster;
 
@@ -670,6 +669,10 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
 #[cfg(unix)]
 #[test]
 fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
+    use little_raft::cluster::ReplicaId;
+    use little_raft::internals::WalStorage;
+    use little_raft::storage::{Identity, Storage, Write};
+
     let dir = Dir::new("heal-failed-write");
     let mut storage = WalStorage::new(dir.0.join("log")).without_threads();
     let bootstrap = Identity {

@@ -278,8 +278,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Handles a replica that has detected corruption. The error must name the corrupted file.
     pub(super) fn found_corruption(&mut self, id: u64, error: &str, step: Option<RepairStep>) {
+        let portable = |text: &str| text.replace('\\', "/");
         if let Some(DataLoss::Corrupted(_, path)) = self.data_loss.clone()
-            && !error.contains(&*self.known_as(id, &path).to_string_lossy())
+            && !portable(error).contains(&portable(&self.known_as(id, &path).to_string_lossy()))
         {
             let text = format!(
                 "the error of replica {id} does not name the corrupted file {}: {error}",

@@ -208,7 +208,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(aside) = disks.mounted.get(&id).and_then(|volume| volume.held_aside) else {
             return;
         };
-        let is_kept = |path: &Path| path.to_string_lossy().starts_with("replica/former-");
+        let is_kept = |path: &Path| {
+            let name = path.strip_prefix(LOG_DIR);
+            name.is_ok_and(|name| name.to_string_lossy().starts_with("former-"))
+        };
         if self.has_files(id, OLD_DATA_DIR) {
             return;
         }
