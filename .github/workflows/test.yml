@@ -1,0 +1,48 @@
+# Runs all checks on Linux, the README's tests on macOS, and the library's tests on Windows.
+name: test
+on:
+  push:
+    branches: [main]
+  pull_request:
+permissions:
+  contents: read
+env:
+  CARGO_INCREMENTAL: 0
+  CARGO_PROFILE_DEV_DEBUG: none
+
+jobs:
+  linux:
+    runs-on: ubuntu-24.04
+    # The suites install Debian's packages, mount file systems and trace processes.
+    container:
+      image: rust:bookworm
+      options: --privileged --init
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade tests build earlier commits.
+          fetch-depth: 0
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
+      - run: git config --global --add safe.directory "$PWD"
+      - run: rustup component add clippy rustfmt
+      - run: .ci/run
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: cargo test --workspace
+
+  windows:
+    runs-on: windows-2025
+    timeout-minutes: 60
+    steps:
+      # Tests compare their output with files in the repository, so keep the line endings.
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v4
+      - run: cargo test-library -p littleraft-archive -p littleraft-sim
