@@ -260,7 +260,9 @@ pub struct Dir(pub PathBuf);
 
 impl Dir {
     pub fn new(name: &str) -> Self {
-        let dir = std::env::temp_dir().join(format!("little-raft-{name}-{}", std::process::id()));
+        static CREATED: AtomicU32 = AtomicU32::new(0);
+        let (process, number) = (std::process::id(), CREATED.fetch_add(1, Ordering::Relaxed));
+        let dir = std::env::temp_dir().join(format!("little-raft-{name}-{process}-{number}"));
         let _ = fs::remove_dir_all(&dir);
         Self(dir)
     }

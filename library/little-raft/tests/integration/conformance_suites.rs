@@ -1,0 +1,231 @@
+//! Tests for the public conformance checks. The built-in implementations must pass the checks, and
+//! faulty implementations must fail them.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::net::TcpListener;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::common::{Dir, Journal};
+use little_raft::cluster::{Inbox, MemoryCluster, Message, ReplicaId};
+use little_raft::error::StorageError;
+use little_raft::internals::{TcpCluster, WalStorage};
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::storage::{
+    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+};
+use little_raft::testing::{self, Violation};
+use little_raft::{Cluster, Context};
+
+#[test]
+fn built_in_implementations_pass() {
+    let memory = MemoryStorage::new();
+    testing::storage(|| memory.clone()).expect("memory storage should conform");
+    let dir = Dir::new("storage-suite");
+    testing::storage(|| WalStorage::new(&dir.0)).expect("WAL storage should conform");
+    let hub = MemoryCluster::new();
+    testing::cluster(["one", "two"], |id| hub.link(id)).expect("memory transport should conform");
+    let ports = [1, 2].map(|id| {
+        let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
+        (
+            ReplicaId(id),
+            free.expect("a port should be free").to_string(),
+        )
+    });
+    let addresses = BTreeMap::from(ports);
+    let tcp = |id: ReplicaId| {
+        let identity = Identity {
+            cluster: 1,
+            replica: id,
+            directory_id: id.0,
+            incarnation: 1,
+            initial_members: Vec::new(),
+        };
+        TcpCluster::bind(&addresses[&id], &identity, addresses.clone())
+            .expect("a port should be free")
+    };
+    testing::cluster([1, 2].map(|id| addresses[&ReplicaId(id)].as_str()), tcp)
+        .expect("TCP transport should conform");
+    let commands = (0..50).map(|number| format!("command {number}").into());
+    testing::state_machine(Journal::default, commands).expect("test state machine should conform");
+}
+
+impl PartialEq for Journal {
+    fn eq(&self, other: &Self) -> bool {
+        self.commands == other.commands
+    }
+}
+
+impl std::fmt::Debug for Journal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.commands.fmt(f)
+    }
+}
+
+/// Asserts that the check has detected this violation.
+fn assert_detected(checked: Result<(), Violation>, requirement: &str, found: &str) {
+    let error = checked.expect_err("the check should fail").to_string();
+    assert!(
+        error.contains(requirement) && error.contains(found),
+        "{error}"
+    );
+}
+
+/// A storage with an injected bug.
+struct Wrong(MemoryStorage, Mistake);
+
+#[derive(Clone, Copy, PartialEq)]
+enum Mistake {
+    ForgetsVotes,
+    CountsNoStarts,
+    AppendsBackwards,
+}
+
+impl Storage for Wrong {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
+        let mut opened = Storage::open(&mut self.0, bootstrap)?;
+        match self.1 {
+            Mistake::ForgetsVotes => opened.restored.hard_state.vote = None,
+            Mistake::CountsNoStarts => opened.identity.incarnation = 1,
+            Mistake::AppendsBackwards => {}
+        }
+        Ok(opened)
+    }
+    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
+        match self.1 {
+            Mistake::AppendsBackwards => {
+                let writes: Vec<Write> = writes.iter().rev().cloned().collect();
+                self.0.append(&writes)
+            }
+            _ => self.0.append(writes),
+        }
+    }
+    fn reader(&self) -> Arc<dyn LogReader> {
+        self.0.reader()
+    }
+    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
+        self.0.snapshots()
+    }
+}
+
+#[test]
+fn faulty_storage_is_detected() {
+    for (mistake, requirement, found) in [
+        (Mistake::ForgetsVotes, "survive a restart", "vote"),
+        (
+            Mistake::CountsNoStarts,
+            "increases durably",
+            "was 1 and is now",
+        ),
+        (
+            Mistake::AppendsBackwards,
+            "applied in order",
+            "entries 1 to 5",
+        ),
+    ] {
+        let disk = MemoryStorage::new();
+        let checked = testing::storage(|| Wrong(disk.clone(), mistake));
+        assert_detected(checked, requirement, found);
+    }
+}
+
+/// A link that changes the term of messages.
+struct AlteringLink(Box<dyn Cluster>);
+
+impl Cluster for AlteringLink {
+    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        self.0.start(inbox)
+    }
+    fn send(&self, to: ReplicaId, mut message: Box<Message>) {
+        message.term += 1;
+        self.0.send(to, message);
+    }
+    fn max_message_bytes(&self) -> usize {
+        self.0.max_message_bytes()
+    }
+}
+
+#[test]
+fn transport_that_alters_messages_is_detected() {
+    let hub = MemoryCluster::new();
+    let checked = testing::cluster(["one", "two"], |id| AlteringLink(Box::new(hub.link(id))));
+    assert_detected(checked, "delivered unaltered", "was altered");
+}
+
+/// A nondeterministic state machine, which responds with its instance number.
+#[derive(Debug)]
+struct Nondeterministic(u64);
+
+/// All instances compare equal, because the instance number is not part of the replicated state.
+impl PartialEq for Nondeterministic {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl RawStateMachine for Nondeterministic {
+    type Kind = InMemory;
+    type Command = Bytes;
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
+        Ok(self.0)
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+    fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A counter that omits the count from its snapshots.
+#[derive(Debug, Default, PartialEq)]
+struct Forgetful(u64);
+
+impl RawStateMachine for Forgetful {
+    type Kind = InMemory;
+    type Command = Bytes;
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
+        self.0 += 1;
+        Ok(self.0)
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+    fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn faulty_state_machine_is_detected() {
+    let commands = ["a", "b"].map(Bytes::from);
+    let made = Rc::new(Cell::new(0));
+    let looks = || {
+        made.set(made.get() + 1);
+        Nondeterministic(made.get())
+    };
+    let checked = testing::state_machine(looks, commands.clone());
+    assert_detected(
+        checked,
+        "the same responses",
+        "responses differ at command 0: 1 and 2",
+    );
+    let checked = testing::state_machine(Forgetful::default, commands);
+    assert_detected(
+        checked,
+        "a snapshot restores",
+        "Forgetful(1) and Forgetful(0)",
+    );
+}

@@ -1,0 +1,326 @@
+//! Tests for the events that an observer receives, including the cause that each event reports.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use crate::common::{Dir, Journal, TestCluster, Watchdog, members, outcome, stop, timing, until};
+use little_raft::Replica;
+use little_raft::cluster::{MemberChange, MemoryCluster};
+use little_raft::error::{StopReason, StorageError};
+use little_raft::internals::{Campaign, StepDown, VoteRejection};
+use little_raft::status::{Event, RaftEvent, Stage, State};
+use little_raft::storage::{
+    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+};
+use little_raft_tools::record;
+
+/// All observed events, each with the id of its replica.
+#[derive(Clone, Default)]
+struct EventLog(Arc<Mutex<Vec<(u64, Event)>>>);
+
+impl EventLog {
+    fn listener(&self, id: u64) -> impl Fn(&Event) + Send + Sync + 'static {
+        let events = self.0.clone();
+        move |event| {
+            events
+                .lock()
+                .expect("lock should not be poisoned")
+                .push((id, event.clone()))
+        }
+    }
+
+    /// Waits until the replica has reported a matching event.
+    fn await_from(&self, id: u64, what: &str, is_it: impl Fn(&Event) -> bool) {
+        self.await_any(what, |by, event| by == id && is_it(event));
+    }
+
+    /// Waits until any replica has reported a matching event.
+    fn await_any(&self, what: &str, is_it: impl Fn(u64, &Event) -> bool) {
+        until(what, || self.has(&is_it).then_some(()));
+    }
+
+    fn has(&self, is_it: impl Fn(u64, &Event) -> bool) -> bool {
+        let events = self.0.lock().expect("lock should not be poisoned");
+        events.iter().any(|(by, event)| is_it(*by, event))
+    }
+}
+
+fn three(events: &EventLog) -> TestCluster {
+    let mut cluster = TestCluster::new(3);
+    for id in 1..=3 {
+        cluster.kill(id);
+    }
+    for id in 1..=3 {
+        let listener = events.listener(id);
+        let machine = Journal::default();
+        let replica = cluster
+            .builder(id)
+            .observer(listener)
+            .start(crate::common::prepared(machine));
+        cluster.replicas[id as usize - 1] = Some(replica.expect("replica should start"));
+    }
+    cluster
+}
+
+#[test]
+fn election_events_report_their_causes() {
+    let events = EventLog::default();
+    let cluster = three(&events);
+    let (first, next) = until("a transfer", || {
+        let leader = cluster.leader();
+        let next = outcome(cluster.at(leader).transfer_leadership(None))
+            .ok()?
+            .0;
+        // On a busy host, the leader may have timed out before its successor was elected.
+        let is_told = events.has(|by, event| {
+            by == leader && matches!(event, Event::Raft(RaftEvent::SteppedDown(StepDown::Transferred(to))) if to.0 == next)
+        });
+        is_told.then_some((leader, next))
+    });
+    events.await_from(next, "the transfer", |event| {
+        matches!(event, Event::Raft(RaftEvent::Campaigns(Campaign::Transfer(from))) if from.0 == first)
+    });
+
+    // On a busy host, another replica may be the leader by now.
+    let next = cluster.leader();
+    cluster.hub.isolate(next);
+    events.await_from(next, "the loss of quorum", |event| {
+        matches!(
+            event,
+            Event::Raft(RaftEvent::SteppedDown(StepDown::NoContact))
+        )
+    });
+    events.await_any("an election after a timeout", |by, event| {
+        let Event::Raft(RaftEvent::Campaigns(Campaign::Silence(Some(leader), time))) = event else {
+            return false;
+        };
+        (by != next && leader.0 == next) && *time >= timing().election
+    });
+
+    // After this change, the old leader can send messages but cannot receive any. It therefore
+    // keeps requesting votes from replicas that already have a leader.
+    cluster.hub.heal();
+    for other in (1..=3).filter(|id| *id != next) {
+        cluster.hub.cut(other, next);
+    }
+    events.await_any("a rejected vote", |by, event| {
+        let Event::Raft(RaftEvent::VoteRejected(to, VoteRejection::HasLeader(Some(leader)))) =
+            event
+        else {
+            return false;
+        };
+        by != next && to.0 == next && leader.0 != next
+    });
+}
+
+#[test]
+fn writes_report_latency_of_each_stage() {
+    let (_watchdog, dir, events) = (Watchdog::new(), Dir::new("events"), EventLog::default());
+    let cluster = members(3);
+    let replicas = cluster.iter().map(|(id, _)| {
+        let builder = Replica::<Journal>::builder(*id)
+            .members(cluster.clone())
+            .timing(timing())
+            .data_dir(dir.0.join(id.to_string()));
+        let builder = builder.observer(events.listener(*id));
+        builder
+            .start(Journal::default)
+            .expect("replica should start")
+    });
+    let replicas: Vec<_> = replicas.collect();
+    outcome(replicas[0].propose("a".into())).expect("proposal should succeed");
+    events.await_from(
+        1,
+        "the wait for the leader",
+        |event| matches!(event, Event::Stage(Stage::Queued, time) if *time > Duration::ZERO),
+    );
+    for stage in [Stage::Flushed, Stage::Committed, Stage::Applied] {
+        events.await_any(
+            "a stage",
+            |_, event| matches!(event, Event::Stage(passed, _) if *passed == stage),
+        );
+    }
+    events.await_any(
+        "an fsync",
+        |_, event| matches!(event, Event::Flushed(time) if *time > Duration::ZERO),
+    );
+    events.await_any("a round trip to a follower", |by, event| {
+        matches!(event, Event::RoundTrip(to, time) if to.0 != by && *time < crate::common::TIMEOUT)
+    });
+    events.await_any(
+        "sent bytes",
+        |by, event| matches!(event, Event::Sent(to, bytes) if to.0 != by && *bytes > 0),
+    );
+    events.await_any(
+        "received bytes",
+        |by, event| matches!(event, Event::Received(from, bytes) if from.0 != by && *bytes > 0),
+    );
+    stop(replicas);
+    events.await_from(1, "the stop event", |event| {
+        matches!(event, Event::Stopped(StopReason::Requested))
+    });
+}
+
+/// The transport's threads also report events.
+#[test]
+fn panicking_observer_stops_replica() {
+    let (_watchdog, dir) = (Watchdog::new(), Dir::new("panics"));
+    let cluster = members(3);
+    let replicas = cluster.iter().map(|(id, _)| {
+        let is_first = *id == 1;
+        let builder = Replica::<Journal>::builder(*id)
+            .members(cluster.clone())
+            .timing(timing())
+            .data_dir(dir.0.join(id.to_string()));
+        let builder = builder.observer(move |event| {
+            let is_received = matches!(event, Event::Received(..));
+            assert!(!is_first || !is_received, "no observer");
+        });
+        builder
+            .start(Journal::default)
+            .expect("replica should start")
+    });
+    let replicas: Vec<_> = replicas.collect();
+    let reason = until("the replica stops", || replicas[0].status().stopped);
+    assert_eq!(reason, StopReason::Panic("no observer".into()));
+    stop(replicas);
+}
+
+#[test]
+fn join_reports_membership_and_snapshot_events() {
+    let (_watchdog, events, hub) = (Watchdog::new(), EventLog::default(), MemoryCluster::new());
+    let builder = |id: u64| {
+        Replica::<Journal>::builder(id)
+            .timing(timing())
+            .storage(MemoryStorage::new())
+            .cluster(hub.link(id))
+            .observer(events.listener(id))
+    };
+    let first = builder(1)
+        .members([(1, "one")])
+        .options(|options| options.snapshot_entries = 5);
+    let first = first.held_log_max(0).start(Journal::default);
+    let first = first.expect("replica should start");
+    for _ in 0..20 {
+        outcome(first.propose("a".into())).expect("proposal should succeed");
+    }
+    events.await_from(
+        1,
+        "a snapshot",
+        |event| matches!(event, Event::SnapshotTaken(at) if at.index >= 5),
+    );
+    until("the log is compacted", || {
+        // The log is compacted up to the older of two snapshots.
+        outcome(first.propose("a".into())).expect("proposal should succeed");
+        let events = events.0.lock().expect("lock should not be poisoned");
+        let taken = |(_, event): &&(u64, Event)| matches!(event, Event::SnapshotTaken(_));
+        (events.iter().filter(taken).count() > 1).then_some(())
+    });
+    let second = builder(2)
+        .members([(2, "two")])
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
+        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(first.status().cluster_id))
+        .start(Journal::default)
+        .expect("replica should start");
+    let change = MemberChange::new().add(2, "two");
+    outcome(first.change_members(change)).expect("replica should be added");
+    events.await_from(
+        1,
+        "the membership change",
+        |event| matches!(event, Event::Members(cluster) if cluster.members.len() == 2),
+    );
+    events.await_from(
+        2,
+        "the snapshot to be received",
+        |event| matches!(event, Event::SnapshotReceived(from, at) if from.0 == 1 && at.index >= 5),
+    );
+    events.await_from(
+        1,
+        "the snapshot to be sent",
+        |event| matches!(event, Event::SnapshotSent(to) if to.0 == 2),
+    );
+    stop([first, second]);
+}
+
+/// A storage that reports a full disk while its flag is set.
+struct FillableStorage(MemoryStorage, Arc<AtomicBool>);
+
+impl Storage for FillableStorage {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
+        Storage::open(&mut self.0, bootstrap)
+    }
+    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
+        if self.1.load(Ordering::SeqCst) {
+            Err(StorageError::no_space("not a byte is left"))
+        } else {
+            self.0.append(writes)
+        }
+    }
+    fn reader(&self) -> Arc<dyn LogReader> {
+        self.0.reader()
+    }
+    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
+        self.0.snapshots()
+    }
+}
+
+#[test]
+fn disk_full_and_disk_free_are_reported() {
+    let (_watchdog, events, full) = (
+        Watchdog::new(),
+        EventLog::default(),
+        Arc::new(AtomicBool::new(false)),
+    );
+    let replica = Replica::<Journal>::builder(1)
+        .members([(1, "one")])
+        .storage(FillableStorage(MemoryStorage::new(), full.clone()))
+        .cluster(MemoryCluster::new().link(1))
+        .observer(events.listener(1))
+        .start(Journal::default)
+        .expect("replica should start");
+    outcome(replica.propose("a".into())).expect("proposal should succeed");
+    full.store(true, Ordering::SeqCst);
+    let waits = replica.propose("b".into());
+    events.await_from(1, "the full disk", |event| matches!(event, Event::DiskFull));
+    full.store(false, Ordering::SeqCst);
+    events.await_from(1, "room", |event| matches!(event, Event::DiskFree));
+    outcome(waits).expect("proposal should succeed once there is space");
+}
+
+/// The recordings are read while the replicas are running, and after one replica has restarted.
+#[test]
+fn flight_recordings_merge_into_one_timeline() {
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("recorded");
+    let members = members(3);
+    let data_dir = |id: u64| dir.0.join(id.to_string());
+    let start = |id: u64| {
+        let replica = Replica::builder(id).members(members.clone());
+        let replica = replica.data_dir(data_dir(id)).timing(timing());
+        replica
+            .start(Journal::default)
+            .expect("replica should start")
+    };
+    let first_leader_after = |before: u64| {
+        until("the timeline shows another leader", || {
+            let timeline_text = record::timeline(&[1, 2, 3].map(data_dir)).ok()?;
+            assert!(timeline_text.is_sorted_by_key(|timed| timed.time));
+            timeline_text.iter().find_map(|timed| match timed.event {
+                Event::Raft(RaftEvent::Leadership {
+                    term,
+                    state: State::Leader,
+                    ..
+                }) if term > before => Some((timed.replica, term)),
+                _ => None,
+            })
+        })
+    };
+    let mut replicas = [1, 2, 3].map(start);
+    let (leader, term) = first_leader_after(0);
+    let at = leader.0 as usize - 1;
+    outcome(replicas[at].stop()).expect("replica should stop cleanly");
+    replicas[at] = start(leader.0);
+    assert_ne!(first_leader_after(term).0, leader);
+    stop(replicas);
+}

@@ -1,0 +1,189 @@
+//! Tests for format compatibility. The current version must be able to read the data directories
+//! and every kind of message that earlier versions wrote.
+//!
+//! After the first release, the files in `kept` must never be regenerated. A change that fails
+//! these tests would lose the data of existing clusters, or prevent replicas of different versions
+//! from communicating. Append new kinds of messages to `kept/messages.txt`.
+
+use std::collections::HashSet;
+use std::fs;
+use std::io::{self, Read};
+use std::path::Path;
+use std::str;
+use std::time::Duration;
+
+use crate::common::{Dir, Watchdog, outcome, response};
+use little_raft::cluster::{Codec, MemoryCluster, Message, ReplicaId, Role};
+use little_raft::error::DecodeError;
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::request::{Once, ProposeOptions};
+use little_raft::{Context, Replica};
+
+/// The state machine that wrote the data directory fixture. Like the fixture, it must never change.
+#[derive(Default)]
+struct Journal(Vec<String>);
+
+impl RawStateMachine for Journal {
+    type Kind = InMemory;
+    type Command = Bytes;
+    type Response = usize;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<usize>> = Some(Encoding::MESSAGE_PACK);
+
+    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<usize> {
+        let command = String::from_utf8_lossy(&command);
+        self.0.push(command.into_owned());
+        Ok(self.0.len())
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(self.0.join("\n").into_bytes())
+    }
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let mut text = String::new();
+        snapshot.read_to_string(&mut text)?;
+        self.0 = text.lines().map(str::to_owned).collect();
+        Ok(())
+    }
+    fn digest(&self) -> Option<u64> {
+        Some(self.0.iter().map(|command| command.len() as u64).sum())
+    }
+}
+
+/// The directory has four segments, two snapshots, two terms, and all kinds of entries.
+#[test]
+fn data_directory_fixture_is_readable() {
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("kept");
+    write_files(include_str!("../kept/directory.txt"), &dir.0);
+    let replica = Replica::<Journal>::builder(1)
+        .members([(1, "one:7001")])
+        .bootstrap(|bootstrap| bootstrap.token = "kept".into())
+        .data_dir(&dir.0)
+        .cluster(MemoryCluster::new().link(1))
+        .start(Journal::default)
+        .expect("replica should start");
+
+    let commands = outcome(replica.read(|journal| journal.0.clone()));
+    let expected: Vec<String> = (1..=60).map(|number| format!("command {number}")).collect();
+    assert_eq!(commands, Ok(expected));
+
+    let status = replica.status();
+    let members = status.members.iter();
+    let members: Vec<_> = members
+        .map(|member| {
+            (
+                member.id,
+                member.address.as_str(),
+                member.role,
+                member.priority,
+            )
+        })
+        .collect();
+    let expected = [
+        (ReplicaId(1), "one:7001", Some(Role::Voter), 3),
+        (ReplicaId(2), "two:7002", Some(Role::Learner), 0),
+        (ReplicaId(3), "three:7003", Some(Role::Learner), 0),
+    ];
+    assert_eq!(members, expected);
+    let timing = status.cluster_timing.expect("cluster timing should be set");
+    assert_eq!(timing.heartbeat, Duration::from_millis(30));
+    assert_eq!(timing.election, Duration::from_millis(300));
+    assert_ne!(
+        status.last_matching_digest, 0,
+        "the stored digests should match this state"
+    );
+
+    // The snapshot contains the session and its first response. The second response is in the log.
+    for (number, count) in [(1, 11), (2, 51)] {
+        let once = Once {
+            session: 2,
+            number,
+            settled: 1,
+        };
+        let retried = replica.propose_with(
+            format!("command {count}").into(),
+            ProposeOptions::new().once(once),
+        );
+        assert_eq!(response(retried), Ok(count));
+    }
+    assert_eq!(outcome(replica.propose("command 61".into())), Ok(61));
+}
+
+/// Each message has three lines: its name, its values, and its bytes.
+#[test]
+fn message_fixtures_round_trip() {
+    let mut kinds = HashSet::new();
+    let mut envelope = Bytes::new();
+    for kept in include_str!("../kept/messages.txt").split("\n\n") {
+        let [name, values, bytes] = kept.lines().collect::<Vec<_>>()[..] else {
+            panic!("expected three lines: {kept}");
+        };
+        let bytes = Bytes::from(from_hex(bytes));
+        let message = Message::from_bytes(bytes.clone());
+        let message = message.unwrap_or_else(|error| panic!("{name}: {error}"));
+        assert_eq!(values_of(&message), values, "{name}: {message:?}");
+        assert_eq!(message.to_bytes(), bytes, "{name}: {message:?}");
+        kinds.insert(bytes[ENVELOPE_BYTES]);
+        envelope = bytes.slice(..ENVELOPE_BYTES);
+    }
+    // Every other message kind must be either unknown or listed in `NEWER_KINDS`. This ensures that
+    // the fixture has an example of every kind that existed when it was written.
+    for kind in (0..=u8::MAX).filter(|kind| !kinds.contains(kind) && !NEWER_KINDS.contains(kind)) {
+        let message = Message::from_bytes([&envelope[..], &[kind]].concat().into());
+        let is_unknown =
+            matches!(message, Err(DecodeError::Unknown(_, value)) if value == u64::from(kind));
+        assert!(is_unknown, "no fixture for message kind {kind}");
+    }
+}
+
+/// The message kinds that were added after the fixtures were written.
+const NEWER_KINDS: [u8; 0] = [];
+
+/// The size of the header that precedes a message's kind. The header consists of the format
+/// version, seven integers, the instance id and one optional integer.
+const ENVELOPE_BYTES: usize = 1 + 7 * 8 + 25 + 9;
+
+/// Returns the values in a message, in order. Field names are omitted, because they may change.
+fn values_of(message: &Message) -> String {
+    let text = format!("{message:?}");
+    let words = text.split(|char: char| !char.is_alphanumeric());
+    let is_value = |word: &&str| {
+        word.starts_with(|char: char| char.is_ascii_digit()) || ["true", "false"].contains(word)
+    };
+    words.filter(is_value).collect::<Vec<_>>().join(" ")
+}
+
+/// Writes the files that `text` describes. Each description starts with a line that contains the
+/// file name. The following lines contain the file's contents as hex digits, except that a run of
+/// zeros is represented by its length.
+fn write_files(text: &str, dir: &Path) {
+    for file in text.split("file ").skip(1) {
+        let (name, lines) = file
+            .split_once('\n')
+            .expect("name should be on its own line");
+        let mut bytes = Vec::new();
+        for line in lines.lines() {
+            match line.strip_prefix("zeros ") {
+                Some(count) => bytes.resize(
+                    bytes.len() + count.parse::<usize>().expect("count should be a number"),
+                    0,
+                ),
+                None => bytes.extend(from_hex(line)),
+            }
+        }
+        let path = dir.join(name);
+        fs::create_dir_all(path.parent().expect("path should have a parent"))
+            .expect("temp dir should be writable");
+        fs::write(path, bytes).expect("temp dir should be writable");
+    }
+}
+
+fn from_hex(digits: &str) -> Vec<u8> {
+    let pairs = digits.as_bytes().chunks(2);
+    let bytes = pairs.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
+    bytes
+        .collect::<Option<_>>()
+        .expect("fixture should be valid hex")
+}

@@ -1,0 +1,46 @@
+//! The library's integration tests. They share one binary, because each binary is compiled and linked
+//! separately. Tests that need a process of their own are in the parent directory.
+#![allow(missing_docs)]
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod bad_input;
+mod client;
+mod conformance;
+mod conformance_suites;
+mod copied_directories;
+mod custom_storage;
+mod digests;
+mod durable;
+mod durable_machine;
+mod encoding;
+mod events;
+mod fetch;
+mod format_compatibility;
+mod heal;
+mod io_errors;
+mod joining;
+mod leadership;
+mod member_changes;
+mod members;
+mod memory;
+mod operations;
+mod overload;
+mod partial_snapshot;
+mod reads;
+mod recover;
+mod rejected_peers;
+mod rejoin;
+mod requests;
+mod restore;
+mod serialization;
+mod sessions;
+mod shutdown;
+mod skip;
+mod snapshot_resume;
+mod snapshots;
+mod subscriptions;
+mod supervisor;
+mod versions;
+mod witness;

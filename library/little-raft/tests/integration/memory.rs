@@ -1,0 +1,302 @@
+//! Single-process clusters with in-memory storage.
+
+use std::time::{Duration, Instant};
+
+use crate::common::{Journal, TestCluster, outcome, response, until};
+use little_raft::Builder;
+use little_raft::cluster::ReplicaId;
+use little_raft::error::{ProposeError, ReadError, TransferError};
+use little_raft::request::ProposeOptions;
+use little_raft::storage::Storage;
+
+#[test]
+fn writes_on_any_replica_are_visible_on_all() {
+    let cluster = TestCluster::new(3);
+    for id in 1..=3 {
+        let length = outcome(cluster.at(id).propose(format!("from {id}").into()))
+            .expect("proposal should succeed");
+        assert_eq!(length as u64, id);
+    }
+    for id in 1..=3 {
+        let commands = outcome(cluster.at(id).read(|journal| journal.commands.clone()));
+        assert_eq!(
+            commands.expect("read should succeed"),
+            ["from 1", "from 2", "from 3"]
+        );
+    }
+}
+
+#[test]
+fn single_replica_is_a_majority() {
+    let cluster = TestCluster::new(1);
+    assert_eq!(outcome(cluster.at(1).propose("a".into())), Ok(1));
+    assert_eq!(outcome(cluster.at(1).read(|_| ())), Ok(()));
+}
+
+#[test]
+fn cluster_survives_failover_and_old_leader_rejoins() {
+    let mut cluster = TestCluster::new(3);
+    let leader = cluster.leader();
+    assert_eq!(outcome(cluster.at(leader).propose("before".into())), Ok(1));
+    cluster.kill(leader);
+    let other = cluster.follower();
+    assert_eq!(outcome(cluster.at(other).propose("without".into())), Ok(2));
+    cluster.start(leader);
+    let commands = outcome(cluster.at(leader).read(|journal| journal.commands.clone()));
+    assert_eq!(
+        commands.expect("read should succeed"),
+        ["before", "without"]
+    );
+}
+
+#[test]
+fn proposal_waits_for_leader_until_timeout() {
+    let mut cluster = TestCluster::with(3, |builder| {
+        builder.options(|options| options.timeout = std::time::Duration::from_millis(300))
+    });
+    let leader = cluster.leader();
+    let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
+    cluster.kill(others[0]);
+    cluster.kill(others[1]);
+    until("the leader steps down", || {
+        cluster.at(leader).status().leader.is_none().then_some(())
+    });
+    assert_eq!(
+        outcome(cluster.at(leader).propose("lost".into())),
+        Err(ProposeError::NoLeader)
+    );
+    assert_eq!(
+        outcome(cluster.at(leader).read(|_| ())),
+        Err(ReadError::NoLeader)
+    );
+    // The restart and the election may take longer than the short default timeout.
+    let patient = ProposeOptions::new().within(crate::common::TIMEOUT);
+    let waiting = cluster.at(leader).propose_with("found".into(), patient);
+    cluster.start(others[0]);
+    assert_eq!(response(waiting), Ok(1));
+}
+
+#[test]
+fn lagging_replica_catches_up_from_snapshot() {
+    let quick = |builder: little_raft::Builder<Journal>| {
+        builder.options(|options| options.snapshot_entries = 50)
+    };
+    let mut cluster = TestCluster::with(3, quick);
+    let straggler = cluster.follower();
+    cluster.kill(straggler);
+    let leader = cluster.leader();
+    let long = "x".repeat(20_000);
+    for i in 0..400 {
+        let applied = outcome(cluster.at(leader).propose(format!("{i} {long}").into()));
+        assert_eq!(applied, Ok(i + 1));
+    }
+    until("the log is compacted", || {
+        let reader = little_raft::storage::Storage::reader(&cluster.storages[leader as usize - 1]);
+        reader.entries(1, 1, 1).is_err().then_some(())
+    });
+    cluster.start_with(straggler, crate::common::Journal::default(), quick);
+    let seen = outcome(
+        cluster
+            .at(straggler)
+            .read(|journal| (journal.commands.len(), journal.restored)),
+    );
+    assert_eq!(seen, Ok((400, 1)));
+    assert_eq!(
+        outcome(cluster.at(straggler).propose("after".into())),
+        Ok(401)
+    );
+}
+
+#[test]
+fn full_restart_preserves_state() {
+    let mut cluster = TestCluster::with(3, |builder| {
+        builder.options(|options| options.snapshot_entries = 30)
+    });
+    let leader = cluster.leader();
+    for i in 0..100 {
+        assert_eq!(
+            outcome(cluster.at(leader).propose(format!("{i}").into())),
+            Ok(i + 1)
+        );
+    }
+    for id in 1..=3 {
+        cluster.kill(id);
+    }
+    for id in 1..=3 {
+        cluster.start(id);
+    }
+    for id in 1..=3 {
+        let count = outcome(cluster.at(id).read(|journal| journal.commands.len()));
+        assert_eq!(count, Ok(100));
+    }
+}
+
+#[test]
+fn leadership_transfer_is_visible_in_status() {
+    let cluster = TestCluster::new(3);
+    let leader = cluster.leader();
+    let mut seen = 0;
+    let mut next = || {
+        let status = outcome(
+            cluster
+                .at(leader)
+                .status_when(move |status| status.revision > seen),
+        );
+        status.inspect(|status| seen = status.revision)
+    };
+    let first = next().expect("replica should be running");
+    assert_eq!(first.id.0, leader);
+    let to = cluster.follower();
+    let asked = cluster.at(leader).transfer_leadership(Some(to.into()));
+    assert_eq!(outcome(asked), Ok(to.into()));
+    let seen = loop {
+        let status = next().expect("replica should be running");
+        if status.leader == Some(to.into()) {
+            break status;
+        }
+    };
+    assert_eq!(seen.state, little_raft::status::State::Follower);
+    assert_eq!(
+        outcome(cluster.at(leader).propose("forwarded".into())),
+        Ok(1)
+    );
+    assert_eq!(outcome(cluster.at(leader).stop()), Ok(()));
+    let last = loop {
+        let status = next().expect("final status should be delivered before the error");
+        if status.stopped.is_some() {
+            break status;
+        }
+    };
+    assert_eq!(
+        last.stopped,
+        Some(little_raft::error::StopReason::Requested)
+    );
+    assert_eq!(next(), Err(little_raft::error::StopReason::Requested));
+}
+
+#[test]
+fn transfer_without_target_picks_another_voter() {
+    let cluster = TestCluster::new(3);
+    let leader = cluster.leader();
+    let next = outcome(cluster.at(leader).transfer_leadership(None));
+    assert!(next.is_ok_and(|next| next.0 != leader), "{next:?}");
+}
+
+#[test]
+fn failed_transfer_keeps_leader() {
+    let cluster = TestCluster::new(3);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let us = ReplicaId(leader);
+    let to_itself = cluster.at(leader).transfer_leadership(Some(us));
+    assert_eq!(outcome(to_itself), Ok(us));
+    cluster.hub.isolate(follower);
+    let to_the_lost = cluster
+        .at(leader)
+        .transfer_leadership(Some(follower.into()));
+    assert_eq!(outcome(to_the_lost), Err(TransferError::TimedOut));
+    assert_eq!(outcome(cluster.at(leader).propose("on".into())), Ok(1));
+}
+
+#[test]
+fn transfer_on_follower_names_leader() {
+    let cluster = TestCluster::new(3);
+    let (id, follower) = (ReplicaId(cluster.leader()), cluster.follower());
+    for to in [None, Some(ReplicaId(follower)), Some(id)] {
+        let error = outcome(cluster.at(follower).transfer_leadership(to));
+        assert_eq!(error, Err(TransferError::NotLeader { leader: Some(id) }));
+        let text = error
+            .expect_err("transfer should fail on a follower")
+            .to_string();
+        assert!(
+            text.contains(&format!("send the request to replica {id}")),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn transfer_without_other_voters_fails() {
+    let cluster = TestCluster::new(1);
+    cluster.leader();
+    let error = outcome(cluster.at(1).transfer_leadership(None));
+    assert_eq!(error, Err(TransferError::NoOtherCandidate));
+}
+
+#[test]
+fn timing_can_change_at_run_time() {
+    let cluster = TestCluster::new(3);
+    let leader = cluster.leader();
+    let slow = little_raft::config::Timing {
+        heartbeat: std::time::Duration::from_secs(1),
+        election: std::time::Duration::from_secs(30),
+    };
+    outcome(cluster.at(leader).set_timing(slow)).expect("timing should be valid");
+    let useless = little_raft::config::Timing {
+        heartbeat: slow.election,
+        election: slow.heartbeat,
+    };
+    cluster
+        .at(leader)
+        .set_timing(useless)
+        .wait()
+        .expect_err("timing should be rejected");
+    assert_eq!(outcome(cluster.at(leader).propose("on".into())), Ok(1));
+}
+
+#[test]
+fn snapshot_transfer_respects_rate_limit() {
+    let slowly = |builder: Builder<Journal>| {
+        builder
+            .options(|options| options.snapshot_entries = 20)
+            .options(|options| options.snapshot_rate = Some(500_000))
+    };
+    let mut cluster = TestCluster::with(3, slowly);
+    let straggler = cluster.follower();
+    cluster.kill(straggler);
+    let leader = cluster.leader();
+    let log = cluster.storages[leader as usize - 1].reader();
+    let mut count = 0;
+    // The leader postpones compaction for one election timeout, in case the lagging replica still
+    // needs the entries.
+    until("the log is compacted past the lagging replica", || {
+        count += 1;
+        let command = format!("{count:0>4000}");
+        outcome(cluster.at(leader).propose(command.into())).expect("a majority should be up");
+        (count >= 100 && log.entries(10, 10, 1).is_err()).then_some(())
+    });
+    let begun = Instant::now();
+    cluster.start_with(straggler, Journal::default(), slowly);
+    until("the replica has caught up", || {
+        let restored = outcome(
+            cluster
+                .at(straggler)
+                .read_stale(|journal| journal.commands.len()),
+        )
+        .ok()?;
+        (restored.value >= count).then_some(())
+    });
+    let (took, least) = (begun.elapsed(), Duration::from_millis(400));
+    assert!(took > least, "{took:?} for more than 300 kB at 500 kB/s");
+}
+
+#[test]
+fn proposal_for_other_term_is_not_applied() {
+    let cluster = TestCluster::new(3);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let current = cluster.at(leader).status().term;
+    for (count, id) in (1..).zip([leader, follower]) {
+        let in_term = |term| {
+            response(
+                cluster
+                    .at(id)
+                    .propose_with("x".into(), ProposeOptions::new().in_term(term)),
+            )
+        };
+        let wanted = current + 1;
+        assert_eq!(
+            in_term(wanted),
+            Err(ProposeError::OtherTerm { wanted, current })
+        );
+        assert_eq!(in_term(current), Ok(count));
+    }
+}

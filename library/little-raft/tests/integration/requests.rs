@@ -1,0 +1,478 @@
+//! Joining, clients and repair over a custom transport.
+
+use std::io::{self, ErrorKind};
+use std::sync::mpsc::{Sender, channel};
+use std::time::Duration;
+use std::{fs, thread};
+
+use crate::common::{Dir, Journal, TIMEOUT, Watchdog, outcome, stop, timing, until};
+use little_raft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaId, Role, Witness};
+use little_raft::error::{ClientError, StartError};
+use little_raft::raw::{Bytes, RawStateMachine};
+use little_raft::storage::MemoryStorage;
+use little_raft::{Builder, Client, Cluster, Context, Replica, StateMachine, testing};
+use serde::{Deserialize, Serialize};
+
+const MEMBERS: [(u64, &str); 3] = [(1, "one"), (2, "two"), (3, "three")];
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Counter(u64);
+
+#[derive(Serialize, Deserialize)]
+enum Command {
+    Add(u64),
+    #[serde(skip_deserializing)]
+    Undecodable,
+}
+
+impl StateMachine for Counter {
+    type Command = Command;
+    type Response = u64;
+
+    fn apply(&mut self, command: Command, _: &Context) -> u64 {
+        if let Command::Add(amount) = command {
+            self.0 += amount;
+        }
+        self.0
+    }
+}
+
+/// A link whose requests pass through a function.
+struct Intercepted<C, F>(C, F);
+
+fn intercept<C, F>(link: C, request: F) -> Intercepted<C, F>
+where
+    F: Fn(&C, &str, Bytes, Duration) -> io::Result<Bytes>,
+{
+    Intercepted(link, request)
+}
+
+impl<C: Cluster, F> Cluster for Intercepted<C, F>
+where
+    F: Fn(&C, &str, Bytes, Duration) -> io::Result<Bytes> + Send + Sync + 'static,
+{
+    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        self.0.start(inbox)
+    }
+
+    fn send(&self, to: ReplicaId, message: Box<Message>) {
+        self.0.send(to, message);
+    }
+
+    fn members_changed(&self, members: &[little_raft::cluster::Member]) {
+        self.0.members_changed(members);
+    }
+
+    fn max_message_bytes(&self) -> usize {
+        self.0.max_message_bytes()
+    }
+
+    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
+        (self.1)(&self.0, address, request, timeout)
+    }
+}
+
+/// Returns a link that reports the address of each failed request.
+fn reporting(link: impl Cluster, failures: Sender<String>) -> impl Cluster {
+    intercept(link, move |link, address, request, timeout| {
+        let response = link.request(address, request, timeout);
+        response.inspect_err(|_| {
+            failures
+                .send(address.into())
+                .expect("channel should be open")
+        })
+    })
+}
+
+fn without_requests(link: impl Cluster) -> impl Cluster {
+    intercept(link, |_, _, _, _| Err(ErrorKind::Unsupported.into()))
+}
+
+fn builder<M: RawStateMachine>(id: u64, hub: &MemoryCluster) -> Builder<M> {
+    let builder = Replica::builder(id).storage(MemoryStorage::new());
+    builder.cluster(hub.link(id)).timing(timing())
+}
+
+/// Starts a cluster of one replica, at the address "one".
+fn first(hub: &MemoryCluster) -> Replica<Counter> {
+    let builder = builder(1, hub).members([(1, "one")]);
+    let replica = builder
+        .start(Counter::default)
+        .expect("replica should start");
+    assert_eq!(outcome(replica.propose(Command::Add(1))), Ok(1));
+    replica
+}
+
+fn await_vote<M: RawStateMachine>(replica: &Replica<M>) {
+    let voter = replica.status_when(|status| {
+        let mut members = status.members.iter();
+        members.any(|member| member.id == status.id && member.role == Some(Role::Voter))
+    });
+    outcome(voter).expect("replica should become a voter");
+}
+
+#[test]
+fn replica_and_witness_join_over_a_custom_transport() {
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
+    let _first = first(&hub);
+    let witness = builder(2, &hub)
+        .join(["one"])
+        .address("two")
+        .start_witness();
+    let witness = witness.expect("replica should join");
+    await_vote(&witness);
+    // The third replica takes its own address from `members`. It sends its join request to a
+    // witness, which must be able to handle the request.
+    let third = builder(3, &hub).members([(3, "three")]).join(["two"]);
+    let third = third.start(Counter::default).expect("replica should join");
+    await_vote(&third);
+    assert_eq!(outcome(third.read(|counter| counter.0)), Ok(1));
+    let members = third.status().members;
+    let members: Vec<_> = members
+        .iter()
+        .map(|member| (member.address.as_str(), member.witness))
+        .collect();
+    assert_eq!(members, [("one", false), ("two", true), ("three", false)]);
+}
+
+#[test]
+fn join_skips_a_dead_address_and_waits_for_a_late_one() {
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
+    let (sender, failures) = channel();
+    let second = builder(2, &hub).cluster(reporting(hub.link(2), sender));
+    let second = second.join(["dead", "one"]).address("two");
+    let joining = thread::spawn(|| second.start(Counter::default));
+    for address in ["dead", "one", "dead", "one"] {
+        assert_eq!(failures.recv_timeout(TIMEOUT).as_deref(), Ok(address));
+    }
+    let builder = builder(1, &hub).members([(1, "one")]);
+    let _first = builder
+        .start(Counter::default)
+        .expect("replica should start");
+    await_vote(
+        &joining
+            .join()
+            .expect("thread should not panic")
+            .expect("replica should join"),
+    );
+}
+
+#[test]
+fn join_fails_after_its_timeout() {
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
+    let second = builder(2, &hub).join(["dead", "gone"]).address("two");
+    let second = second.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::from_millis(50));
+    let error = second
+        .start(Counter::default)
+        .expect_err("join should fail without members");
+    let names_both = |text: &str| text.contains("dead: ") && text.contains("gone: ");
+    assert!(
+        matches!(&error, StartError::NoClusterToJoin(text) if names_both(text)),
+        "{error}"
+    );
+}
+
+#[test]
+fn definite_rejection_ends_a_join() {
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
+    let _first = first(&hub);
+    let second = |address| {
+        let builder = builder(2, &hub).join(["one"]).address(address);
+        builder.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::MAX)
+    };
+    let error = second("one")
+        .start(Counter::default)
+        .expect_err("address should be in use");
+    assert!(matches!(error, StartError::NotAccepted { .. }), "{error}");
+    let unsupported = second("two").cluster(without_requests(hub.link(2)));
+    let error = unsupported
+        .start(Counter::default)
+        .expect_err("join should fail without requests");
+    assert!(matches!(error, StartError::Cluster(_)), "{error}");
+}
+
+#[test]
+fn outdated_replica_is_rejected_before_it_is_added() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Upgraded;
+
+    impl StateMachine for Upgraded {
+        type Command = ();
+        type Response = ();
+
+        const VERSION: u32 = 2;
+
+        fn apply(&mut self, (): (), _: &Context) {}
+    }
+
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
+    let first = builder(1, &hub)
+        .members([(1, "one")])
+        .start(Upgraded::default);
+    let first = first.expect("replica should start");
+    outcome(first.status_when(|status| status.cluster_version == 2))
+        .expect("replica should be running");
+    let outdated = builder(2, &hub).join(["one"]).address("two");
+    let error = outdated
+        .start(Counter::default)
+        .expect_err("outdated replica should be rejected");
+    assert!(
+        matches!(
+            error,
+            StartError::BinaryTooOld {
+                binary_version: 0,
+                cluster_version: 2
+            }
+        ),
+        "{error}"
+    );
+    assert_eq!(first.status().members.len(), 1);
+    let witness = builder(2, &hub).join(["one"]).address("two");
+    await_vote(
+        &witness
+            .start_witness()
+            .expect("witness should need no version"),
+    );
+}
+
+#[test]
+fn waiting_replica_does_not_request_to_be_added() {
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
+    let first = first(&hub);
+    let second = builder(2, &hub).join(["one"]).address("two");
+    let second = second.bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+    let second = second
+        .start(Counter::default)
+        .expect("replica should start");
+    assert_eq!(second.status().cluster_id, first.status().cluster_id);
+    let client = Client::<Witness>::with_cluster(["one"], hub.link(0));
+    assert_eq!(
+        outcome(client.members()).map(|membership| membership.members.len()),
+        Ok(1)
+    );
+    let members = outcome(client.change_members(MemberChange::new().add(2, "two")));
+    assert!(
+        members
+            .expect("replica should be added")
+            .is_voter(second.id())
+    );
+}
+
+/// The executor is single-threaded and starts the replica only after the client's methods have
+/// returned, so a blocking method would hang the test.
+#[tokio::test]
+async fn client_does_not_block_an_executor() {
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
+    let client = Client::<Counter>::with_cluster(["one"], hub.link(0)).timeout(TIMEOUT);
+    let proposals: Vec<_> = (0..100)
+        .map(|_| client.clone().propose(Command::Add(1)))
+        .collect();
+    assert!(!proposals.iter().any(|pending| pending.is_ready()));
+    let builder = builder(1, &hub).members([(1, "one")]);
+    let _first = builder
+        .start(Counter::default)
+        .expect("replica should start");
+    let mut totals = Vec::new();
+    for proposal in proposals {
+        totals.push(proposal.await.expect("proposal should succeed"));
+    }
+    totals.sort_unstable();
+    assert_eq!(totals, Vec::from_iter(1..=100));
+    assert_eq!(client.query_leader("anything").await, Ok(Bytes::new()));
+}
+
+#[test]
+fn client_rejects_an_undecodable_command() {
+    let client = Client::<Counter>::with_cluster(["one"], MemoryCluster::new().link(0));
+    let error = outcome(client.propose(Command::Undecodable));
+    assert!(
+        matches!(error, Err(ClientError::InvalidCommand(_))),
+        "{error:?}"
+    );
+}
+
+#[test]
+fn error_kind_decides_whether_the_outcome_is_unknown() {
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
+    let _first = first(&hub);
+    let fail_with = |kind: ErrorKind| {
+        let link = intercept(hub.link(0), move |link, address, request, timeout| {
+            if request.ends_with(b"query") {
+                Err(kind.into())
+            } else {
+                link.request(address, request, timeout)
+            }
+        });
+        let client = Client::<Counter>::with_cluster(["one"], link);
+        // This first request also makes the client select a replica. Otherwise, the client would
+        // have to probe the replicas within the short timeout that is set below.
+        outcome(client.members()).expect("replica should respond");
+        let client = client.timeout(Duration::from_millis(300));
+        outcome(client.query_leader("query")).expect_err("query should fail")
+    };
+    assert!(matches!(
+        fail_with(ErrorKind::ConnectionRefused),
+        ClientError::Unavailable(_)
+    ));
+    assert!(matches!(
+        fail_with(ErrorKind::Unsupported),
+        ClientError::Rejected(_)
+    ));
+    assert!(matches!(
+        fail_with(ErrorKind::ConnectionReset),
+        ClientError::Unknown(_)
+    ));
+}
+
+#[test]
+fn lost_state_is_fetched_over_a_custom_transport() {
+    let (_watchdog, hub, dir) = (
+        Watchdog::new(),
+        MemoryCluster::new(),
+        Dir::new("custom-repair"),
+    );
+    let start = |id: u64| {
+        let builder = Replica::builder(id).members(MEMBERS).timing(timing());
+        let builder = builder.data_dir(dir.0.join(id.to_string()));
+        builder
+            .cluster(hub.link(id))
+            .start(Journal::default)
+            .expect("replica should start")
+    };
+    let [first, second, third] = [1, 2, 3].map(start);
+    // After three snapshots, the first commands have been compacted out of the log.
+    for _ in 0..3 {
+        until("a command", || outcome(third.propose("x".into())).ok());
+        outcome(third.take_snapshot()).expect("snapshot should succeed");
+    }
+    until("a command", || outcome(third.propose("y".into())).ok());
+    until("the member file", || {
+        dir.0.join("3.member").exists().then_some(())
+    });
+    stop([third]);
+    for snapshot in fs::read_dir(dir.0.join("3/snapshots")).expect("directory should be readable") {
+        fs::remove_file(snapshot.expect("directory should be readable").path())
+            .expect("delete should succeed");
+    }
+    let third = start(3);
+    assert!(third.status().repair.is_some());
+    let commands = |replica: &Replica<Journal>| {
+        until("a read", || {
+            outcome(replica.read(|journal| journal.commands.clone())).ok()
+        })
+    };
+    assert_eq!(commands(&third), commands(&first));
+    stop([first, second, third]);
+}
+
+#[test]
+fn conformance_check_covers_requests() {
+    type Request = fn(&dyn Cluster, &str, Bytes, Duration) -> io::Result<Bytes>;
+    let check = |request: Request| {
+        let hub = MemoryCluster::new();
+        let link = |id| {
+            intercept(hub.link(id), move |link, to, bytes, time| {
+                request(link, to, bytes, time)
+            })
+        };
+        testing::cluster(["one", "two"], link).map_err(|broken| broken.requirement)
+    };
+    assert_eq!(
+        check(|_, _, _, _| Err(ErrorKind::Unsupported.into())),
+        Ok(())
+    );
+    let echoes = check(|_, _, request, _| Ok(request));
+    assert!(echoes.is_err_and(|requirement| requirement.contains("returns the bytes")));
+    let duplicates = check(|link, to, request, time| {
+        link.request(to, request.clone(), time)?;
+        link.request(to, request, time)
+    });
+    assert!(duplicates.is_err_and(|requirement| requirement.contains("at most once")));
+    let denies_delivery = check(|link, to, request, time| {
+        link.request(to, request, time)?;
+        Err(ErrorKind::ConnectionRefused.into())
+    });
+    assert!(denies_delivery.is_err_and(|requirement| requirement.contains("not delivered")));
+}
+
+/// The command must be rejected, because a replica that runs the old version would silently drop
+/// the new field when decoding it.
+#[test]
+fn client_command_that_needs_a_newer_version_is_rejected() {
+    #[derive(Serialize, Deserialize)]
+    struct Add {
+        amount: u64,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct NewAdd {
+        amount: u64,
+        dry_run: bool,
+    }
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Old(u64);
+    impl StateMachine for Old {
+        type Command = Add;
+        type Response = ();
+        fn apply(&mut self, add: Add, _: &Context) {
+            self.0 += add.amount;
+        }
+    }
+    #[derive(Clone, Serialize, Deserialize)]
+    struct New;
+    impl StateMachine for New {
+        type Command = NewAdd;
+        type Response = ();
+        const VERSION: u32 = 1;
+        fn min_version(add: &NewAdd) -> u32 {
+            add.dry_run.into()
+        }
+        fn apply(&mut self, _: NewAdd, _: &Context) {}
+    }
+
+    let hub = MemoryCluster::new();
+    let replica = builder(1, &hub).members([(1, "one")]).start(Old::default);
+    let replica = replica.expect("replica should start");
+    let client = Client::<New>::with_cluster(["one"], hub.link(9));
+    let add = |amount, dry_run| outcome(client.propose(NewAdd { amount, dry_run }));
+    let rejected = add(100, true);
+    assert!(
+        matches!(rejected, Err(ClientError::Rejected(_))),
+        "{rejected:?}"
+    );
+    assert_eq!(add(1, false), Ok(()));
+    assert_eq!(outcome(replica.read(|state| state.0)), Ok(1));
+}
+
+/// A retried command is recognized by its checksum. Decoding and re-encoding a hash map can change
+/// the order of its entries, which would also change the checksum.
+#[test]
+fn client_retry_of_a_hash_map_is_recognized() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Maps(u64);
+    impl StateMachine for Maps {
+        type Command = std::collections::HashMap<u32, u32>;
+        type Response = u64;
+        fn apply(&mut self, _: Self::Command, _: &Context) -> u64 {
+            self.0 += 1;
+            self.0
+        }
+    }
+
+    let hub = MemoryCluster::new();
+    let replica = builder(1, &hub).members([(1, "one")]).start(Maps::default);
+    let _replica = replica.expect("replica should start");
+    let first_proposal = std::sync::Once::new();
+    let lossy = intercept(hub.link(9), move |link, address, request, timeout| {
+        let is_proposal = request.len() > 100;
+        let mut response = link.request(address, request, timeout);
+        if is_proposal {
+            first_proposal.call_once(|| response = Err(ErrorKind::TimedOut.into()));
+        }
+        response
+    });
+    let client = Client::<Maps>::with_cluster(["one"], lossy);
+    assert_eq!(
+        outcome(client.propose((0..99).map(|key| (key, key)).collect())),
+        Ok(1)
+    );
+}
