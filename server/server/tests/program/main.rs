@@ -32,7 +32,6 @@ mod expiry;
 #[cfg(target_os = "linux")]
 mod flushed;
 mod gateway;
-mod generated;
 mod healing;
 #[path = "../hostile/mod.rs"]
 mod hostile;

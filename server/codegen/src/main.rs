@@ -1,17 +1,15 @@
-//! Checks the generated gRPC and log code, which is committed so that building the server does not
-//! require the generator.
+//! Generates the gRPC code and the log's command types from the `.proto` files. The output is
+//! committed, so that building the server does not require the generator.
 //!
-//! To regenerate it after changing a `.proto` file, run:
-//! `UPDATE_PROTO=1 cargo test -p littleraft-server --test program generated`
+//! Run `cargo codegen` to update the code, or `cargo codegen --check` to verify it.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
+use std::process::ExitCode;
 use std::{env, fs};
 
 use prost_reflect::ReflectMessage;
-
-use crate::common::TestDir;
 
 const API: &str = "../api/proto";
 const API_PROTOS: [&str; 5] = [
@@ -22,27 +20,32 @@ const API_PROTOS: [&str; 5] = [
     "health.proto",
 ];
 
-#[test]
-fn committed_code_matches_proto_files() {
+fn main() -> ExitCode {
+    let only_checks = env::args().any(|argument| argument == "--check");
+    env::set_current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../server"))
+        .expect("the server's directory should exist");
     for (committed, generate) in [
         ("../api/src/generated", generate_api as fn(&Path)),
         ("src/command/generated", generate_commands),
     ] {
         let committed = Path::new(committed);
-        if env::var_os("UPDATE_PROTO").is_some() {
-            fs::remove_dir_all(committed).expect("path should exist");
-            fs::create_dir(committed).expect("directory should be created");
-            generate(committed);
+        let fresh = tempfile::tempdir().expect("temp dir should be writable");
+        generate(fresh.path());
+        if files(committed) == files(fresh.path()) {
+            continue;
         }
-        let fresh = TestDir::new();
-        generate(&fresh.0);
-        assert!(
-            files(committed) == files(&fresh.0),
-            "{} does not match the .proto files; regenerate it with: UPDATE_PROTO=1 cargo test \
-             -p littleraft-server --test program generated",
-            committed.display()
-        );
+        if only_checks {
+            eprintln!(
+                "{} is out of date; run `cargo codegen`",
+                committed.display()
+            );
+            return ExitCode::FAILURE;
+        }
+        fs::remove_dir_all(committed).expect("path should exist");
+        fs::create_dir(committed).expect("directory should be created");
+        generate(committed);
     }
+    ExitCode::SUCCESS
 }
 
 fn generate_api(into: &Path) {
@@ -92,8 +95,8 @@ fn generate_commands(into: &Path) {
         .expect("code generation should succeed");
 }
 
-fn files(folder: &Path) -> BTreeMap<OsString, String> {
-    let files = fs::read_dir(folder).expect("path should exist");
+fn files(dir: &Path) -> BTreeMap<OsString, String> {
+    let files = fs::read_dir(dir).expect("path should exist");
     let files = files.map(|file| {
         let file = file.expect("directory should be readable");
         let text = fs::read_to_string(file.path()).expect("file should be readable");
