@@ -1,5 +1,5 @@
-//! The library's integration tests. They share one binary, because each binary is compiled and linked
-//! separately. Tests that need a process of their own are in the parent directory.
+//! The library's integration tests, which share one binary to reduce build time. Tests that must
+//! run in a separate process are in the parent directory.
 #![allow(missing_docs)]
 
 #[path = "../common/mod.rs"]
