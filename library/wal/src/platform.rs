@@ -15,6 +15,15 @@ pub(crate) struct FileInfo {
     pub(crate) links: u64,
 }
 
+impl FileInfo {
+    /// Returns whether this open file is the file that was found at a path.
+    pub(crate) fn is_same_file(&self, named: &Self) -> bool {
+        // Wine reports no device for a file that was renamed while it was open.
+        let is_same_device = self.device == named.device || cfg!(windows) && self.device == 0;
+        is_same_device && self.inode == named.inode
+    }
+}
+
 #[cfg(unix)]
 mod unix {
     use std::fs::{self, DirBuilder, File, Metadata, OpenOptions};

@@ -179,9 +179,7 @@ impl DiskFile for RealFile {
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(false),
             named => named?,
         };
-        // Wine reports no device for a file that was renamed while it was open.
-        let is_same_device = open.device == named.device || cfg!(windows) && open.device == 0;
-        Ok(is_same_device && open.inode == named.inode)
+        Ok(open.is_same_file(&named))
     }
 }
 
