@@ -1,6 +1,5 @@
 //! A blocking interface to the object store. Objects are sealed on upload and verified on download.
 
-use std::fs::DirBuilder;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
@@ -14,6 +13,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::error::{ArchiveError, MISSING, Result};
+use crate::platform::private_dirs;
 use crate::request::{Attempt, Timeouts};
 use crate::seal::{Key, seal, unseal};
 
@@ -120,13 +120,10 @@ impl Bucket {
     /// If the store is a local directory, creates that directory so that only its owner can access
     /// it.
     fn make_directory(&self) -> Result<()> {
-        let mut builder = DirBuilder::new();
-        #[cfg(unix)]
-        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
         let Some(directory) = self.directory.clone() else {
             return Ok(());
         };
-        let make = move || builder.recursive(true).create(directory);
+        let make = move || private_dirs().create(directory);
         let made = self.wait(self.runtime.spawn_blocking(make))?;
         let made = made.unwrap_or_else(|error| Err(error.into()));
         made.map_err(|error| self.failed(&error.to_string()))

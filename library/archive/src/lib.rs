@@ -26,6 +26,7 @@ mod clock;
 mod error;
 mod http;
 mod names;
+mod platform;
 mod read;
 mod request;
 mod seal;

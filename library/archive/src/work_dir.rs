@@ -7,6 +7,8 @@ use std::{fs, io, mem, process, thread};
 
 use tokio::runtime::Builder;
 
+use crate::platform;
+
 /// The number of attempts to remove a directory. An attempt fails if another thread concurrently
 /// creates a file in the directory.
 const REMOVAL_ATTEMPTS: usize = 10;
@@ -36,10 +38,8 @@ impl WorkDir {
     /// Returns an error if the directory cannot be created or the signal handler cannot be
     /// installed.
     pub fn temporary(parent: &Path) -> io::Result<Self> {
-        let mut builder = tempfile::Builder::new();
-        #[cfg(unix)]
-        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
-        Self::create(|| Ok(builder.prefix("little-raft-").tempdir_in(parent)?.keep()))
+        let builder = platform::private_temp_dir("little-raft-");
+        Self::create(|| Ok(builder.tempdir_in(parent)?.keep()))
     }
 
     /// Creates a [temporary](Self::temporary) directory on the file system that contains or will
@@ -106,7 +106,7 @@ fn listen() -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_io().build()?;
     let signal = {
         let _context = runtime.enter();
-        exit_code_on_signal()?
+        platform::exit_code_on_signal()?
     };
     let handler = move || {
         let code = runtime.block_on(signal);
@@ -119,46 +119,4 @@ fn listen() -> io::Result<()> {
     };
     let thread = thread::Builder::new().name("signals".into());
     thread.spawn(handler).map(drop)
-}
-
-#[cfg(unix)]
-fn exit_code_on_signal() -> io::Result<impl Future<Output = i32>> {
-    use futures_util::future::select_all;
-    use tokio::signal::unix::{SignalKind, signal};
-
-    let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
-    // Installing a handler would defeat `nohup`.
-    if is_ignored(SignalKind::hangup().as_raw_value()) == Some(false) {
-        kinds.push(SignalKind::hangup());
-    }
-    let mut codes = Vec::new();
-    for kind in kinds {
-        let mut signal = signal(kind)?;
-        codes.push(Box::pin(async move {
-            signal.recv().await;
-            128 + kind.as_raw_value()
-        }));
-    }
-    Ok(async move { select_all(codes).await.0 })
-}
-
-/// Returns whether this process ignores a signal, or `None` if that is unknown. Only Linux exposes
-/// this without unsafe code.
-#[cfg(unix)]
-fn is_ignored(signal: i32) -> Option<bool> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let mask = status
-        .lines()
-        .find_map(|line| line.strip_prefix("SigIgn:"))?;
-    let mask = u128::from_str_radix(mask.trim(), 16).ok()?;
-    Some(mask & (1 << (signal - 1)) != 0)
-}
-
-#[cfg(windows)]
-fn exit_code_on_signal() -> io::Result<impl Future<Output = i32>> {
-    let mut interrupt = tokio::signal::windows::ctrl_c()?;
-    Ok(async move {
-        interrupt.recv().await;
-        130
-    })
 }
