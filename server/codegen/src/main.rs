@@ -31,7 +31,8 @@ fn main() -> ExitCode {
         let committed = Path::new(committed);
         let fresh = tempfile::tempdir().expect("temp dir should be writable");
         generate(fresh.path());
-        if files(committed) == files(fresh.path()) {
+        let generated = files(fresh.path());
+        if files(committed) == generated {
             continue;
         }
         if only_checks {
@@ -43,7 +44,9 @@ fn main() -> ExitCode {
         }
         fs::remove_dir_all(committed).expect("path should exist");
         fs::create_dir(committed).expect("directory should be created");
-        generate(committed);
+        for (name, text) in generated {
+            fs::write(committed.join(name), text).expect("file should be writable");
+        }
     }
     ExitCode::SUCCESS
 }
