@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use little_raft_sim::{Histogram, Options, Report, Simulation, in_order};
+use little_raft_sim::{Histogram, Report, in_order};
 use little_raft_tools::record::simulated;
 
 use arguments::Arguments;
@@ -34,7 +34,7 @@ fn main() -> ExitCode {
         }
     };
     let options = arguments.options();
-    let run = |seed| simulation(&options).run(seed);
+    let run = |seed| Histogram::simulate(&options, seed);
     in_order(arguments.range(), arguments.jobs(), run, visit);
     print::tally(&tally, began.elapsed(), &arguments);
     if let Some(file) = &arguments.record
@@ -45,12 +45,4 @@ fn main() -> ExitCode {
     }
     let is_uncovered = arguments.coverage && tally.coverage.first_missed().is_some();
     ExitCode::from(u8::from(!tally.failed.is_empty() || is_uncovered))
-}
-
-/// Creates a simulation of the example state machine.
-fn simulation(options: &Options) -> Simulation<'static, Histogram> {
-    let mut simulation =
-        Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);
-    simulation.options = options.clone();
-    simulation
 }

@@ -1,10 +1,9 @@
 //! Tests that a few seeds pass and that runs are deterministic.
 
-use little_raft_sim::{Chance, Histogram, Report, Simulation};
+use little_raft_sim::{Histogram, Options, Report};
 
 fn run(seed: u64) -> Report {
-    let command = |chance: &mut Chance<'_>| vec![chance.below(200) as u8];
-    Simulation::new(Histogram::default, command).run(seed)
+    Histogram::simulate(&Options::default(), seed)
 }
 
 #[test]
@@ -24,8 +23,7 @@ fn seed_determines_the_run() {
 
 #[test]
 fn recording_does_not_affect_the_run() {
-    let command = |chance: &mut Chance<'_>| vec![chance.below(200) as u8];
-    let mut simulation = Simulation::new(Histogram::default, command);
+    let mut simulation = Histogram::simulation(&Options::default());
     simulation.options.record = true;
     let recorded = simulation.run(3);
     assert_eq!(recorded.hash, run(3).hash);

@@ -6,9 +6,27 @@ use std::io::{self, Read};
 use little_raft::Context;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 
+use crate::{Options, Report, Simulation};
+
 /// A state machine that counts how often each byte was proposed, and responds with the new count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram(pub BTreeMap<u8, u64>);
+
+impl Histogram {
+    /// Creates the simulation that the command-line tool runs.
+    pub fn simulation(options: &Options) -> Simulation<'static, Self> {
+        let mut simulation = Simulation::new(Self::default, |chance| vec![chance.below(200) as u8]);
+        simulation.options = options.clone();
+        simulation
+    }
+
+    /// Runs one seed of that [simulation](Self::simulation).
+    // Because this function is not generic, debug builds compile `Simulation<Histogram>` only in
+    // this crate, instead of in every test binary.
+    pub fn simulate(options: &Options, seed: u64) -> Report {
+        Self::simulation(options).run(seed)
+    }
+}
 
 impl RawStateMachine for Histogram {
     type Kind = InMemory;
