@@ -6,11 +6,10 @@ mod figures;
 mod group;
 mod options;
 mod report;
-mod server;
 
 pub use child::{WriteStats, run_replica_if_child};
 pub use figures::{Spread, median};
 pub use group::{Group, Member, MemberStatus, RECORD_BYTES};
+pub use little_raft_launcher::{Addresses, Product, Server};
 pub use options::Options;
 pub use report::{Bound, Report};
-pub use server::{Addresses, Product, Server};

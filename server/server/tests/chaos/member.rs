@@ -1,11 +1,12 @@
 //! One server's process, its ports and its disk.
 
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use little_raft_launcher::{MemberFlags, Process};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
 use crate::disk::Disk;
@@ -46,10 +47,9 @@ pub struct Member {
     pub is_witness: bool,
     /// The small disk that holds the server's data, if such a disk could be mounted.
     pub disk: Option<Disk>,
-    child: Option<Child>,
+    process: Process,
     /// The `strace` process that delays the server's syncs.
     tracer: Option<Child>,
-    args: Vec<String>,
     folder: PathBuf,
     /// Whether the server is expected to exit because of a fault.
     may_end: bool,
@@ -69,19 +69,26 @@ impl Member {
         let folder = folder.join(&address.name);
         let data = folder.join("data");
         fs::create_dir_all(&data).expect("temp dir should be writable");
-        let mut args = vec![
-            "serve".into(),
-            format!("--name={}", address.name),
-            format!("--data-dir={}", data.display()),
-            format!("--listen-client-urls=http://127.0.0.1:{}", address.client),
-            format!("--listen-peer-urls=http://127.0.0.1:{}", address.private),
-            format!("--initial-advertise-peer-urls=http://{}", address.peer()),
-            format!("--initial-cluster={cluster}"),
-            format!("--initial-cluster-state={state}"),
-            "--initial-cluster-token=chaos".into(),
-            "--exit-with-stdin".into(),
-            SNAPSHOT_COUNT.into(),
-        ];
+        let flags = MemberFlags {
+            client_url: &format!("http://127.0.0.1:{}", address.client),
+            listen_peer_url: &format!("http://127.0.0.1:{}", address.private),
+            advertise_peer_url: &format!("http://{}", address.peer()),
+            initial_cluster: cluster,
+            data_dir: &data,
+        };
+        // Make the shell ignore SIGXFSZ, so that a write beyond the file size limit returns an
+        // error instead of killing the server.
+        let mut args = flags.after(&[
+            "-c",
+            "trap '' XFSZ; exec \"$0\" \"$@\"",
+            env!("CARGO_BIN_EXE_little-raft"),
+            "serve",
+            &format!("--name={}", address.name),
+            &format!("--initial-cluster-state={state}"),
+            "--initial-cluster-token=chaos",
+            "--exit-with-stdin",
+            SNAPSHOT_COUNT,
+        ]);
         let witnesses = witness.map(|name| format!("--initial-witnesses={name}"));
         args.extend(witnesses);
         let is_witness = witness == Some(&address.name);
@@ -91,9 +98,8 @@ impl Member {
             id: 0,
             is_witness,
             disk: None,
-            child: None,
+            process: Process::new("sh", args, Some(folder.join("log"))),
             tracer: None,
-            args,
             folder,
             may_end: false,
             is_paused: false,
@@ -106,31 +112,15 @@ impl Member {
     }
 
     pub fn start(&mut self) {
-        assert!(
-            self.child.is_none(),
-            "{} is already running",
-            self.address.name
-        );
-        let log = File::options().create(true).append(true).open(self.log());
-        // Make the shell ignore SIGXFSZ, so that a write beyond the file size limit returns an
-        // error instead of killing the server.
-        let mut command = Command::new("sh");
-        command
-            .args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""])
-            .arg(env!("CARGO_BIN_EXE_little-raft"))
-            .args(&self.args)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(log.expect("file should be created"))
-            // Use a separate process group, so that the kernel resumes a paused server when the
-            // test exits, and the server can then exit too.
-            .process_group(0);
-        self.child = Some(command.spawn().expect("process should start"));
+        assert!(!self.runs(), "{} is already running", self.address.name);
+        // Use a separate process group, so that the kernel resumes a paused server when the test
+        // exits, and the server can then exit too.
+        self.process.start_with(|command| command.process_group(0));
         self.may_end = false;
     }
 
     pub fn runs(&self) -> bool {
-        self.child.is_some()
+        self.process.is_running()
     }
 
     pub fn is_paused(&self) -> bool {
@@ -139,11 +129,8 @@ impl Member {
 
     /// Kills the server with SIGKILL.
     pub fn kill(&mut self) {
-        self.signal(Signal::KILL);
+        self.process.kill();
         self.is_paused = false;
-        if let Some(mut child) = self.child.take() {
-            child.wait().expect("failed to wait for the process");
-        }
     }
 
     /// Stops the server with SIGTERM. If the server does not exit in time, kills it and returns an
@@ -154,7 +141,7 @@ impl Member {
             return Ok(());
         }
         self.may_end = true;
-        self.signal(Signal::TERM);
+        self.process.request_stop();
         let begun = Instant::now();
         while begun.elapsed() < STOP_TIMEOUT {
             if let Some(ended) = self.ended() {
@@ -168,12 +155,16 @@ impl Member {
     }
 
     pub fn pause(&mut self) {
-        self.signal(Signal::STOP);
+        if self.runs() {
+            self.process.pause();
+        }
         self.is_paused = true;
     }
 
     pub fn resume(&mut self) {
-        self.signal(Signal::CONT);
+        if self.runs() {
+            self.process.resume();
+        }
         self.is_paused = false;
     }
 
@@ -190,9 +181,9 @@ impl Member {
 
     /// Delays each sync by `by`, if tracing processes is permitted.
     pub fn slow_disk(&mut self, by: Duration) {
-        let Some(child) = &self.child else {
+        if !self.runs() {
             return;
-        };
+        }
         let inject = format!("inject=fdatasync,fsync:delay_enter={}", by.as_micros());
         let mut strace = Command::new("strace");
         strace
@@ -204,7 +195,7 @@ impl Member {
                 "-e",
                 "trace=fdatasync,fsync",
             ])
-            .args(["-e", &inject, "-p", &child.id().to_string()])
+            .args(["-e", &inject, "-p", &self.process.pid().to_string()])
             .stderr(Stdio::null());
         self.tracer = strace.spawn().ok();
     }
@@ -223,9 +214,9 @@ impl Member {
             current: bytes,
             maximum: None,
         };
-        if let Some(child) = &self.child {
+        if self.runs() {
             // This fails if the process has just exited.
-            let _ = prlimit(Some(Pid::from_child(child)), Resource::Fsize, limit);
+            let _ = prlimit(Some(self.process.pid()), Resource::Fsize, limit);
         }
     }
 
@@ -237,9 +228,10 @@ impl Member {
 
     /// Returns the exit status if the server has exited, or an error if the exit was unexpected.
     pub fn ended(&mut self) -> Option<Result<ExitStatus, String>> {
-        let child = self.child.as_mut()?;
-        let status = child.try_wait().expect("failed to wait for the process")?;
-        self.child = None;
+        if !self.runs() {
+            return None;
+        }
+        let status = self.process.exit_status()?;
         self.is_paused = false;
         // No fault may cause a panic, so the exit code must be 0 or 1.
         if self.may_end && status.code().is_some_and(|code| code < 2) {
@@ -252,20 +244,8 @@ impl Member {
         )))
     }
 
-    fn signal(&self, signal: Signal) {
-        if let Some(child) = &self.child {
-            // An exited process keeps its ID until it is reaped, so the signal cannot reach an
-            // unrelated process.
-            let _ = kill_process(Pid::from_child(child), signal);
-        }
-    }
-
-    fn log(&self) -> PathBuf {
-        self.folder.join("log")
-    }
-
     fn log_tail(&self) -> String {
-        let logged = fs::read_to_string(self.log()).unwrap_or_default();
+        let logged = self.process.logged();
         let lines: Vec<&str> = logged.lines().rev().take(5).collect();
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")
     }

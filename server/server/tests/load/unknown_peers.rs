@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::Write;
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -15,7 +14,7 @@ use little_raft_cli::demo::replicas::COUNT;
 use little_raft_cli::demo::writer::Writer;
 use tonic::{Code, Status};
 
-use crate::common::{TestDir, disable_elections, free_port};
+use crate::common::{Server, disable_elections, free_url};
 use crate::concurrency::block_on;
 use crate::kept::PROGRAM;
 use crate::three::TestCluster;
@@ -105,30 +104,15 @@ fn replica_of_another_cluster_is_rejected() {
         let mut three = unhurried().await;
         let writer = three.write_patiently(4);
         let before = term(&three).await;
-        let folder = TestDir::new();
-        let own = format!("http://127.0.0.1:{}", free_port());
-        let client = format!("http://127.0.0.1:{}", free_port());
+        let own = free_url();
         let mut initial_members = vec![format!("unknown={own}")];
         for which in 0..COUNT {
             let address = three.replicas.peer_address(which);
             initial_members.push(format!("{which}=http://{address}"));
         }
-        let mut unknown = Command::new(PROGRAM)
-            .args([
-                "serve",
-                "--name=unknown",
-                "--initial-cluster-token=other",
-                "--exit-with-stdin",
-            ])
-            .arg(format!("--data-dir={}", folder.0.join("data").display()))
-            .arg(format!("--listen-client-urls={client}"))
-            .arg(format!("--listen-peer-urls={own}"))
-            .arg(format!("--initial-advertise-peer-urls={own}"))
-            .arg(format!("--initial-cluster={}", initial_members.join(",")))
-            .stdin(Stdio::piped())
-            .stderr(fs::File::create(folder.0.join("log")).expect("file should be created"))
-            .spawn()
-            .expect("process should start");
+        let args = ["serve", "--name=unknown", "--initial-cluster-token=other"];
+        let cluster = initial_members.join(",");
+        let mut unknown = Server::start_member(PROGRAM.as_ref(), &args, &own, &cluster);
         let text = "belongs to cluster ";
         three
             .until("a log message about the other cluster", async |three| {
@@ -138,14 +122,12 @@ fn replica_of_another_cluster_is_rejected() {
             .await;
         three
             .until("the rejected peer to log the reason", async |_| {
-                let logged = fs::read_to_string(folder.0.join("log")).ok()?;
-                logged.contains("cluster").then_some(())
+                unknown.logged().contains("cluster").then_some(())
             })
             .await;
         three.more(&writer, 50).await;
         assert_eq!(term(&three).await, before, "an election took place");
-        unknown.kill().expect("process should be running");
-        unknown.wait().expect("failed to wait for the process");
+        unknown.kill();
         ends_well(&mut three, writer).await;
     });
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::bound::{BOUND, ended};
-use crate::common::{Server, TestDir, free_port};
+use crate::common::{Server, TestDir, free_url};
 use crate::ctl::{after, ctl, members, revision, soon, text, until};
 use crate::terminal::terminal;
 
@@ -172,7 +172,7 @@ fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
 
     // A new member receives the restored state, including the revisions, even though that state is
     // not in the log.
-    let url = format!("http://127.0.0.1:{}", free_port());
+    let url = free_url();
     soon(&all, &["member", "add", "four", "--peer-urls", &url]);
     let four = Server::joining("four", &url, &three[0].flag("--initial-cluster"), &[]);
     until("the new member to become a voter", || {

@@ -11,7 +11,7 @@ use little_raft_cli::demo::client::Outcome;
 
 use crate::bound::{block_on, ended};
 use crate::common::skipped::skipped;
-use crate::common::{Server, disable_elections, free_port};
+use crate::common::{Server, disable_elections, free_url};
 use crate::kept::{Disk, FailedStart, PROGRAM, SeededServer, TIMEOUT, WRITES, value};
 
 #[test]
@@ -36,10 +36,7 @@ fn port_in_use_is_reported() {
 #[test]
 fn directory_in_use_is_rejected() {
     let kept = SeededServer::running();
-    let (client, peer) = (
-        format!("http://127.0.0.1:{}", free_port()),
-        format!("http://127.0.0.1:{}", free_port()),
-    );
+    let (client, peer) = (free_url(), free_url());
     let ended = kept.refused_with(&[
         ("--listen-client-urls", &client),
         ("--listen-peer-urls", &peer),

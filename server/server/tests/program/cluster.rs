@@ -8,7 +8,7 @@ use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 
 use crate::bound::block_on;
-use crate::common::{Server, disable_elections, free_port};
+use crate::common::{Server, disable_elections, free_url};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -150,7 +150,7 @@ fn a_replica_listens_on_all_its_peer_urls() {
     block_on(count(&server));
     server.kill();
     let first = server.flag("--listen-peer-urls");
-    let second = format!("http://127.0.0.1:{}", free_port());
+    let second = free_url();
     server.set_flag("--listen-peer-urls", &format!("{first},{second}"));
     server.restart();
     block_on(count(&server));

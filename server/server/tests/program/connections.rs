@@ -15,7 +15,7 @@ use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_api::etcdserverpb::{PutRequest, RangeRequest};
 use random::Random;
 #[cfg(target_os = "linux")]
-use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, prlimit, setrlimit};
 use tonic::transport::Channel;
 
 use crate::bound::{self, block_on};
@@ -75,7 +75,7 @@ fn incomplete_requests_block_neither_replica_nor_clients() {
         put(&mut kv, "last".into()).await;
         drop(half_sent);
     });
-    let ended = server.child.try_wait().expect("failed to poll the process");
+    let ended = server.exit_status();
     assert_eq!(ended, None, "the server should still be running");
     let warning = "new clients must wait";
     crate::ctl::until(warning, || server.logged().contains(warning));
@@ -120,14 +120,13 @@ fn idle_connections_use_little_memory_and_block_nothing() {
 #[test]
 fn open_file_exhaustion_is_reported_and_recoverable() {
     let server = Server::ours();
-    let id = i32::try_from(server.child.id()).expect("process ID should fit in an i32");
     let may_open = |files| {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let limit = Rlimit {
             current: files,
             maximum,
         };
-        prlimit(Pid::from_raw(id), Resource::Nofile, limit)
+        prlimit(Some(server.pid()), Resource::Nofile, limit)
             .expect("prlimit should succeed on a child")
     };
     block_on(async {
@@ -167,7 +166,7 @@ fn open_file_exhaustion_is_reported_and_recoverable() {
 fn replica_raises_open_file_limit() {
     let server = Server::ours_with_files(FILES);
     block_on(server.channel());
-    let limits = fs::read_to_string(format!("/proc/{}/limits", server.child.id()));
+    let limits = fs::read_to_string(format!("/proc/{}/limits", server.pid()));
     let limits = limits.expect("process should be running");
     let files = limits.lines().find(|line| line.contains("open files"));
     let files: Vec<&str> = files

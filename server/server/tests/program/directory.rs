@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::bound::output;
-use crate::common::free_port;
+use crate::common::free_url;
 use crate::ctl::{self, soon};
 use crate::kept::{FailedStart, PROGRAM, SeededServer};
 
@@ -27,7 +27,7 @@ fn port_in_use_leaves_no_directory_behind() {
             !kept.data().exists(),
             "{flag}: the directory should not exist"
         );
-        let other = format!("http://127.0.0.1:{}", free_port());
+        let other = free_url();
         let initial_member = format!("default={other}");
         kept.0.set_flag("--listen-peer-urls", &other);
         kept.0.set_flag("--initial-advertise-peer-urls", &other);

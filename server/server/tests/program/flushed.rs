@@ -41,7 +41,7 @@ pub fn strace(server: &Server, args: &[&str]) -> Option<Child> {
         .args(args)
         .arg("-o")
         .arg(server.folder.0.join("trace"))
-        .args(["-p", &server.child.id().to_string()])
+        .args(["-p", &server.pid().to_string()])
         .stderr(Stdio::piped())
         .spawn()
         .ok()?;

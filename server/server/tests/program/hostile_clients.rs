@@ -17,7 +17,6 @@ use little_raft_api::etcdserverpb::{
 };
 use little_raft_api::lock::lock_client::LockClient;
 use little_raft_api::lock::{LockRequest, UnlockRequest};
-use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::Code;
@@ -31,13 +30,13 @@ use crate::hostile::*;
 
 /// Returns the number of the server's threads (`task`) or open files (`fd`).
 fn count(server: &Server, what: &str) -> usize {
-    let all = fs::read_dir(format!("/proc/{}/{what}", server.child.id()));
+    let all = fs::read_dir(format!("/proc/{}/{what}", server.pid()));
     all.expect("process should be running").count()
 }
 
 /// Returns the server's user CPU time in whole seconds.
 fn seconds(server: &Server) -> u64 {
-    let stat = fs::read_to_string(format!("/proc/{}/stat", server.child.id()));
+    let stat = fs::read_to_string(format!("/proc/{}/stat", server.pid()));
     let stat = stat.expect("process should be running");
     let ticks = stat.split(' ').nth(13).expect("field should be present");
     ticks.parse::<u64>().expect("value should be a number") / 100
@@ -379,8 +378,7 @@ fn lagging_member_enforces_newly_enabled_authentication() {
             (&three[0], near, far)
         };
         fill(&at_lagging, 1).await;
-        let signal = |signal| kill_process(Pid::from_child(&lagging.child), signal);
-        signal(Signal::STOP).expect("process should be running");
+        lagging.pause();
         fill(&other, 5000).await;
         add_users(&other).await;
 
@@ -389,7 +387,7 @@ fn lagging_member_enforces_newly_enabled_authentication() {
             revision: 2,
             physical: false,
         };
-        let resume = async { signal(Signal::CONT).expect("process should be running") };
+        let resume = async { lagging.resume() };
         let (compacted, ()) = tokio::join!(biased; kv.compact(compaction), resume);
         let rejected = compacted.expect_err("compaction should require authentication now");
         assert_eq!(rejected.message(), "etcdserver: user name is empty");

@@ -3,7 +3,6 @@
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::PutRequest;
@@ -59,13 +58,8 @@ fn member_without_a_store_waits_for_its_peers() {
     systemd
         .set_read_timeout(Some(BOUND))
         .expect("timeout should be set");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
     let log = fs::File::create(dir.0.join("log")).expect("log should be created");
-    command
-        .args(three[1].args())
-        .env("NOTIFY_SOCKET", socket)
-        .stderr(log);
-    three[1].child = command.spawn().expect("server should start");
+    three[1].start_with(|command| command.env("NOTIFY_SOCKET", socket).stderr(log));
     until("readiness", || {
         let mut message = [0; 100];
         let length = systemd

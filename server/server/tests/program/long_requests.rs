@@ -147,7 +147,7 @@ async fn longest_waits(server: Server) -> [Duration; 2] {
 /// Returns the server's peak resident memory in KiB.
 #[cfg(target_os = "linux")]
 fn memory_kb(server: &Server) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.child.id()));
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid()));
     let status = status.expect("process should be running");
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let peak = peak

@@ -7,7 +7,6 @@ use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 use little_raft_api::health::HealthCheckRequest;
 use little_raft_api::health::health_check_response::ServingStatus;
 use little_raft_api::health::health_client::HealthClient;
-use rustix::process::{Pid, Signal, kill_process};
 use tonic::Code;
 
 use crate::bound::block_on;
@@ -93,8 +92,7 @@ fn health_watch_does_not_delay_shutdown() {
         let watch = health.watch(HealthCheckRequest::default()).await;
         let mut watch = watch.expect("health watch should start").into_inner();
         watch.message().await.expect("stream should start");
-        kill_process(Pid::from_child(&server.child), Signal::TERM)
-            .expect("process should be running");
+        server.request_stop();
         let rest = watch.message().await.expect("stream should end cleanly");
         assert_eq!(rest, None);
     });

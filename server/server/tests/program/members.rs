@@ -1,13 +1,13 @@
 //! Tests the `member` commands (add, remove, promote and update) against a running cluster.
 
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use crate::bound::output;
 use crate::common::skipped::skipped;
-use crate::common::{Server, TestDir, free_port};
+use crate::common::{Server, free_port, free_url};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -84,10 +84,7 @@ fn leader(endpoints: &str) -> Option<String> {
 fn ended(server: &mut Server) -> Option<i32> {
     let mut status = None;
     until("the server to exit", || {
-        status = server
-            .child
-            .try_wait()
-            .expect("failed to wait for the process");
+        status = server.exit_status();
         status.is_some()
     });
     status.expect("wait should have set a value").code()
@@ -105,7 +102,7 @@ fn member_is_added_catches_up_and_is_removed() {
         members(&all).iter().all(|row| row[4].starts_with("http"))
     });
 
-    let peer = format!("http://127.0.0.1:{}", free_port());
+    let peer = free_url();
     let added = done(&all, &["member", "add", "four", "--peer-urls", &peer]);
     let cluster = three[0].flag("--initial-cluster");
     assert!(added.contains(" added to cluster "), "{added}");
@@ -200,7 +197,7 @@ fn returning_member_follows_leader_added_in_its_absence() {
         members(&all).iter().all(|row| row[4].starts_with("http"))
     });
     three[2].kill();
-    let peer = format!("http://127.0.0.1:{}", free_port());
+    let peer = free_url();
     // Use a long timeout, because the killed member may have been the leader.
     let add = ["--command-timeout=20s", "member", "add", "four"];
     done(&all, &[&add[..], &["--peer-urls", &peer]].concat());
@@ -253,7 +250,7 @@ fn promote_move_leader_and_update_peer_url() {
     let three = Server::three();
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
-    let peer = format!("http://127.0.0.1:{}", free_port());
+    let peer = free_url();
     let added = done(
         &all,
         &["member", "add", "four", "--learner", "--peer-urls", &peer],
@@ -293,7 +290,7 @@ fn promote_move_leader_and_update_peer_url() {
     let rejected = ctl(&others, &["move-leader", &from]);
     assert!(text(&rejected.stderr).contains("no leader endpoint given at --endpoints"));
 
-    let new_peer = format!("http://127.0.0.1:{}", free_port());
+    let new_peer = free_url();
     let updated = done(&all, &["member", "update", &id, "--peer-urls", &new_peer]);
     assert!(
         updated.contains(&format!("Member {id:>16} updated in cluster")),
@@ -519,41 +516,20 @@ fn member_awaiting_snapshot_does_not_log_add_hint() {
             &["put", &format!("key{number}"), &value],
         );
     }
-    let (client, peer) = (free_port(), free_port());
-    let (client, peer) = (
-        format!("http://127.0.0.1:{client}"),
-        format!("http://127.0.0.1:{peer}"),
-    );
+    let peer = free_url();
     done(
         &server.client_url,
         &["member", "add", "two", "--peer-urls", &peer],
     );
     let cluster = format!("{},two={peer}", server.flag("--initial-cluster"));
-    let folder = TestDir::new();
-    let log = folder.0.join("log");
-    let mut newcomer = Command::new("strace")
-        .args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=recvfrom"])
-        .args(["-e", "inject=recvfrom:delay_enter=200000"])
-        .args([env!("CARGO_BIN_EXE_little-raft"), "serve"])
-        .args(["--exit-with-stdin", "--name=two"])
-        .args([
-            "--initial-cluster-state=existing",
-            "--initial-cluster",
-            &cluster,
-        ])
-        .args([
-            "--initial-advertise-peer-urls",
-            &peer,
-            "--listen-peer-urls",
-            &peer,
-        ])
-        .args(["--listen-client-urls", &client, "--data-dir"])
-        .arg(folder.0.join("data"))
-        .stdin(Stdio::piped())
-        .stderr(std::fs::File::create(&log).expect("file should be created"))
-        .spawn()
-        .expect("strace should start");
-    let logged = || std::fs::read_to_string(&log).expect("path should exist");
+    let args = [
+        &["-f", "-qq", "-o", "/dev/null", "-e", "trace=recvfrom"][..],
+        &["-e", "inject=recvfrom:delay_enter=200000"],
+        &[env!("CARGO_BIN_EXE_little-raft"), "serve", "--name=two"],
+        &["--exit-with-stdin", "--initial-cluster-state=existing"],
+    ];
+    let mut newcomer = Server::start_member("strace".as_ref(), &args.concat(), &peer, &cluster);
+    let logged = || newcomer.logged();
     until("the log message", || {
         logged().contains("waiting for a snapshot from the leader")
     });
@@ -568,17 +544,14 @@ fn member_awaiting_snapshot_does_not_log_add_hint() {
         !since.contains("waiting for the leader to contact this member"),
         "{all}"
     );
-    drop(newcomer.stdin.take());
-    newcomer
-        .wait()
-        .expect("process should exit when stdin closes");
+    newcomer.wait();
 }
 
 #[test]
 fn joining_member_logs_what_it_waits_for() {
     let server = Server::ours();
     soon(&server.client_url, &["put", "key", "x"]);
-    let peer = format!("http://127.0.0.1:{}", free_port());
+    let peer = free_url();
     let cluster = server.flag("--initial-cluster");
     let joiner = Server::joining("two", &peer, &cluster, &[]);
     until("the log message", || {
@@ -597,12 +570,7 @@ fn joining_member_logs_what_it_waits_for() {
 
     // The only other member in this server's `--initial-cluster` does not exist.
     let nobody = format!("nobody=http://127.0.0.1:{}", free_port());
-    let mut lost = Server::joining(
-        "lost",
-        &format!("http://127.0.0.1:{}", free_port()),
-        &nobody,
-        &[],
-    );
+    let mut lost = Server::joining("lost", &free_url(), &nobody, &[]);
     assert_eq!(ended(&mut lost), Some(1));
     let logged = lost.logged();
     assert!(
@@ -617,7 +585,7 @@ fn joining_member_logs_what_it_waits_for() {
 fn member_joins_through_one_peer_and_changes_address() {
     let server = Server::ours();
     soon(&server.client_url, &["put", "key", "x"]);
-    let peer = format!("http://127.0.0.1:{}", free_port());
+    let peer = free_url();
     let mut joiner = Server::joining_at("two", &peer, &server.flag("--listen-peer-urls"));
     until("the new member to become a voter", || {
         is_voter(&server.client_url, &peer)
@@ -625,7 +593,7 @@ fn member_joins_through_one_peer_and_changes_address() {
     assert_eq!(soon(&joiner.client_url, &["get", "key"]), "key\nx\n");
 
     joiner.kill();
-    let there = format!("http://127.0.0.1:{}", free_port());
+    let there = free_url();
     joiner.set_flag("--listen-peer-urls", &there);
     joiner.set_flag("--advertise-peer-url", &there);
     joiner.restart();

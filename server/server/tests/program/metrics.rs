@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::bound;
 use crate::common::skipped::skipped;
-use crate::common::{Server, free_port, http};
+use crate::common::{Server, free_url, http};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -109,7 +109,7 @@ fn metric_types_and_labels_match_etcd() {
 
 #[test]
 fn write_is_counted_and_each_stage_is_timed() {
-    let pages = format!("http://127.0.0.1:{}", free_port());
+    let pages = free_url();
     let server = Server::ours_with(&["--metrics=extensive", "--listen-metrics-urls", &pages]);
     let calls = |code: &str| {
         format!(

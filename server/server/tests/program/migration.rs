@@ -82,9 +82,7 @@ fn systemd_is_notified_of_startup_readiness_and_shutdown() {
     hears("READY=1");
     let address = server.address();
     TcpStream::connect(address).expect("server should accept connections");
-    let id = server.child.id().to_string();
-    let sent = Command::new("kill").args(["-TERM", &id]).status();
-    assert!(sent.expect("kill should run").success());
+    server.request_stop();
     hears("STOPPING=1");
 }
 

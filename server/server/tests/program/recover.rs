@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::{Server, TestDir, free_port};
+use crate::common::{Server, TestDir, free_url};
 use crate::ctl::{after, ctl, members, revision, soon, text, until};
 
 fn recover(dir: &str, word: &[&str]) -> (Option<i32>, String, String) {
@@ -169,7 +169,7 @@ fn p59_cluster_recovers_from_its_last_member() {
 
     // Two servers join the recovered cluster: a new server, and an old server whose data directory
     // was wiped.
-    let url = format!("http://127.0.0.1:{}", free_port());
+    let url = free_url();
     soon(&first, &["member", "add", "four", "--peer-urls", &url]);
     let four = Server::joining("four", &url, &format!("m0={peer}"), &[]);
     let votes = |url: &str| {

@@ -9,7 +9,7 @@ use little_raft_api::etcdserverpb::PutRequest;
 
 use crate::bound::block_on;
 use crate::cluster::leader;
-use crate::common::{Server, TestDir, disable_elections, free_port};
+use crate::common::{Server, TestDir, disable_elections, free_url};
 use crate::ctl::{ctl, members, soon, text, until};
 
 /// Re-admission needs a leader that stays in office for ten election timeouts, which a shorter
@@ -31,10 +31,6 @@ fn member_file(server: &Server) -> PathBuf {
 
 fn peer_url(server: &Server) -> String {
     server.flag("--initial-advertise-peer-urls")
-}
-
-fn free_url() -> String {
-    format!("http://127.0.0.1:{}", free_port())
 }
 
 /// Kills the server and removes its data directory and its member file. Returns their new location.

@@ -15,7 +15,7 @@ use prost::Message;
 use tonic::Code;
 
 use crate::bound::{block_on, output};
-use crate::common::{Server, TestDir, free_port, http};
+use crate::common::{Server, TestDir, free_port, free_url, http};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -56,16 +56,10 @@ impl Server {
     }
 
     fn terminate(&mut self) -> Option<i32> {
-        let id = self.child.id().to_string();
-        let sent = Command::new("kill").args(["-TERM", &id]).status();
-        assert!(sent.expect("kill should run").success());
+        self.request_stop();
         let start = Instant::now();
         while start.elapsed() < TIMEOUT {
-            if let Some(status) = self
-                .child
-                .try_wait()
-                .expect("failed to wait for the process")
-            {
+            if let Some(status) = self.exit_status() {
                 return status.code();
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -92,10 +86,7 @@ fn port_in_use_and_locked_directory_are_rejected() {
         !folder.0.join("data").exists(),
         "the directory should not exist"
     );
-    let (client, peer) = (
-        format!("http://127.0.0.1:{}", free_port()),
-        format!("http://127.0.0.1:{}", free_port()),
-    );
+    let (client, peer) = (free_url(), free_url());
     let data = server.data_dir();
     let args = [
         "serve",
@@ -148,10 +139,7 @@ fn unwritable_directory_is_reported() {
     let folder = TestDir::new();
     let file = folder.0.join("file");
     std::fs::write(&file, "in the way").expect("file should be writable");
-    let (client, inside) = (
-        format!("http://127.0.0.1:{}", free_port()),
-        file.join("data").display().to_string(),
-    );
+    let (client, inside) = (free_url(), file.join("data").display().to_string());
     fails(
         &[
             "serve",
@@ -203,12 +191,8 @@ fn broken_stderr_does_not_stop_the_server() {
     let mut server = Server::ours();
     block_on(async { server.channel().await });
     assert_eq!(server.terminate(), Some(0));
-    server.child = Command::new(PROGRAM)
-        .args(server.args())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("process should start");
-    drop(server.child.stderr.take());
+    let (_, closed) = std::io::pipe().expect("pipe should be created");
+    server.start_with(|command| command.stderr(closed));
     let answer = block_on(async { server.kv().await.put(put("key", 3)).await });
     answer.expect("put should succeed");
     assert_eq!(value(&server, "key"), b"xxx");

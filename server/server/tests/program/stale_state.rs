@@ -1,7 +1,6 @@
 //! A member that has just started must not serve stale state, even for serializable reads.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use little_raft_api::etcdserverpb::kv_client::KvClient;
@@ -51,14 +50,6 @@ async fn watch_from_now(channel: Channel) -> (Watches, i64) {
     )
 }
 
-fn signal(servers: &[Server], signal: &str) {
-    for server in servers {
-        let id = server.child.id().to_string();
-        let sent = Command::new("kill").args([signal, &id]).status();
-        assert!(sent.expect("kill should run").success());
-    }
-}
-
 /// Performs a read and starts a watch concurrently.
 async fn ask(channel: Channel) -> (RangeResponse, Watches, i64) {
     let (read, (watches, begun)) =
@@ -69,13 +60,13 @@ async fn ask(channel: Channel) -> (RangeResponse, Watches, i64) {
 /// Starts the last member while the other members are paused, sends it a read and a watch request,
 /// and then resumes the other members.
 async fn ask_first(three: &mut [Server]) -> (RangeResponse, Watches, i64) {
-    signal(&three[..2], "-STOP");
+    three[..2].iter().for_each(|server| server.pause());
     three[2].restart();
     let mut asked = tokio::spawn(ask(three[2].channel().await));
     let early = timeout(SILENCE, &mut asked).await;
     let address = three[2].address();
     let live = http(address, "/livez");
-    signal(&three[..2], "-CONT");
+    three[..2].iter().for_each(|server| server.resume());
     assert!(live.starts_with("HTTP/1.1 200"), "{live}");
     match early {
         Ok(early) => early.expect("task should not panic"),

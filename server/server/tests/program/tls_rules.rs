@@ -172,9 +172,7 @@ fn server_without_usable_cipher_suite_does_not_start() {
         (&["--tls-min-version=TLS1.1"], "TLS1.2, TLS1.3"),
     ] {
         let mut server = Server::ours_with(flags);
-        until("the server to exit", || {
-            matches!(server.child.try_wait(), Ok(Some(_)))
-        });
+        until("the server to exit", || server.exit_status().is_some());
         assert!(server.logged().contains(says), "{}", server.logged());
     }
 }

@@ -19,7 +19,6 @@ use little_raft_api::lock::LockRequest;
 use little_raft_api::lock::lock_client::LockClient;
 use little_raft_api::mvccpb::Event;
 use little_raft_cli::demo::client::Outcome;
-use rustix::process::{Pid, Signal, kill_process};
 
 use crate::bound::block_on;
 use crate::common::Server;
@@ -364,8 +363,7 @@ fn shutdown_cancels_long_running_requests_immediately() {
         let mut kept = kept.expect("stream should open").into_inner();
         kept.message().await.expect("request should succeed");
         let begun = Instant::now();
-        kill_process(Pid::from_child(&server.child), Signal::TERM)
-            .expect("process should be running");
+        server.request_stop();
         let ended = [
             watches
                 .next_or_end()
@@ -386,12 +384,7 @@ fn shutdown_cancels_long_running_requests_immediately() {
             health.message().await.expect("stream should end cleanly"),
             None
         );
-        while server
-            .child
-            .try_wait()
-            .expect("failed to poll the process")
-            .is_none()
-        {
+        while server.exit_status().is_none() {
             // The grace period for in-flight requests is 5 seconds.
             assert!(
                 begun.elapsed() < Duration::from_secs(4),

@@ -9,7 +9,7 @@ use little_raft_api::etcdserverpb::PutRequest;
 use serde_json::Value;
 
 use crate::bound::{block_on, output};
-use crate::common::{Server, free_port};
+use crate::common::{Server, free_url};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const WITNESS: usize = 2;
@@ -68,12 +68,6 @@ fn leader(three: &[Server]) -> usize {
     })
 }
 
-fn signal(server: &Server, signal: &str) {
-    let id = server.child.id().to_string();
-    let sent = Command::new("kill").args([signal, &id]).status();
-    assert!(sent.expect("kill should run").success());
-}
-
 fn bytes_in(dir: &Path) -> u64 {
     let entries = std::fs::read_dir(dir).expect("path should be readable");
     let bytes = entries.map(|entry| {
@@ -129,11 +123,11 @@ fn witness_lets_either_full_replica_fail() {
     for _ in 0..4 {
         let leads = leader(&three);
         let other = 1 - leads;
-        signal(&three[other], "-STOP");
+        three[other].pause();
         put_all(&three[leads], keys(written), &value);
         written += 10;
         three[leads].kill();
-        signal(&three[other], "-CONT");
+        three[other].resume();
         assert_eq!(
             all_keys(&three[other]),
             written,
@@ -220,7 +214,7 @@ fn witness_joins_and_leaves() {
     let members = first.flag("--initial-cluster");
     soon(&first.client_url, &["put", "key", "x"]);
     let join = |name: &str, flags: &[&str]| {
-        let peer = format!("http://127.0.0.1:{}", free_port());
+        let peer = free_url();
         let add = ["member", "add", name, "--peer-urls", &peer];
         let added = soon(&first.client_url, &[&add[..], flags].concat());
         let joined = Server::joining(name, &peer, &members, flags);
@@ -253,12 +247,7 @@ fn witness_joins_and_leaves() {
         .next()
         .expect("row should have an ID");
     soon(&first.client_url, &["member", "remove", id]);
-    let ended = until("the server to exit", || {
-        witness
-            .child
-            .try_wait()
-            .expect("failed to wait for the process")
-    });
+    let ended = until("the server to exit", || witness.exit_status());
     assert_eq!(ended.code(), Some(0), "{}", witness.logged());
 }
 
@@ -285,10 +274,7 @@ fn data_directory_cannot_switch_between_witness_and_full() {
         ),
     ] {
         three[n].restart();
-        let child = &mut three[n].child;
-        let ended = until("the server to exit", || {
-            child.try_wait().expect("failed to wait for the process")
-        });
+        let ended = until("the server to exit", || three[n].exit_status());
         assert_eq!(ended.code(), Some(1));
         assert!(three[n].logged().contains(why), "{}", three[n].logged());
     }
@@ -300,15 +286,11 @@ fn data_directory_cannot_switch_between_witness_and_full() {
 fn member_started_as_wrong_kind_reports_mismatch() {
     let first = Server::ours();
     let members = first.flag("--initial-cluster");
-    let peer = format!("http://127.0.0.1:{}", free_port());
+    let peer = free_url();
     let add = ["member", "add", "w", "--witness", "--peer-urls", &peer];
     soon(&first.client_url, &add);
     let mut full = Server::joining("w", &peer, &members, &[]);
-    let ended = until("the server to exit", || {
-        full.child
-            .try_wait()
-            .expect("failed to wait for the process")
-    });
+    let ended = until("the server to exit", || full.exit_status());
     assert_eq!(ended.code(), Some(1));
     let logged = full.logged();
     assert!(

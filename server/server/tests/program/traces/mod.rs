@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::PutRequest;
 use opentelemetry_proto::tonic::trace::v1::Span;
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use rustix::process::{WaitOptions, waitpid};
 use tonic::{Request, Status};
 
 use crate::bound::block_on;
@@ -60,9 +60,8 @@ async fn three(address: &str) -> Vec<Server> {
 }
 
 fn pause(server: &Server) {
-    let pid = Pid::from_child(&server.child);
-    kill_process(pid, Signal::STOP).expect("process should be running");
-    waitpid(Some(pid), WaitOptions::UNTRACED).expect("process should stop");
+    server.pause();
+    waitpid(Some(server.pid()), WaitOptions::UNTRACED).expect("process should stop");
 }
 
 /// Puts a key in `trace` while the servers in `paused` are suspended for `PAUSE`.
@@ -73,8 +72,7 @@ async fn slow_put(server: &Server, trace: u128, paused: &[Server]) {
         until(|| http(server.address(), "/metrics").contains(waits)).await;
         tokio::time::sleep(PAUSE).await;
         for server in paused {
-            kill_process(Pid::from_child(&server.child), Signal::CONT)
-                .expect("process should resume");
+            server.resume();
         }
     };
     let (answer, ()) = tokio::join!(put(server, Some((trace, true))), resume);

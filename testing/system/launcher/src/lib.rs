@@ -1,0 +1,12 @@
+//! Starts Little Raft and etcd servers as child processes, for tests and benchmarks.
+//!
+//! [`Server`] starts a member of a cluster. For TLS, a wrapper such as `strace`, or other special
+//! cases, pass the flags from [`MemberFlags`] to a [`Process`]. All functions panic on failure.
+
+mod process;
+mod resources;
+mod server;
+
+pub use process::Process;
+pub use resources::{TestDir, free_address, free_port, free_url};
+pub use server::{Addresses, MemberFlags, Product, Server};
