@@ -212,6 +212,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     fn shorten(&mut self, failed: &mut Failed, change: impl FnOnce(&mut Options)) {
         self.options = failed.options.clone();
         change(&mut self.options);
+        if self.options == failed.options {
+            return;
+        }
         let report = self.run(failed.seed);
         let violation = report.violation;
         if let Some(still) = violation.filter(|violation| violation.invariant == failed.invariant) {
