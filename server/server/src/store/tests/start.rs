@@ -16,10 +16,8 @@ fn startup_after_crash_reads_the_file_once() {
     let left = file.copy();
     let started = corruption::open(&left).unwrap();
     assert_eq!(started.reader().bytes(), bytes);
-    // redb's debug assertions read all pages a second time.
-    let times = if cfg!(debug_assertions) { 2 } else { 1 };
     let read = left.read_bytes() as u64;
-    assert!(read < times * bytes * 5 / 4, "{read} of {bytes}");
+    assert!(read < bytes * 5 / 4, "{read} of {bytes}");
 }
 
 /// Early versions did not store an aggregate checksum.
