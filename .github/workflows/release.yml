@@ -24,7 +24,7 @@ jobs:
       - run: rustup target add ${{ matrix.target }}
       - run: cargo build --profile dist --locked --target ${{ matrix.target }}
       - run: server/packaging/build target/${{ matrix.target }}/dist/little-raft packages
-      - run: sudo server/packaging/tests/service packages/*.deb
+      - run: sudo testing/system/packages/service packages/*.deb
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.target }}

@@ -27,8 +27,8 @@ fn scenarios_match_their_transcripts() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// Each recorded scenario passes all safety checks when its bug is disabled. `.ci/recordings` also
-/// runs the scenario with the bug enabled and writes the recording.
+/// Each recorded scenario passes all safety checks when its bug is disabled.
+/// `testing/sim/recordings` also runs the scenario with the bug enabled and writes the recording.
 #[test]
 fn recordings_can_be_generated() {
     for path in scripts_in("tests/recordings") {

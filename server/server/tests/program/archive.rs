@@ -1,5 +1,5 @@
-//! Tests of the archive with real processes and a local directory. `.ci/archive` also tests against
-//! an S3 server.
+//! Tests of the archive with real processes and a local directory. `testing/system/archive/run`
+//! also tests against an S3 server.
 
 use std::fs;
 use std::net::TcpListener;

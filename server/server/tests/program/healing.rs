@@ -1,5 +1,5 @@
-//! Self-healing: servers that lose all or part of their data recover it automatically. `.ci/heal`
-//! tests more kinds of corruption under load.
+//! Self-healing: servers that lose all or part of their data recover it automatically.
+//! `testing/system/self-healing` tests more kinds of corruption under load.
 
 use std::fs;
 use std::os::unix::fs::FileExt;

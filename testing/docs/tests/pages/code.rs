@@ -56,7 +56,10 @@ fn code_samples_come_from_examples_or_doctests() {
     let mut count = 0;
     let mut unmatched = Vec::new();
     for (language, extension) in [("rust", "rs"), ("python", "py"), ("go", "go")] {
-        let mut examples = sources(&["library/examples", "server/compat/uses"], extension);
+        let mut examples = sources(
+            &["library/examples", "testing/system/clients/recipes"],
+            extension,
+        );
         if language == "rust" {
             examples += &doc_comments();
         }
