@@ -1,89 +1,89 @@
-# Starts a three-member cluster for tests that kill members. Sourced by scripts in .ci. $kind is
-# "ours" (Little Raft), "etcd", or "witness" (Little Raft with one witness).
+# Shell interface to cluster.py. Sourcing this file creates an empty cluster in the directory $dir.
 
-ours=${LITTLE_RAFT:-target/release/little-raft}
-[ -n "${LITTLE_RAFT:-}" ] || cargo build -q --release
-etcd=$(.ci/install-etcd)
+export ETCDCTL_API=3
+# The members' URLs, and the process IDs of other background processes, by name.
+declare -A client_url peer_url processes
 
-dir=$(mktemp -d)
-declare -A members servers peers
-# Kills processes and suppresses bash's job messages.
-end() { { kill -9 "$@"; wait "$@"; } 2>/dev/null || true; }
-trap 'end "${members[@]}" "${servers[@]}"; rm -rf "$dir"' EXIT
-fail() {
-  echo "$1" >&2
-  tail -n 20 "$dir"/*.log | cut -c 1-300 >&2
-  exit 1
+# cluster REQUEST...: sends a request to the launcher, and prints the response.
+cluster() {
+  local IFS=$'\t' response
+  echo "$*" >&"$requests"
+  read -r response <&"$responses" || fail "the launcher failed: $*"
+  [ -z "$response" ] || echo "$response"
 }
 
-cluster=
-ports=($(testing/system/free-port 8))
-for n in 0 1 2; do
-  endpoint=127.0.0.1:${ports[n]}
-  peers[$endpoint]=http://127.0.0.1:${ports[n + 3]}
-  cluster+=,$endpoint=${peers[$endpoint]}
-done
-witness=
-[ "$kind" != witness ] || witness=$endpoint
-export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=$(printf '%s\n' "${!peers[@]}" | grep -vxF "$witness" | paste -sd,)
-urls=http://${ETCDCTL_ENDPOINTS//,/,http://}
-
-start_member() {
-  local program=("$etcd")
-  [ "$kind" = etcd ] || program=("$ours" serve)
-  [ -z "$witness" ] || program+=(--initial-witnesses "$witness")
-  [ "$1" != "$witness" ] || program+=(--witness)
-  "${program[@]}" --name "$1" --data-dir "$dir/$1" --initial-cluster "${cluster#,}" \
-    --listen-client-urls "http://$1" --advertise-client-urls "http://$1" \
-    --listen-peer-urls "${peers[$1]}" --initial-advertise-peer-urls "${peers[$1]}" &>>"$dir/$1.log" &
-  members[$1]=$!
-}
-for endpoint in "${!peers[@]}"; do start_member "$endpoint"; done
-
-# Kills the leader and restarts it immediately. Fails if there is no leader.
-kill_leader() {
-  local leader
-  leader=$(etcdctl endpoint status 2>/dev/null | awk -F', ' '$5 == "true" { print $1 }') || true
-  [ -n "$leader" ] || return 1
-  end "${members[$leader]}"
-  start_member "$leader"
+open_cluster() {
+  coproc { exec "$(dirname "${BASH_SOURCE[0]}")/cluster.py"; }
+  launcher=$!
+  # Duplicate the descriptors, because bash closes the original ones in subshells.
+  exec {responses}<&"${COPROC[0]}" {requests}>&"${COPROC[1]}"
+  dir=$(cluster dir)
 }
 
-# kill_leaders_until_end PID: kills the leader every ten seconds until PID exits.
-kill_leaders_until_end() {
+close_cluster() {
+  kill_processes
+  kill "$launcher" && wait "$launcher"
+}
+
+# add_member NAME [CLIENT_SCHEME [PEER_SCHEME]]
+add_member() { read -r "client_url[$1]" "peer_url[$1]" < <(cluster add "$@"); }
+
+# start_cluster ours|etcd|witness: starts the members `one`, `two` and `three`, and sets $urls and
+# ETCDCTL_ENDPOINTS. `witness` is Little Raft with `three` as a witness.
+start_cluster() {
+  local name command
+  [ -v 'client_url[one]' ] || for name in one two three; do add_member $name; done
+  if [ "$1" = etcd ]; then command=("$(.ci/install-etcd)"); else command=("$LITTLE_RAFT" serve); fi
+  [ "$1" != witness ] || command+=(--initial-witnesses three)
+  for name in one two; do cluster start $name "${command[@]}"; done
+  urls=${client_url[one]},${client_url[two]}
+  if [ "$1" = witness ]; then command+=(--witness); else urls+=,${client_url[three]}; fi
+  cluster start three "${command[@]}"
+  export ETCDCTL_ENDPOINTS=${urls//http:\/\//}
+}
+
+# Builds an optimized binary, unless LITTLE_RAFT is set.
+use_release_binary() {
+  [ -n "${LITTLE_RAFT:-}" ] || cargo build -q --release
+  LITTLE_RAFT=${LITTLE_RAFT:-target/release/little-raft}
+}
+
+# Sets $leader to the leader's name. Fails if there is no leader.
+find_leader() { leader=$(cluster leader) && [ -n "$leader" ]; }
+
+# Kills the leader and restarts it immediately.
+kill_leader() { find_leader && cluster kill "$leader" && cluster start "$leader"; }
+
+# kill_leaders_until_exit PID: kills the leader every ten seconds until PID exits.
+kill_leaders_until_exit() {
   while ! timeout 10 tail --pid "$1" -f /dev/null; do kill_leader || true; done
 }
 
-# kill_in_turn_until_end PID COMMAND...: kills the next member every ten seconds until PID exits.
-# The member stays down for five seconds, during which COMMAND must succeed. $dir/killed lists the
-# killed members.
-kill_in_turn_until_end() {
-  local all=("${!peers[@]}") turn=0 victim pause
-  while ! timeout 5 tail --pid "$1" -f /dev/null; do
-    victim=${all[turn++ % 3]}
-    kill -0 "${members[$victim]}" || fail "$victim exited unexpectedly"
-    end "${members[$victim]}"
-    sleep 5 &
-    pause=$!
-    until_works 15 "${@:2}"
-    echo "$victim" >>"$dir/killed"
-    wait "$pause"
-    start_member "$victim"
-  done
+# start_process NAME COMMAND...: runs COMMAND in the background, with its output in $dir/NAME.log.
+start_process() {
+  "${@:2}" &>>"$dir/$1.log" &
+  processes[$1]=$!
 }
 
-each_was_killed() { [ -f "$dir/killed" ] && [ "$(sort -u "$dir/killed" | wc -l)" = 3 ]; }
-
-start_server() {
-  "$@" &>>"$dir/${1##*/}.log" &
-  servers[${1##*/}]=$!
+kill_processes() {
+  local pid
+  for pid in "${processes[@]}"; do kill -9 "$pid" && wait "$pid" || true; done 2>/dev/null
+  processes=()
 }
 
-# until_works SECONDS COMMAND...: retries COMMAND, which may fail while there is no leader.
-until_works() {
-  local end=$((SECONDS + $1))
-  until "${@:2}" &>>"$dir/tries.log"; do
-    [ $SECONDS -lt $end ] || fail "still failing after $1 s: ${*:2}"
+# retry SECONDS COMMAND...: runs COMMAND until it succeeds.
+retry() {
+  local deadline=$((SECONDS + $1))
+  until "${@:2}" &>>"$dir/retries.log"; do
+    [ $SECONDS -lt $deadline ] || fail "still failing after $1 s: ${*:2}"
     sleep 0.2
   done
 }
+
+fail() {
+  echo "$1" >&2
+  exit 1
+}
+
+open_cluster
+trap '[ $? = 0 ] || tail -n 20 "$dir"/*.log | cut -c 1-300 >&2 || true; close_cluster' EXIT

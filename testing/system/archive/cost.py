@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 
-from programs import PROGRAM, Cluster, Load, Scene
+from fixtures import PROGRAM, Cluster, Load, Scene
 
 MINUTES = float(sys.argv[1]) if len(sys.argv) > 1 else 10
 URL, RATE, ROUNDS = "s3://past/cost", 1_000, 7
@@ -22,7 +22,7 @@ def size(scene):
 
 def keep_pace(name, cluster, minutes):
     """Runs the workload, prints a table row and returns the number of writes."""
-    busy = lambda: sum(member.processor_seconds() for member in cluster.members)
+    busy = lambda: sum(member.cpu_seconds() for member in cluster.members)
     before, load = busy(), Load(cluster, RATE, clients=16)
     time.sleep(60 * minutes)
     load.end()
@@ -33,7 +33,7 @@ def keep_pace(name, cluster, minutes):
 
 
 def greatest_rate(cluster):
-    endpoints = ",".join(f"127.0.0.1:{member.port}" for member in cluster.members)
+    endpoints = ",".join(member.endpoint for member in cluster.members)
     said = subprocess.run([PROGRAM, "--endpoints", endpoints, "check", "perf", "--load=xl", "--duration=4s"], capture_output=True, text=True)
     return int(re.search(r"(\d+) writes/s", said.stdout)[1])
 

@@ -7,7 +7,7 @@ import os
 import signal
 import time
 
-from programs import Cluster, Load, Scene, encoded, pairs, spelled, until
+from fixtures import Cluster, Load, Scene, encoded, pairs, spelled, until
 
 URL = "s3://past/failures"
 
@@ -42,7 +42,7 @@ def overflow_the_log(scene, cluster):
     until("the status", lambda: is_behind(cluster))
     compare = {"key": encoded(b"none"), "target": "VALUE", "value": encoded(os.urandom(1_000_000))}
     for _ in range(400):
-        cluster.members[0].call("kv/txn", {"compare": [compare], "failure": [{"request_put": {"key": encoded(b"k"), "value": encoded(b"v")}}]})
+        cluster.members[0].request("kv/txn", {"compare": [compare], "failure": [{"request_put": {"key": encoded(b"k"), "value": encoded(b"v")}}]})
 
 
 def start_store(scene):
@@ -51,7 +51,7 @@ def start_store(scene):
 
 
 def check_gap(scene, cluster, lost):
-    kept = sum(file.stat().st_size for file in (scene.folder / cluster.members[0].name / "raft").glob("*.log"))
+    kept = sum(file.stat().st_size for file in (cluster.members[0].data / "raft").glob("*.log"))
     assert kept < 400_000_000, f"the log has {kept} bytes"
     assert "GAP" in scene.run("archive", "list", "--archive-url", URL).stdout
     refused = scene.run("snapshot", "restore", URL, "--dry-run", "--at", spelled(lost), check=False)
@@ -65,7 +65,7 @@ def try_credentials(scene, cluster):
         for member in cluster.members:
             member.kill()
             member.start(**variables)
-        until("a write", lambda: cluster.members[0].call("kv/put", {"key": encoded(b"credentials"), "value": encoded(str(is_right).encode())}))
+        until("a write", lambda: cluster.members[0].put("credentials", str(is_right)))
         if not is_right:
             until("advice", lambda: is_behind(cluster) and "check that the credentials are set and valid" in cluster.writer().log.read_text())
     until("archiving to resume", lambda: has_all(scene, cluster))

@@ -8,7 +8,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from programs import Cluster, Load, Scene, encoded, pairs, spelled, until
+from fixtures import Cluster, Load, Scene, pairs, spelled, until
 
 KILLS, MOMENTS = map(int, [*sys.argv[1:], *["20", "100"][len(sys.argv) - 1 :]])
 URL = "s3://past/kills"
@@ -66,7 +66,7 @@ def restore_twice(scene, moment):
     for twin in twins:
         found, revision = twin.members[2].keys()
         assert found == keys and revision > highest, f"timeline {twin.history} starts with the wrong keys or revision ({revision})"
-        twin.members[1].call("kv/put", {"key": encoded(b"history"), "value": encoded(twin.history.encode())})
+        twin.members[1].put("history", twin.history)
         highest = revision + 1
     for twin in twins:
         until("the write to be archived", lambda: archived(scene, "--from-timeline", twin.history) == twin.members[0].keys())

@@ -1,14 +1,16 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -17,46 +19,51 @@ import (
 	"google.golang.org/grpc/backoff"
 )
 
+// A cluster is a set of members that are managed by testing/system/cluster.py.
 type cluster struct {
-	dir     string
-	members []*member
+	launcher  *exec.Cmd
+	requests  io.WriteCloser
+	responses *bufio.Reader
+	command   []string
+	members   []*member
 }
 
 type member struct {
-	command       []string
-	name, dir     string
-	address, peer string
-	cluster       string
-	state         string
-	process       *exec.Cmd
+	cluster                       *cluster
+	name, dir, log, address, peer string
 }
 
 func startCluster(command []string) *cluster {
-	dir, err := os.MkdirTemp("", "beside")
+	launcher := exec.Command("testing/system/cluster.py")
+	launcher.Stderr = os.Stderr
+	requests, err := launcher.StdinPipe()
 	check(err)
-	printed, err := exec.Command("testing/system/free-port", "6").Output()
+	responses, err := launcher.StdoutPipe()
 	check(err)
-	ports := strings.Fields(string(printed))
-	c := &cluster{dir: dir}
-	var initialMembers []string
-	for n := range 3 {
-		m := &member{command: command, name: fmt.Sprintf("m%d", n), state: "new"}
-		m.dir, m.address, m.peer = filepath.Join(dir, m.name), "127.0.0.1:"+ports[n], "http://127.0.0.1:"+ports[n+3]
-		initialMembers = append(initialMembers, m.name+"="+m.peer)
-		c.members = append(c.members, m)
+	check(launcher.Start())
+	command = append(command, "--heartbeat-interval=100", "--election-timeout=1000", "--snapshot-count=1000", "--bcrypt-cost=4")
+	c := &cluster{launcher: launcher, requests: requests, responses: bufio.NewReader(responses), command: command}
+	for _, name := range []string{"one", "two", "three"} {
+		urls, path := c.request("add", name), filepath.Join(c.request("dir")[0], name)
+		c.members = append(c.members, &member{c, name, path + "/data", path + ".log", strings.TrimPrefix(urls[0], "http://"), urls[1]})
 	}
 	for _, m := range c.members {
-		m.cluster = strings.Join(initialMembers, ",")
 		m.start()
 	}
 	return c
 }
 
+// request sends one request to the launcher, and returns the fields of the response.
+func (c *cluster) request(fields ...string) []string {
+	fmt.Fprintln(c.requests, strings.Join(fields, "\t"))
+	response, err := c.responses.ReadString('\n')
+	check(err)
+	return strings.Split(strings.TrimSuffix(response, "\n"), "\t")
+}
+
 func (c *cluster) end() {
-	for _, m := range c.members {
-		m.kill()
-	}
-	os.RemoveAll(c.dir)
+	c.requests.Close()
+	check(c.launcher.Wait())
 }
 
 func (c *cluster) waitUntilItWrites(ctx context.Context) {
@@ -76,31 +83,18 @@ func (c *cluster) waitUntilItWrites(ctx context.Context) {
 func (c *cluster) lastWords() string {
 	var words strings.Builder
 	for _, m := range c.members {
-		log, _ := os.ReadFile(m.dir + ".log")
+		log, _ := os.ReadFile(m.log)
 		fmt.Fprintf(&words, "%s: %s\n", m.name, log[max(0, len(log)-1000):])
 	}
 	return words.String()
 }
 
-func (m *member) start() {
-	log, err := os.OpenFile(m.dir+".log", os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
-	check(err)
-	defer log.Close()
-	url := "http://" + m.address
-	m.process = exec.Command(m.command[0], append(m.command[1:len(m.command):len(m.command)],
-		"--name", m.name, "--data-dir", m.dir, "--initial-cluster", m.cluster, "--initial-cluster-state", m.state,
-		"--listen-client-urls", url, "--advertise-client-urls", url,
-		"--listen-peer-urls", m.peer, "--initial-advertise-peer-urls", m.peer,
-		"--heartbeat-interval=100", "--election-timeout=1000", "--snapshot-count=1000", "--bcrypt-cost=4",
-	)...)
-	m.process.Stdout, m.process.Stderr = log, log
-	m.process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	check(m.process.Start())
+func (m *member) start(flags ...string) {
+	m.cluster.request(slices.Concat([]string{"start", m.name}, m.cluster.command, flags)...)
 }
 
 func (m *member) kill() {
-	m.process.Process.Kill()
-	m.process.Wait()
+	m.cluster.request("kill", m.name)
 }
 
 // connect waits until this member is listening, and returns a client that uses only this member.

@@ -64,9 +64,8 @@ func emptyMemberJoins(ctx context.Context, c *cluster) []float64 {
 		_, err := others.MemberAdd(ctx, []string{lost.peer})
 		return err == nil
 	})
-	lost.state = "existing"
 	begun, known := time.Now(), writes.confirmed.Load()
-	lost.start()
+	lost.start("--initial-cluster-state=existing")
 	client := lost.connect(ctx)
 	defer client.Close()
 	missing := 0.0

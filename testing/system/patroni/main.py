@@ -6,32 +6,30 @@ Requires root to create network namespaces. All traffic stays inside them.
 import contextlib
 import itertools
 import json
-import os
 import pathlib
 import re
 import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 
 import psycopg2
 import yaml
-from network import Network, run
+from cluster import Cluster, until
+from network import Network
 
 KILLS = 20
 
 
 def main(kind, binary):
     with contextlib.ExitStack() as stack:
-        directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        stack.push(lambda failure, *_: failure and show_logs(directory))
+        cluster = stack.enter_context(Cluster())
         hosts = stack.enter_context(Network({"one": "10.0.0.1", "two": "10.0.0.2", "three": "10.0.0.3"}))
-        store = Store(kind, binary, hosts, directory)
-        databases = [Database(host, directory) for host in hosts[:2]]
-        until("the standby is synchronous", 90, lambda: synchronous(databases))
+        store = Store(kind, binary, hosts, cluster)
+        databases = [Database(host, cluster.dir) for host in hosts[:2]]
+        until("a synchronous standby", lambda: synchronous(databases), timeout=90)
         client = Client(databases)
         try:
             kill_leaders(store, databases)
@@ -49,10 +47,10 @@ def kill_leaders(store, databases):
     timeline = primary.timeline()
     for _ in range(KILLS):
         leader = store.leader()
-        store.kill(leader)
-        until("the store has another leader", 20, lambda: store.leader() not in (None, leader))
-        store.start(leader)
-        until("the killed member is back", 20, lambda: store.healthy(leader))
+        store.members[leader].kill()
+        until("a new leader", lambda: store.leader() not in (None, leader), timeout=20)
+        store.members[leader].start()
+        until("the killed member to recover", lambda: store.healthy(leader), timeout=20)
     assert (primary_of(databases), primary.timeline()) == (primary, timeline)
     print(f"ok the timeline is unchanged after {KILLS} leader failures")
 
@@ -65,10 +63,10 @@ def cut_off_primary(databases):
     [new] = {*databases} - {old}
     start = time.monotonic()
     old.host.cut_off()
-    until("the standby replaces the partitioned primary", 60, new.writable)
+    until("the standby to replace the partitioned primary", new.writable, timeout=60)
     print(f"ok the standby replaced the partitioned primary after {time.monotonic() - start:.1f} s")
     old.host.connect()
-    until("the old primary rejoins as a standby", 90, lambda: synchronous(databases))
+    until("the old primary to rejoin as a standby", lambda: synchronous(databases), timeout=90)
     print("ok the old primary rejoined as a standby")
 
 
@@ -81,35 +79,22 @@ def kill_primary(store, databases):
     store.lead(old.host)
     start = time.monotonic()
     old.host.die()
-    until("the standby replaces the failed primary", 35, new.writable)
+    until("the standby to replace the failed primary", new.writable, timeout=35)
     return time.monotonic() - start
 
 
 class Store:
     """Three etcd members, or two Little Raft members and a witness."""
 
-    def __init__(self, kind, binary, hosts, directory):
-        self.command = [binary] if kind == "etcd" else [binary, "serve", "--initial-witnesses", "three"]
-        self.hosts, self.directory, self.processes = hosts, directory, {}
+    def __init__(self, kind, binary, hosts, cluster):
+        command = [binary] if kind == "etcd" else [binary, "serve", "--initial-witnesses", "three"]
+        self.hosts, self.members = hosts, dict(zip(hosts, cluster))
         self.witness = hosts[2] if kind == "ours" else None
-        for host in hosts:
-            self.start(host)
-        until("the store has a leader", 30, self.leader)
-
-    def start(self, host):
-        client, peer = f"http://{host.address}:2379", f"http://{host.address}:2380"
-        self.processes[host] = host.start(
-            self.directory / f"store-{host.name}.log", *self.command,
-            *(["--witness"] if host is self.witness else []),
-            "--name", host.name, "--data-dir", self.directory / f"store-{host.name}",
-            "--listen-client-urls", client, "--advertise-client-urls", client,
-            "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-            "--initial-cluster", ",".join(f"{one.name}=http://{one.address}:2380" for one in self.hosts),
-        )  # fmt: skip
-
-    def kill(self, host):
-        self.processes[host].kill()
-        self.processes[host].wait()
+        for host, member in self.members.items():
+            member.client_url, member.peer_url = f"http://{host.address}:2379", f"http://{host.address}:2380"
+        for host, member in self.members.items():
+            member.start("ip", "netns", "exec", host.namespace, *command, *(["--witness"] if host is self.witness else []))
+        until("a leader", self.leader, timeout=30)
 
     def ask(self, host, *command):
         """Runs etcdctl and returns its output, which is empty on failure."""
@@ -133,7 +118,7 @@ class Store:
         leader = self.leader()
         if leader is not host:
             self.ask(leader, "move-leader", self.status(host)[0])
-            until(f"{host.name} is the leader", 10, lambda: self.leader() is host)
+            until(f"{host.name} to become leader", lambda: self.leader() is host, timeout=10)
 
 
 class Database:
@@ -271,18 +256,6 @@ def synchronous(databases):
             ("sync_standby", "streaming"),
         ]
     return False
-
-
-def show_logs(directory):
-    for log in sorted(directory.glob("*.log")):
-        print(f"--- {log.name}", *log.read_text().splitlines()[-15:], sep="\n", file=sys.stderr)
-
-
-def until(what, seconds, condition):
-    end = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < end, f"timed out after {seconds} s waiting until {what}"
-        time.sleep(0.05)
 
 
 signal.alarm(900)

@@ -1,94 +1,53 @@
 """Test fixtures: an S3 server, clusters that archive to it, and a write workload."""
 
-import base64
 import contextlib
 import datetime
+import functools
 import http.client
 import itertools
 import json
 import os
 import subprocess
-import tempfile
 import threading
 import time
-from pathlib import Path
+
+import cluster as launcher
+from cluster import REQUEST_ERRORS, encoded, free_port
 
 PROGRAM = os.environ["LITTLE_RAFT"]
 KEYS = 10_000
-FAILURES = (OSError, http.client.HTTPException)
-
-
-def ports(count):
-    return subprocess.check_output(["testing/system/free-port", str(count)], text=True).split()
-
-
-def until(what, holds, seconds=90):
-    end = time.monotonic() + seconds
-    while True:
-        with contextlib.suppress(*FAILURES):
-            if found := holds():
-                return found
-        assert time.monotonic() < end, f"timed out waiting for {what}"
-        time.sleep(0.05)
+until = functools.partial(launcher.until, timeout=90)
 
 
 def spelled(seconds):
     return datetime.datetime.fromtimestamp(seconds, datetime.timezone.utc).isoformat()
 
 
-def encoded(data):
-    return base64.b64encode(data).decode()
-
-
-class Process:
-    """A process that can be killed and restarted. It is killed when its scene exits."""
-
-    def __init__(self, scene, name, command):
-        self.command, self.log, self.environment = command, scene.folder / f"{name}.log", scene.environment
-        scene.processes.append(self)
-        self.start()
-
-    def start(self, **variables):
-        with self.log.open("a") as log:
-            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment | variables)
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def processor_seconds(self):
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
-class Scene:
-    """A temporary directory and an S3 server with the bucket `past`."""
+class Scene(contextlib.ExitStack):
+    """An S3 server with the bucket `past`, and the clusters that use it."""
 
     def __enter__(self):
-        self.temporary = tempfile.TemporaryDirectory()
-        self.folder, self.processes = Path(self.temporary.name), []
+        with contextlib.ExitStack() as stack:
+            self.start_store(stack.enter_context(launcher.Cluster(names=[])))
+            self.push(stack.pop_all())
+        return self
+
+    def start_store(self, owner):
         parts = ["master", "volume", "filer", "s3"]
-        self.ports = dict(zip([f"{part}.port{kind}" for part in parts for kind in ["", ".grpc"]], ports(8)))
-        self.environment = os.environ | {
+        self.ports = {f"{part}.port{kind}": free_port() for part in parts for kind in ["", ".grpc"]}
+        os.environ |= {
             "AWS_ACCESS_KEY_ID": "ours",
             "AWS_SECRET_ACCESS_KEY": "secret",
             "AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.ports['s3.port']}",
         }
-        (self.folder / "key").write_text(os.urandom(32).hex())
-        self.key = ["--archive-key-file", self.folder / "key"]
-        (self.folder / "s3").mkdir()
+        (owner.dir / "key").write_text(os.urandom(32).hex())
+        self.key = ["--archive-key-file", owner.dir / "key"]
+        (owner.dir / "s3").mkdir()
         flags = [f"-{flag}={port}" for flag, port in self.ports.items()]
         flags += ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-s3.port.iceberg=0", "-volume.max=100"]
-        self.store = Process(self, "s3", ["weed", "server", "-s3", f"-dir={self.folder / 's3'}", "-master.volumeSizeLimitMB=256", *flags])
+        self.store = launcher.Process(owner, "s3")
+        self.store.start("weed", "server", "-s3", f"-dir={owner.dir / 's3'}", "-master.volumeSizeLimitMB=256", *flags)
         until("the bucket", self.make_bucket)
-        return self
-
-    def __exit__(self, kind, *_):
-        for process in self.processes:
-            process.kill()
-            if kind:
-                print(f"--- {process.log.name}\n{process.log.read_text()[-2000:]}")
-        self.temporary.cleanup()
 
     def shell(self, command):
         where = [f"-{part}=127.0.0.1:{self.ports[part + '.port']}.{self.ports[part + '.port.grpc']}" for part in ["master", "filer"]]
@@ -100,22 +59,14 @@ class Scene:
 
     def run(self, *args, check=True):
         """Runs one of our commands with the archive's key."""
-        ended = subprocess.run([PROGRAM, *args, *self.key], text=True, capture_output=True, env=self.environment, timeout=600)
+        ended = subprocess.run([PROGRAM, *args, *self.key], text=True, capture_output=True, timeout=600)
         assert not (check and ended.returncode), f"{args}: {ended.stderr}"
         return ended
 
 
-class Member(Process):
-    def __init__(self, scene, name, port, flags):
-        self.name, self.port = name, port
-        super().__init__(scene, name, [PROGRAM, "serve", f"--listen-client-urls=http://127.0.0.1:{port}", *flags])
-
+class Member(launcher.Member):
     def connect(self):
-        return contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=30))
-
-    def call(self, path, request):
-        with self.connect() as connection:
-            return call(connection, path, request)
+        return contextlib.closing(http.client.HTTPConnection(self.endpoint, timeout=30))
 
     def metric(self, name):
         with self.connect() as connection:
@@ -123,7 +74,7 @@ class Member(Process):
             return float(connection.getresponse().read().decode().split(f"\n{name} ")[1].split()[0])
 
     def keys(self, revision=0):
-        found = self.call("kv/range", {"key": encoded(b"\0"), "range_end": encoded(b"\0"), "revision": revision})
+        found = self.request("kv/range", {"key": encoded(b"\0"), "range_end": encoded(b"\0"), "revision": revision})
         return pairs(found), int(found["header"]["revision"])
 
 
@@ -140,21 +91,18 @@ def pairs(answer):
     return {kv["key"]: (kv["value"], int(kv["version"])) for kv in answer.get("kvs", [])}
 
 
-class Cluster:
+class Cluster(launcher.Cluster):
     """Three members. If `moment` is given, they are first restored from the archive."""
 
     def __init__(self, scene, name, url=None, flags=(), moment=None):
-        found, names = ports(6), [f"{name}{number}" for number in range(3)]
-        peers = [f"http://127.0.0.1:{port}" for port in found[3:]]
-        initial = ",".join(f"{name}={peer}" for name, peer in zip(names, peers))
-        self.members = []
-        for name, port, peer in zip(names, found, peers):
-            identity = ["--name", name, "--data-dir", scene.folder / name, "--initial-cluster", initial, "--initial-advertise-peer-urls", peer]
+        super().__init__(names=[])
+        scene.push(self)
+        for member in [Member(self, f"{name}{number}") for number in range(3)]:
             if moment is not None:
-                self.history = scene.run("snapshot", "restore", url, *identity, *moment).stdout.split("`--timeline ")[1][:16]
+                self.history = scene.run("snapshot", "restore", url, *member.identity(), *moment).stdout.split("`--timeline ")[1][:16]
                 moment = ["--timeline", self.history]
             archive = ["--archive-url", url, *scene.key] if url else []
-            self.members.append(Member(scene, name, port, [*identity, "--listen-peer-urls", peer, *archive, *flags]))
+            member.start(PROGRAM, "serve", *archive, *flags)
         for member in self.members:
             until("a leader", member.keys)
         if url:
@@ -189,7 +137,7 @@ class Load:
                         sent, answer = time.time(), call(connection, "kv/put", put)
                         self.writes.append((sent, time.time(), int(answer["header"]["revision"])))
                 return
-            except FAILURES as error:
+            except REQUEST_ERRORS as error:
                 self.failures.append(error)
 
     def end(self):
