@@ -2,30 +2,27 @@
 //! write until 1,000 watchers receive it, and the memory use with one million keys and 10,000
 //! watches.
 //!
-//! `watches --etcd path [--little-raft path] [--rounds 5] [--watchers 1000] [--writes 50] [--keys
-//! 1000000] [--watches 10000] [--dir path] [--json]`
+//! `watches [--etcd path] [--before path] [--little-raft path] [--rounds 5] [--watchers 1000]
+//! [--writes 50] [--keys 1000000] [--watches 10000] [--dir path] [--json]`
 
+#[path = "../common/mod.rs"]
+mod common;
 mod side;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest, WatchResponse};
-use little_raft_benches::{Bound, Options, Product, Report, Spread};
+use common::{compare, key};
+use little_raft_api::etcdserverpb::{PutRequest, WatchResponse};
+use little_raft_benches::{Bound, Options, Report};
 use side::Side;
-use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tonic::Streaming;
 
 /// The number of connections shared by all clients.
 const CONNECTIONS: usize = 16;
-/// The number of keys per transaction.
-const KEYS_PER_TXN: usize = 100;
-const WRITERS: usize = 16;
 const VALUE_BYTES: usize = 100;
 /// The idle time before memory is measured, so that the server can free temporary allocations.
 const REST: Duration = Duration::from_secs(10);
@@ -36,7 +33,8 @@ struct Delays {
     p99: f64,
 }
 
-fn main() -> ExitCode {
+#[tokio::main]
+async fn main() -> ExitCode {
     let options = Options::from_command_line();
     let rounds: usize = options.or("--rounds", 5);
     let (watchers, writes) = (options.or("--watchers", 1000), options.or("--writes", 50));
@@ -45,56 +43,24 @@ fn main() -> ExitCode {
         options.or("--watches", 10_000),
     );
     let mut report = Report::new("watches", &options);
-    let runtime = Runtime::new().expect("runtime should start");
-    let sides = sides(&options);
-    let mut delays = sides.each_ref().map(|_| Vec::new());
+    let start = |product| Side::start(&product, &common::parent_dir(&options));
+    let sides = Vec::from_iter(common::products(&options).into_iter().map(start));
+    let mut delays = Vec::from_iter(sides.iter().map(|side| (side.name, Vec::new())));
     for _ in 0..rounds {
-        for (side, delays) in sides.iter().zip(&mut delays) {
-            delays.push(runtime.block_on(delay(side, watchers, writes)));
+        for (side, (_, delays)) in sides.iter().zip(&mut delays) {
+            delays.push(delay(side, watchers, writes).await);
         }
     }
-    let of = |pick: fn(&Delays) -> f64| {
-        let picked = delays
-            .each_ref()
-            .map(|rounds| rounds.iter().map(pick).collect());
-        picked as [Vec<f64>; 2]
-    };
-    for (what, [ours, theirs]) in [
-        ("median", of(|round| round.median)),
-        ("99th", of(|round| round.p99)),
-    ] {
-        for (side, delays) in sides.iter().zip([&ours, &theirs]) {
-            report.figure(&format!("{}: {what}", side.name), "ms", Spread::of(delays));
-        }
-        let ratio = Spread::of_ratios(&ours, &theirs);
-        let name = format!("little-raft over etcd: {what}");
-        report.bar(&name, "times", ratio, Bound::AtMost(1.0));
+    let target = Some(Bound::AtMost(1.0));
+    compare(&mut report, "median", "ms", &delays, |d| d.median, target);
+    compare(&mut report, "p99", "ms", &delays, |d| d.p99, target);
+    let mut mib = Vec::new();
+    for side in &sides {
+        mib.push((side.name, vec![memory(side, keys, watches).await]));
     }
-    let memory = sides.each_ref().map(|side| {
-        let mib = runtime.block_on(memory(side, keys, watches));
-        report.figure(&format!("{}: memory", side.name), "MiB", Spread::of(&[mib]));
-        mib
-    });
-    let ratio = Spread::of(&[memory[0] / memory[1]]);
-    report.bar(
-        "little-raft over etcd: memory",
-        "times",
-        ratio,
-        Bound::AtMost(0.5),
-    );
+    let target = Some(Bound::AtMost(0.5));
+    compare(&mut report, "memory", "MiB", &mib, |mib| *mib, target);
     report.finish()
-}
-
-fn sides(options: &Options) -> [Side; 2] {
-    let dir: PathBuf = options.find("--dir").unwrap_or_else(std::env::temp_dir);
-    let ours = options.or("--little-raft", PathBuf::from("target/release/little-raft"));
-    let etcd: PathBuf = options
-        .find("--etcd")
-        .expect("--etcd must be the path of the etcd binary");
-    [
-        Side::start(&Product::little_raft(ours), &dir),
-        Side::start(&Product::etcd(etcd), &dir),
-    ]
 }
 
 /// Measures watch latency. Each write is sent only after all watchers have received the previous
@@ -171,37 +137,8 @@ async fn open(
 
 /// Returns the server's memory use in MiB with this many keys and watches.
 async fn memory(side: &Side, keys: usize, watches: usize) -> f64 {
-    let mut writing = JoinSet::new();
-    for writer in 0..WRITERS {
-        let mut kv = side.kv().await;
-        writing.spawn(async move {
-            for first in (writer * KEYS_PER_TXN..keys).step_by(WRITERS * KEYS_PER_TXN) {
-                let numbers = first..keys.min(first + KEYS_PER_TXN);
-                let txn = TxnRequest {
-                    success: numbers.map(put).collect(),
-                    ..TxnRequest::default()
-                };
-                kv.txn(txn).await.expect("transaction should succeed");
-            }
-        });
-    }
-    writing.join_all().await;
+    common::populate(side.member, keys, |_| vec![b'v'; VALUE_BYTES]).await;
     let _watches = open(side, watches, |number| (key(number), String::new())).await;
     tokio::time::sleep(REST).await;
     side.memory_mib()
-}
-
-fn key(number: usize) -> String {
-    format!("key/{number:08}")
-}
-
-fn put(number: usize) -> RequestOp {
-    let put = PutRequest {
-        key: key(number).into(),
-        value: vec![b'v'; VALUE_BYTES].into(),
-        ..PutRequest::default()
-    };
-    RequestOp {
-        request: Some(Request::RequestPut(put)),
-    }
 }

@@ -1,7 +1,6 @@
 //! A server under test and its clients.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_api::etcdserverpb::watch_client::WatchClient;
@@ -12,14 +11,13 @@ use tonic::Streaming;
 use tonic::codegen::tokio_stream::{StreamExt, once, pending};
 use tonic::transport::Channel;
 
-/// The startup timeout, which is generous enough for a busy host.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::common::connect;
 
 /// A single-member cluster.
 pub struct Side {
     pub name: &'static str,
     server: Server,
-    url: String,
+    pub member: Addresses,
 }
 
 impl Side {
@@ -28,28 +26,16 @@ impl Side {
         Self {
             name: product.name,
             server: Server::start(product, own, &[own], parent),
-            url: format!("http://{}", own.client),
-        }
-    }
-
-    async fn connect(&self) -> Channel {
-        let endpoint = Channel::from_shared(self.url.clone()).expect("URL should be valid");
-        let begun = Instant::now();
-        loop {
-            match endpoint.connect().await {
-                Ok(channel) => return channel,
-                Err(error) => assert!(begun.elapsed() < TIMEOUT, "{}: {error}", self.name),
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            member: own,
         }
     }
 
     pub async fn kv(&self) -> KvClient<Channel> {
-        KvClient::new(self.connect().await)
+        KvClient::new(connect(self.member).await)
     }
 
     pub async fn watch_client(&self) -> WatchClient<Channel> {
-        WatchClient::new(self.connect().await)
+        WatchClient::new(connect(self.member).await)
     }
 
     /// Returns the resident memory of the process.

@@ -1,0 +1,152 @@
+//! The clients and their requests.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::{Duration, Instant};
+
+use little_raft_api::etcdserverpb::RangeRequest;
+use little_raft_api::etcdserverpb::kv_client::KvClient;
+use tokio::task::JoinSet;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use crate::cluster::Cluster;
+use crate::common::{self, connect, key, put};
+
+/// The number of distinct keys.
+const KEYS: usize = 10_000;
+/// The number of keys that a range read returns.
+const RANGE_KEYS: usize = 1_000;
+
+/// The kind of request that the clients send. All reads are linearizable.
+#[derive(Clone, Copy)]
+pub enum Workload {
+    Put,
+    Get,
+    Range,
+}
+
+impl Workload {
+    pub const ALL: [Self; 3] = [Self::Put, Self::Get, Self::Range];
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Put => "put",
+            Self::Get => "get",
+            Self::Range => "range",
+        })
+    }
+}
+
+impl FromStr for Workload {
+    type Err = ();
+
+    fn from_str(name: &str) -> Result<Self, ()> {
+        let mut all = Self::ALL.into_iter();
+        all.find(|workload| workload.to_string() == name).ok_or(())
+    }
+}
+
+/// The parameters of the load.
+#[derive(Clone, Copy)]
+pub struct Load {
+    pub clients: usize,
+    pub connections: usize,
+    /// The size of a value.
+    pub bytes: usize,
+    /// The duration of a round.
+    pub time: Duration,
+    /// Whether the clients connect to all members, rather than only to the leader.
+    pub all_members: bool,
+}
+
+/// The results of one round for one cluster.
+pub struct Round {
+    pub rate: f64,
+    pub p50_ms: f64,
+    pub p99_ms: f64,
+    /// The CPU time of all three servers per request.
+    pub cpu_us: f64,
+}
+
+impl Load {
+    /// Writes every key once.
+    pub async fn populate(self, cluster: &Cluster) {
+        common::populate(cluster.leader().await, KEYS, move |_| self.value()).await;
+    }
+
+    /// Runs one round, in which each client has one request in flight at a time.
+    pub async fn measure(self, workload: Workload, cluster: &Cluster) -> Round {
+        let members = if self.all_members {
+            cluster.members.to_vec()
+        } else {
+            vec![cluster.leader().await]
+        };
+        let mut connections = Vec::new();
+        for member in members.into_iter().cycle().take(self.connections) {
+            let client = KvClient::new(connect(member).await);
+            connections.push(client.max_decoding_message_size(usize::MAX));
+        }
+        let (cpu_before, start) = (cluster.cpu_time(), Instant::now());
+        let clients = (1..).zip(connections.into_iter().cycle().take(self.clients));
+        let clients = clients.map(|(seed, client)| self.run_client(workload, client, seed, start));
+        let mut millis = JoinSet::from_iter(clients).join_all().await.concat();
+        let rate = millis.len() as f64 / start.elapsed().as_secs_f64();
+        let cpu = cluster.cpu_time() - cpu_before;
+        millis.sort_by(f64::total_cmp);
+        Round {
+            rate,
+            p50_ms: millis[millis.len() / 2],
+            p99_ms: millis[millis.len() * 99 / 100],
+            cpu_us: cpu.as_secs_f64() * 1e6 / millis.len() as f64,
+        }
+    }
+
+    /// Sends requests for random keys until the round ends, and returns their latencies.
+    async fn run_client(
+        self,
+        workload: Workload,
+        mut client: KvClient<Channel>,
+        mut seed: u64,
+        start: Instant,
+    ) -> Vec<f64> {
+        let mut millis = Vec::new();
+        while start.elapsed() < self.time {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            let (number, sent) = ((seed >> 33) as usize % KEYS, Instant::now());
+            let result = self.send(workload, &mut client, number).await;
+            result.expect("request should succeed");
+            millis.push(sent.elapsed().as_secs_f64() * 1e3);
+        }
+        millis
+    }
+
+    async fn send(
+        self,
+        workload: Workload,
+        client: &mut KvClient<Channel>,
+        number: usize,
+    ) -> Result<(), Status> {
+        let (first, end, count) = match workload {
+            Workload::Put => return client.put(put(number, self.value())).await.map(drop),
+            Workload::Get => (number, String::new(), 1),
+            Workload::Range => {
+                let first = number % (KEYS - RANGE_KEYS);
+                (first, key(first + RANGE_KEYS), RANGE_KEYS)
+            }
+        };
+        let request = RangeRequest {
+            key: key(first).into(),
+            range_end: end.into(),
+            ..RangeRequest::default()
+        };
+        assert_eq!(client.range(request).await?.get_ref().kvs.len(), count);
+        Ok(())
+    }
+
+    fn value(self) -> Vec<u8> {
+        vec![b'v'; self.bytes]
+    }
+}
