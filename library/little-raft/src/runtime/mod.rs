@@ -23,6 +23,7 @@
 //!
 //! A panic or an error on any of these threads stops only this replica (see `stop.rs`).
 
+mod batching;
 mod cancel;
 mod downloads;
 mod member_file;

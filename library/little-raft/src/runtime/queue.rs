@@ -29,8 +29,8 @@ struct State<T> {
     /// The number of queued external items. Their total size is in `bytes`.
     count: usize,
     bytes: usize,
-    /// Whether the consumer is asleep and must be woken.
-    sleeps: bool,
+    /// Selects the items that wake the consumer, or `None` if the consumer is awake.
+    wakes_for: Option<fn(&T) -> bool>,
     is_closed: bool,
 }
 
@@ -41,7 +41,7 @@ impl<T> Queue<T> {
                 items: VecDeque::new(),
                 count: 0,
                 bytes: 0,
-                sleeps: false,
+                wakes_for: None,
                 is_closed: false,
             }),
             filled: Condvar::new(),
@@ -83,17 +83,26 @@ impl<T> Queue<T> {
     /// Takes all items, waiting up to `timeout` for the first one. Returns an empty list on
     /// timeout, and `None` once the queue is closed.
     pub(super) fn take(&self, timeout: Duration) -> Option<VecDeque<T>> {
+        self.take_when(timeout, |_| true)
+    }
+
+    /// Like [`take`](Self::take), but keeps waiting until there is an urgent item.
+    pub(super) fn take_when(
+        &self,
+        timeout: Duration,
+        is_urgent: fn(&T) -> bool,
+    ) -> Option<VecDeque<T>> {
         let begun = Instant::now();
         let mut state = self.lock();
-        while state.items.is_empty() && !state.is_closed {
+        while !state.items.iter().any(is_urgent) && !state.is_closed {
             let left = timeout.saturating_sub(begun.elapsed());
             if left.is_zero() {
                 break;
             }
-            state.sleeps = true;
+            state.wakes_for = Some(is_urgent);
             let waited = self.filled.wait_timeout(state, left);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
-            state.sleeps = false;
+            state.wakes_for = None;
         }
         (!state.is_closed).then(|| state.take())
     }
@@ -123,8 +132,9 @@ impl<T> Queue<T> {
     }
 
     fn put(&self, mut state: MutexGuard<'_, State<T>>, item: T) {
+        let sleeper = state.wakes_for.take_if(|is_urgent| is_urgent(&item));
         state.items.push_back(item);
-        if std::mem::take(&mut state.sleeps) {
+        if sleeper.is_some() {
             drop(state);
             self.filled.notify_one();
         }
@@ -174,7 +184,7 @@ mod tests {
         let queue = queue();
         thread::scope(|scope| {
             let sleeper = scope.spawn(|| queue.take(1000 * SECOND));
-            while !queue.lock().sleeps {
+            while queue.lock().wakes_for.is_none() {
                 thread::yield_now();
             }
             queue.close();
@@ -186,6 +196,22 @@ mod tests {
         assert_eq!(queue.offer(2, 0), Err(Rejected::Closed(2)));
         queue.push(3);
         assert_eq!((queue.take(SECOND), queue.drain()), (None, [1].into()));
+    }
+
+    #[test]
+    fn only_urgent_item_wakes_consumer() {
+        let queue = queue();
+        thread::scope(|scope| {
+            let sleeper = scope.spawn(|| queue.take_when(20 * SECOND, |item| *item == 2));
+            while queue.lock().wakes_for.is_none() {
+                thread::yield_now();
+            }
+            queue.push(1);
+            assert!(queue.lock().wakes_for.is_some());
+            queue.push(2);
+            assert!(queue.lock().wakes_for.is_none());
+            assert_eq!(sleeper.join().unwrap(), Some([1, 2].into()));
+        });
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! The main loop of a replica.
 
+use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::InstanceId;
+use little_raft_core::{InstanceId, Now};
 
+use super::batching::{self, Batch};
 use super::stop::panicked;
 use super::{Runtime, SharedCluster};
 use crate::clock;
@@ -13,7 +15,7 @@ use little_raft_engine::error::StopReason;
 use little_raft_engine::event::Event;
 use little_raft_engine::pending;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{ApplyWork, Engine, EngineOutputs, Lateness, step_all};
+use little_raft_engine::{ApplyWork, Engine, EngineInput, EngineOutputs, Lateness, step_all};
 
 /// The thread that runs the algorithm and has exclusive access to it.
 pub(super) struct RaftThread<M: RawStateMachine> {
@@ -25,6 +27,7 @@ pub(super) struct RaftThread<M: RawStateMachine> {
     /// The instance id that was last reported to the member file's thread.
     instance: Option<InstanceId>,
     lateness: Lateness,
+    batch: Batch<EngineInput<M>>,
 }
 
 impl<M: RawStateMachine> RaftThread<M> {
@@ -36,6 +39,7 @@ impl<M: RawStateMachine> RaftThread<M> {
             members_version: 0,
             instance: None,
             lateness: Lateness::default(),
+            batch: Batch::new(),
         }
     }
 
@@ -55,9 +59,9 @@ impl<M: RawStateMachine> RaftThread<M> {
     }
 
     fn run_algorithm(&mut self) -> Result<(), StopReason> {
-        while let Some(inputs) = self.runtime.inbox.take(self.time_left()) {
+        while let Some(inputs) = self.wait_for_inputs() {
             let now = clock::now();
-            step_all(&mut self.engine, &mut self.lateness, now, inputs);
+            self.step(now, inputs);
             let outputs = self.engine.take_outputs(now);
             self.dispatch(outputs)?;
             if self.runtime.is_stop_due() {
@@ -65,6 +69,50 @@ impl<M: RawStateMachine> RaftThread<M> {
             }
         }
         Ok(())
+    }
+
+    /// Waits for inputs or for the next deadline. Returns `None` once the replica is stopping.
+    fn wait_for_inputs(&self) -> Option<VecDeque<EngineInput<M>>> {
+        let (inbox, now) = (&self.runtime.inbox, clock::monotonic());
+        match self.batch_deadline(now) {
+            Some(deadline) => {
+                let timeout = self.time_left().min(Duration::from_nanos(deadline - now));
+                inbox.take_when(timeout, |input| !batching::may_wait(input))
+            }
+            None if self.batch.is_empty() => inbox.take(self.time_left()),
+            None => inbox.take(Duration::ZERO),
+        }
+    }
+
+    /// Passes the inputs to the engine, except for proposals that wait for the next batch.
+    fn step(&mut self, now: Now, inputs: VecDeque<EngineInput<M>>) {
+        let mut ready = VecDeque::new();
+        for input in inputs {
+            if batching::may_wait(&input) {
+                self.batch.push(input);
+                continue;
+            }
+            if !batching::may_overtake(&input) {
+                ready.extend(self.batch.take(now.monotonic));
+            }
+            ready.push_back(input);
+        }
+        step_all(&mut self.engine, &mut self.lateness, now, ready);
+        let raft = self.engine.raft();
+        if raft.durable() >= raft.last().index {
+            self.batch.synced(now.monotonic);
+        }
+        if self.batch_deadline(now.monotonic).is_none() {
+            for proposal in self.batch.take(now.monotonic) {
+                self.engine.step(now, proposal);
+            }
+        }
+    }
+
+    /// Returns the time until which new proposals wait, or `None` if they do not wait.
+    fn batch_deadline(&self, now: u64) -> Option<u64> {
+        let deadline = self.batch.open_until(now);
+        deadline.filter(|_| batching::is_replicating(self.engine.raft()))
     }
 
     fn time_left(&self) -> Duration {
@@ -141,7 +189,8 @@ impl<M: RawStateMachine> RaftThread<M> {
     /// Completes all pending requests, and stops the other threads.
     fn end(mut self) {
         let reason = self.runtime.status.stop_reason();
-        self.runtime.reject_inputs();
+        self.runtime
+            .reject_inputs(self.batch.take(clock::monotonic()));
         let is_removed = reason == Some(StopReason::Removed);
         // Complete the pending requests before joining the workers, because a worker may still be
         // writing a large snapshot.

@@ -133,8 +133,9 @@ impl<M: RawStateMachine> Runtime<M> {
         drop(catch_unwind(AssertUnwindSafe(emit)));
     }
 
-    pub(super) fn reject_inputs(&self) {
-        for input in self.inbox.drain() {
+    /// Rejects the inputs in `waiting` and in the inbox.
+    pub(super) fn reject_inputs(&self, waiting: Vec<EngineInput<M>>) {
+        for input in waiting.into_iter().chain(self.inbox.drain()) {
             reject(Rejected::Closed(input), &self.status);
         }
     }

@@ -6,6 +6,7 @@
 mod common;
 
 mod bad_input;
+mod batching;
 mod client;
 mod conformance;
 mod conformance_suites;
