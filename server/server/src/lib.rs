@@ -7,6 +7,7 @@
 
 pub mod api;
 pub mod backup;
+mod barrier;
 pub mod command;
 pub mod config;
 pub mod data_dir;

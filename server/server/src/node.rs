@@ -18,6 +18,7 @@ use prost::Message;
 use tokio::sync::watch;
 use tonic::Status;
 
+use crate::barrier::ReadBarrier;
 use crate::command::command::Kind;
 use crate::command::{Caller, Command};
 use crate::metrics::Metrics;
@@ -55,6 +56,7 @@ pub struct Node {
     metrics: Arc<Metrics>,
     views: Arc<Views>,
     has_caught_up: Arc<AtomicBool>,
+    barrier: Arc<ReadBarrier>,
 }
 
 impl Node {
@@ -73,6 +75,7 @@ impl Node {
             metrics,
             views,
             has_caught_up: Arc::default(),
+            barrier: Arc::default(),
         }
     }
 
@@ -208,7 +211,8 @@ impl Node {
     /// Returns an etcd-compatible status if there is no leader or this replica cannot serve the
     /// read.
     pub async fn barrier(&self) -> Result<(), Status> {
-        self.replica.read(|_| ()).await.map_err(read_error_status)
+        let confirm = async { self.replica.read(|_| ()).await.map_err(read_error_status) };
+        self.barrier.pass(confirm).await
     }
 
     /// Waits until this replica has applied a commit index that a leader confirmed after this

@@ -25,7 +25,7 @@ pub const BACKUPS_MAX: usize = 4;
 /// How long a client may take to accept a chunk. Without a timeout, a backup that the client has
 /// stopped reading would occupy its thread and keep deleted data on disk indefinitely.
 pub const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
-const CHUNK_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 /// The number of chunks buffered ahead of the client.
 const CHUNKS_AHEAD: usize = 4;
 

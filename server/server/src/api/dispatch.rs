@@ -10,20 +10,20 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::uri::Authority;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use tonic::codegen::Service;
 
 use crate::config::{Access, Config, PortServices};
 use crate::port::connections::Connection;
+use crate::port::handler::Handler;
 use crate::port::http::is_grpc;
 
 /// All of the server's routers. Each port serves a subset.
 pub struct Routers {
     /// The gRPC services.
-    pub grpc: Router,
+    pub grpc: Handler,
     /// The JSON gateway to the services.
     pub gateway: Router,
     /// The monitoring endpoints, and the fallback for unknown paths.
@@ -35,16 +35,16 @@ pub struct Routers {
 /// The routers and access restrictions of one port.
 struct Dispatcher {
     content: PortServices,
-    grpc: Router,
-    http: Router,
+    grpc: Handler,
+    http: Handler,
     access: Access,
     /// The host names in this member's URLs.
     own_hosts: Vec<String>,
 }
 
 impl Routers {
-    /// Returns the router for a port that serves `content`.
-    pub fn at(&self, content: PortServices, config: &Config) -> Router {
+    /// Returns the handler for a port that serves `content`.
+    pub fn at(&self, content: PortServices, config: &Config) -> Handler {
         let pages = self.pages.clone();
         let http = match content {
             PortServices::All | PortServices::Http if config.access.has_gateway => {
@@ -59,13 +59,11 @@ impl Routers {
         let dispatcher = Dispatcher {
             content,
             grpc: self.grpc.clone(),
-            http,
+            http: Handler::from_service(http),
             access: config.access.clone(),
             own_hosts: listened.chain(config.client_hosts()).collect(),
         };
-        Router::new()
-            .fallback(answer)
-            .with_state(Arc::new(dispatcher))
+        Handler::new(dispatcher, answer)
     }
 }
 
@@ -74,7 +72,7 @@ async fn only_grpc() -> Response {
     (StatusCode::NOT_FOUND, text).into_response()
 }
 
-async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> Response {
+async fn answer(dispatcher: Arc<Dispatcher>, request: Request) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
     let page = origin
         .as_ref()
@@ -83,7 +81,7 @@ async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> 
         // The wildcard origin `*` is not sufficient for gRPC, because the browser's client
         // certificate could authenticate the request as a user.
         return if page.is_none_or(|page| dispatcher.access.origins.names(page)) {
-            call(&dispatcher.grpc, request).await
+            dispatcher.grpc.run(request).await
         } else {
             foreign_page()
         };
@@ -99,7 +97,7 @@ async fn answer(State(dispatcher): State<Arc<Dispatcher>>, request: Request) -> 
     let mut response = match *request.method() {
         // CORS preflight request.
         Method::OPTIONS => StatusCode::OK.into_response(),
-        _ => call(&dispatcher.http, request).await,
+        _ => dispatcher.http.run(request).await,
     };
     dispatcher.share(&mut response, origin);
     response
@@ -176,9 +174,4 @@ fn authority(request: &Request) -> Option<Authority> {
 fn foreign_page() -> Response {
     let text = "this origin is not allowed; add it to --cors\n";
     (StatusCode::FORBIDDEN, text).into_response()
-}
-
-async fn call(router: &Router, request: Request) -> Response {
-    let Ok(response) = router.clone().call(request).await;
-    response
 }

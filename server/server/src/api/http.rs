@@ -5,73 +5,27 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
-use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use little_raft_api::ETCD_VERSION;
 use serde_json::json;
-use tonic::Status;
 
 use super::dispatch::Routers;
-use super::request_metrics::MethodCounters;
 use super::witness::Witness;
-use super::{Api, gateway, health, large_txn, vars};
+use super::{Api, gateway, health, vars};
 use crate::metrics::Metrics;
 use crate::port::connections::Connection;
-use crate::port::response_memory;
+use crate::port::handler::Handler;
 use crate::work::Queue;
 
-/// Adds the monitoring endpoints, the JSON gateway and the fallbacks to the gRPC router.
-pub fn add(router: Router, api: Arc<Api>) -> Routers {
-    let pages = watched_pages(Arc::clone(&api));
-    let calls = MethodCounters::new(&api.metrics.calls, api.traces.clone());
-    let services = router.fallback(missing);
-    let way = MiddlewareState {
-        api: Arc::clone(&api),
-        calls,
-    };
-    // The gateway converts these responses to JSON, so the memory permit is held by the JSON
-    // response rather than by the gRPC response.
-    let passed = services
-        .clone()
-        .layer(from_fn_with_state(way.clone(), pass));
+/// Adds the monitoring endpoints and the JSON gateway to the gRPC services.
+pub fn add(grpc: Handler, api: Arc<Api>) -> Routers {
     Routers {
-        grpc: services.layer(from_fn_with_state(way, pass_and_hold)),
-        gateway: gateway::routes(passed, Some(api)).layer(from_fn(hold)),
-        pages: pages.layer(from_fn(hold)).fallback(no_page),
+        pages: watched_pages(Arc::clone(&api)).fallback(no_page),
+        gateway: gateway::routes(grpc.clone(), Some(api)),
+        grpc,
         dashboard: Router::new(),
     }
-}
-
-/// The state of the request middleware.
-#[derive(Clone)]
-struct MiddlewareState {
-    api: Arc<Api>,
-    calls: Arc<MethodCounters>,
-}
-
-/// Middleware that records metrics for a request and authorizes it. Both steps share one layer,
-/// because each layer clones all inner layers for every request.
-async fn pass(State(way): State<MiddlewareState>, request: Request, next: Next) -> Response {
-    let MiddlewareState { api, calls } = way;
-    let answer = async |request: Request| {
-        let (mut head, body) = request.into_parts();
-        match api.authorize(&head).await {
-            Ok(caller) => head.extensions.insert(caller),
-            Err(status) => return status.into_http(),
-        };
-        let request = Request::from_parts(head, body);
-        if request.uri().path() != large_txn::PATH {
-            return next.run(request).await;
-        }
-        let answer = api.pass_txn(request, next).await;
-        answer.unwrap_or_else(Status::into_http)
-    };
-    calls.measure(request, answer).await
-}
-
-async fn pass_and_hold(way: State<MiddlewareState>, request: Request, next: Next) -> Response {
-    response_memory::hold(pass(way, request, next).await)
 }
 
 /// Returns the monitoring endpoints.
@@ -110,15 +64,12 @@ fn metrics_page<S: Send + Sync + 'static>(
     })
 }
 
-async fn hold(request: Request, next: Next) -> Response {
-    response_memory::hold(next.run(request).await)
-}
-
 /// Adds a witness's monitoring endpoints and JSON gateway. Requests for data fail with an error
 /// that directs the client to another member.
 pub fn add_to_witness(router: Router, witness: Arc<Witness>) -> Routers {
     let asked = Arc::clone(&witness);
     let grpc = router.fallback(|| async move { asked.no_data().into_http::<axum::body::Body>() });
+    let grpc = Handler::from_service(grpc.with_state::<()>(()));
     let metrics = metrics_page(|witness: &Witness| (&witness.metrics, witness.status()));
     let vars = |State(witness): State<Arc<Witness>>| async move {
         json_page(StatusCode::OK, &vars::vars(&witness.status()))
@@ -154,12 +105,6 @@ pub(super) fn json_page(code: StatusCode, page: &serde_json::Value) -> Response 
         page.to_string(),
     )
         .into_response()
-}
-
-async fn missing(request: Request) -> Response {
-    let method = request.uri().path().trim_start_matches('/');
-    let text = format!("{} is not implemented", method.replace('/', "."));
-    Status::unimplemented(text).into_http::<axum::body::Body>()
 }
 
 async fn no_page(request: Request) -> Response {

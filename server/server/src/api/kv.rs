@@ -49,7 +49,8 @@ impl Kv for Api {
             let weighed = request.clone();
             let estimate_size = move |reader: &Reader| reader.estimate_size(&weighed);
             let read = move |reader: &Reader| reader.range_for(&caller, &request);
-            self.read(&connection, is_long, estimate_size, read).await?
+            // Boxing this large future makes the future of a single-key read cheaper to create.
+            Box::pin(self.read(&connection, is_long, estimate_size, read)).await?
         };
         let Page { kvs, more, count } = page;
         Ok(permit.until_read(RangeResponse {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
-use axum::middleware::Next;
 use axum::response::Response;
 use futures_util::StreamExt;
 use prost::DecodeError;
@@ -17,6 +16,7 @@ use tonic::Status;
 
 use super::Api;
 use crate::port::connections::Connection;
+use crate::port::handler::Handler;
 use crate::port::request_memory::GRPC_HEADER_BYTES;
 use crate::status::timed_out;
 
@@ -31,7 +31,11 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Api {
     /// Handles a transaction, queuing it for a blocking thread if it is large.
-    pub(super) async fn pass_txn(&self, request: Request, next: Next) -> Result<Response, Status> {
+    pub(super) async fn pass_txn(
+        &self,
+        request: Request,
+        next: &Handler,
+    ) -> Result<Response, Status> {
         let origin = Connection::of(request.extensions()).origin;
         let (head, body) = request.into_parts();
         // Each frame of the body is one message.

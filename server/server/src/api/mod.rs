@@ -22,6 +22,7 @@ mod range_stream;
 mod reconfiguration;
 pub mod repairing;
 mod request_metrics;
+mod services;
 mod termination;
 mod timing;
 mod tokens;
@@ -38,7 +39,6 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
-use axum::Router;
 use axum::http::HeaderMap;
 use little_raft::cluster::ReplicaId;
 use little_raft::config::Tls;
@@ -73,26 +73,6 @@ use crate::traces::Traces;
 use crate::views::Views;
 use crate::watch::Hub;
 use crate::work::WorkQueues;
-
-const AUTH_METHODS: [&str; 17] = [
-    "AuthEnable",
-    "AuthDisable",
-    "AuthStatus",
-    "Authenticate",
-    "UserAdd",
-    "UserGet",
-    "UserList",
-    "UserDelete",
-    "UserChangePassword",
-    "UserGrantRole",
-    "UserRevokeRole",
-    "RoleAdd",
-    "RoleGet",
-    "RoleList",
-    "RoleDelete",
-    "RoleGrantPermission",
-    "RoleRevokePermission",
-];
 
 /// The state shared by all request handlers.
 pub struct Api {
@@ -160,80 +140,23 @@ impl Api {
 
     /// Returns the routers for all services and HTTP endpoints.
     pub fn routers(self: Arc<Self>) -> dispatch::Routers {
-        // The client port and the JSON gateway reject larger messages.
-        let kv =
-            KvServer::from_arc(Arc::clone(&self)).max_decoding_message_size(self.message_bytes_max);
-        let cluster = ClusterServer::from_arc(Arc::clone(&self));
-        let maintenance = MaintenanceServer::from_arc(Arc::clone(&self));
-        let timing = TimingServer::from_arc(Arc::clone(&self));
-        // Methods are routed individually, so that a request for an unknown method gets a clear
-        // error.
-        let mut router = Router::new();
-        for method in ["Get", "Set"] {
-            let path = format!("/little_raft_group.Timing/{method}");
-            router = router.route_service(&path, timing.clone());
-        }
-        let witnesses = WitnessesServer::from_arc(Arc::clone(&self));
-        router = router.route_service("/little_raft_group.Witnesses/Add", witnesses);
-        let views = ViewsServer::new(views::ViewsService::new(
-            &self.views,
-            Some(self.reader.clone()),
-        ));
-        router = router.route_service("/little_raft_group.Views/Watch", views);
-        for method in ["Add", "Remove", "Update", "List", "Promote"] {
-            let path = format!("/etcdserverpb.Cluster/Member{method}");
-            router = router.route_service(&path, cluster.clone());
-        }
-        for method in [
-            "Status",
-            "Snapshot",
-            "MoveLeader",
-            "Alarm",
-            "Defragment",
-            "Hash",
-            "HashKV",
-            "Downgrade",
-        ] {
-            let path = format!("/etcdserverpb.Maintenance/{method}");
-            router = router.route_service(&path, maintenance.clone());
-        }
-        for method in [
-            "Range",
-            "RangeStream",
-            "Put",
-            "DeleteRange",
-            "Txn",
-            "Compact",
-        ] {
-            router = router.route_service(&format!("/etcdserverpb.KV/{method}"), kv.clone());
-        }
-        let health = HealthServer::new(health::Serving(Arc::clone(&self)));
-        for method in ["Check", "Watch"] {
-            router =
-                router.route_service(&format!("/grpc.health.v1.Health/{method}"), health.clone());
-        }
-        let watch = WatchServer::new(watch::Watches(Arc::clone(&self)));
-        router = router.route_service("/etcdserverpb.Watch/Watch", watch);
-        let auth = AuthServer::from_arc(Arc::clone(&self));
-        for method in AUTH_METHODS {
-            let path = format!("/etcdserverpb.Auth/{method}");
-            router = router.route_service(&path, auth.clone());
-        }
-        let leases = LeaseServer::new(lease::Leases(Arc::clone(&self)));
-        for method in ["Grant", "Revoke", "KeepAlive", "TimeToLive", "Leases"] {
-            let path = format!("/etcdserverpb.Lease/Lease{method}");
-            router = router.route_service(&path, leases.clone());
-        }
-        let lock = LockServer::new(lock::Locks(Arc::clone(&self)));
-        for method in ["Lock", "Unlock"] {
-            router = router.route_service(&format!("/v3lockpb.Lock/{method}"), lock.clone());
-        }
-        let election = ElectionServer::new(election::Elections(Arc::clone(&self)));
-        for method in ["Campaign", "Proclaim", "Leader", "Observe", "Resign"] {
-            let path = format!("/v3electionpb.Election/{method}");
-            router = router.route_service(&path, election.clone());
-        }
-        http::add(router, self)
+        let api = || Arc::clone(&self);
+        let views = views::ViewsService::new(&self.views, Some(self.reader.clone()));
+        let services = services::Services::new(api())
+            // The client port and the JSON gateway reject larger messages.
+            .with(KvServer::from_arc(api()).max_decoding_message_size(self.message_bytes_max))
+            .with(AuthServer::from_arc(api()))
+            .with(ClusterServer::from_arc(api()))
+            .with(ElectionServer::new(election::Elections(api())))
+            .with(HealthServer::new(health::Serving(api())))
+            .with(LeaseServer::new(lease::Leases(api())))
+            .with(LockServer::new(lock::Locks(api())))
+            .with(MaintenanceServer::from_arc(api()))
+            .with(TimingServer::from_arc(api()))
+            .with(ViewsServer::new(views))
+            .with(WatchServer::new(watch::Watches(api())))
+            .with(WitnessesServer::from_arc(api()));
+        http::add(services.into_handler(), self)
     }
 
     fn header(&self, revision: i64) -> ResponseHeader {

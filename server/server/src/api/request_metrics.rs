@@ -15,6 +15,7 @@ use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use prometheus::{Histogram, IntCounter};
 use prost_reflect::MethodDescriptor;
+use tonic::Status;
 
 use super::gateway;
 use crate::metrics::CallMetrics;
@@ -60,7 +61,7 @@ struct Method {
 
 impl MethodCounters {
     /// Creates all counters at zero, so that Prometheus registers the first request as an increase.
-    pub fn new(metrics: &CallMetrics, traces: Option<Traces>) -> Arc<Self> {
+    pub fn new(metrics: &CallMetrics, traces: Option<Traces>) -> Self {
         let methods = gateway::all_methods().map(|method| {
             let service = method.parent_service().full_name().to_owned();
             let labels = [kind(&method), &service, method.name()];
@@ -78,22 +79,22 @@ impl MethodCounters {
             };
             (format!("/{service}/{}", method.name()), Arc::new(counters))
         });
-        Arc::new(Self {
+        Self {
             methods: methods.collect(),
             received: metrics.received.clone(),
             sent: metrics.sent.clone(),
             traces,
-        })
+        }
     }
 
     /// Runs the handler `answer` and records metrics for the request.
-    pub async fn measure(
+    pub async fn measure<F: Future<Output = Result<Response, Status>>>(
         &self,
         request: Request,
-        answer: impl AsyncFnOnce(Request) -> Response,
+        answer: impl FnOnce(Request) -> F,
     ) -> Response {
         let Some(method) = self.methods.get(request.uri().path()) else {
-            return answer(request).await;
+            return answer(request).await.unwrap_or_else(Status::into_http);
         };
         method.started.inc();
         let name = request.uri().path().trim_start_matches('/');
@@ -106,9 +107,10 @@ impl MethodCounters {
         };
         let request = request.map(|body| counted(body, &self.received, None));
         let response = match &call.span {
-            Some(span) => span.over(answer(request)).await,
+            Some(span) => Box::pin(span.over(answer(request))).await,
             None => answer(request).await,
         };
+        let response = response.unwrap_or_else(Status::into_http);
         call.record_status(response.headers());
         response.map(|body| counted(body, &self.sent, Some(call)))
     }

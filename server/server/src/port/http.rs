@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{Method, Version, header};
@@ -18,15 +17,16 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
-use tonic::codegen::Service;
 use tonic::codegen::tokio_stream::StreamExt;
 
 use super::anonymous::Call;
 use super::connections::{Client, Clients, Connection};
+use super::handler::Handler;
 use super::listener::KEEPALIVE;
 use super::request_memory::{Framing, Json};
+use super::{coalesce, response_memory};
 
 /// The maximum number of concurrent requests per connection. Clients queue any further requests
 /// themselves.
@@ -45,15 +45,15 @@ const NOTICE_TIME: Duration = Duration::from_secs(1);
 /// `calls_max` can lower the limit on concurrent requests per connection.
 pub(crate) async fn serve(
     mut clients: Clients,
-    router: Router,
+    handler: Handler,
     calls_max: Option<u32>,
     stop: CancellationToken,
 ) {
-    let (router, mut connections) = (router.with_state(()), JoinSet::new());
+    let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             Some(client) = clients.next() => {
-                connections.spawn(serve_client(client, router.clone(), calls_max, stop.clone()));
+                connections.spawn(serve_client(client, handler.clone(), calls_max, stop.clone()));
             }
             Some(_) = connections.join_next() => {}
             () = stop.cancelled() => break,
@@ -67,7 +67,7 @@ pub(crate) async fn serve(
 /// complete in time.
 pub(crate) async fn serve_client(
     client: Client,
-    router: Router,
+    handler: Handler,
     calls_max: Option<u32>,
     stop: CancellationToken,
 ) {
@@ -76,24 +76,36 @@ pub(crate) async fn serve_client(
     let deadline = client.deadline.max(Instant::now() + NOTICE_TIME);
     let connection = Arc::new(ConnectionState {
         connection: client.connection.clone(),
-        router,
+        handler,
         has_sent_request: AtomicBool::new(false),
     });
     let service = service_fn(|request| Arc::clone(&connection).answer(request));
     let builder = builder(calls_max);
-    let mut served = Box::pin(builder.serve_connection(TokioIo::new(client), service));
-    let login = &connection.connection.login;
+    let (stream, writer) = coalesce::writes(client);
+    let serve = async {
+        let mut served = Box::pin(builder.serve_connection(TokioIo::new(stream), service));
+        tokio::select! {
+            result = &mut served => return result,
+            () = connection.first_request_timeout(deadline) => {}
+            () = stop.cancelled() => {}
+        }
+        served.as_mut().graceful_shutdown();
+        served.await
+    };
+    let serve = async {
+        if serve.await.is_ok() {
+            // The writer completes once it has sent the buffered responses.
+            std::future::pending().await
+        }
+        // Allow time to send the error, but do not wait for a client that has stopped reading.
+        sleep(NOTICE_TIME).await;
+    };
     tokio::select! {
-        _ = &mut served => return,
-        () = login.closed() => return,
-        () = connection.first_request_timeout(deadline) => {}
-        () = stop.cancelled() => {}
-    }
-    served.as_mut().graceful_shutdown();
-    tokio::select! {
-        _ = served => {}
-        () = login.closed() => {}
+        biased;
+        () = connection.connection.login.closed() => {}
         () = connection.first_request_timeout(deadline + NOTICE_TIME) => {}
+        () = serve => {}
+        _ = writer => {}
     }
 }
 
@@ -116,13 +128,16 @@ fn builder(calls_max: Option<u32>) -> Builder<TokioExecutor> {
 /// The state shared by the requests of one connection.
 struct ConnectionState {
     connection: Connection,
-    router: Router,
+    handler: Handler,
     /// Whether any request has been fully received or answered.
     has_sent_request: AtomicBool,
 }
 
 impl ConnectionState {
-    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response, Infallible> {
+    fn answer(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+    ) -> impl Future<Output = Result<Response, Infallible>> {
         let Connection {
             login, unfinished, ..
         } = &self.connection;
@@ -136,30 +151,32 @@ impl ConnectionState {
         head.extensions.insert(self.connection.clone());
         let (messages, reader) = unfinished.split(Body::new(body), framing, login);
         let mut reader = Box::pin(reader);
-        let answer = self
-            .router
-            .clone()
-            .call(Request::from_parts(head, messages));
-        let mut answer = std::pin::pin!(answer);
-        let early = tokio::select! {
-            biased;
-            () = &mut reader => None,
-            response = &mut answer => Some(response?),
-        };
-        self.has_sent_request.store(true, Ordering::Relaxed);
-        let response = match early {
-            // A streaming request continues to send messages after its response has started.
-            Some(response) => {
-                let anonymous = anonymous.clone();
-                tokio::spawn(reader.map(|()| drop(anonymous)));
-                response
-            }
-            None => answer.await?,
-        };
-        Ok(match anonymous {
-            Some(call) if login.is_anonymous() => response.map(|body| until_sent(body, call)),
-            _ => response,
-        })
+        let mut answer = self.handler.run(Request::from_parts(head, messages));
+        // The request is not part of this future, which keeps the task small.
+        async move {
+            let early = tokio::select! {
+                biased;
+                () = &mut reader => None,
+                response = &mut answer => Some(response),
+            };
+            self.has_sent_request.store(true, Ordering::Relaxed);
+            let response = match early {
+                // A streaming request continues to send messages after its response has started.
+                Some(response) => {
+                    let anonymous = anonymous.clone();
+                    tokio::spawn(reader.map(|()| drop(anonymous)));
+                    response
+                }
+                None => answer.await,
+            };
+            let response = response_memory::hold(response);
+            Ok(match anonymous {
+                Some(call) if self.connection.login.is_anonymous() => {
+                    response.map(|body| until_sent(body, call))
+                }
+                _ => response,
+            })
+        }
     }
 
     /// Completes at `deadline` if the client has made no request by then. Otherwise, never
@@ -222,7 +239,8 @@ mod tests {
         theirs.write_all(bytes).await.expect("write should succeed");
         let client = accept(port, None, places(100)).next().await;
         let client = client.expect("client should be accepted");
-        let served = tokio::spawn(serve_client(client, Router::new(), None, <_>::default()));
+        let handler = Handler::from_service(axum::Router::new());
+        let served = tokio::spawn(serve_client(client, handler, None, <_>::default()));
         let heard = theirs.read_exact(&mut vec![0; response_bytes]).await;
         heard.expect("server should respond");
         pause();

@@ -2,7 +2,9 @@
 
 pub(crate) mod anonymous;
 mod authority;
+mod coalesce;
 pub(crate) mod connections;
+pub mod handler;
 pub(crate) mod http;
 pub(crate) mod listener;
 pub(crate) mod request_memory;

@@ -494,10 +494,10 @@ async fn serve_all(
     let stop_servers = CancellationToken::new();
     let mut servers = JoinSet::new();
     for (clients, content) in ports {
-        let router = routers.at(content, config);
+        let handler = routers.at(content, config);
         servers.spawn(http::serve(
             clients,
-            router,
+            handler,
             config.access.calls_max,
             stop_servers.clone(),
         ));

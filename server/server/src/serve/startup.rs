@@ -21,6 +21,7 @@ use tonic::codegen::tokio_stream::StreamExt;
 
 use super::notify;
 use crate::port::connections::{Client, Clients};
+use crate::port::handler::Handler;
 use crate::port::http::serve_client;
 
 /// The amount by which each notification extends systemd's startup timeout.
@@ -118,7 +119,7 @@ async fn answer_early(
         is_http1 = client.is_http1() => if is_http1 { CancellationToken::new() } else { ended },
         () = client.connection.login.closed() => return None,
     };
-    serve_client(client, router, None, stop).await;
+    serve_client(client, Handler::from_service(router), None, stop).await;
     None
 }
 

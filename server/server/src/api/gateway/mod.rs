@@ -1,5 +1,5 @@
 //! The JSON gateway, which serves the API to HTTP-only clients. It has no service-specific code:
-//! requests go through the same router as gRPC requests, and messages are converted using the
+//! requests go through the same handler as gRPC requests, and messages are converted using the
 //! `.proto` descriptors.
 
 mod messages;
@@ -25,17 +25,18 @@ use tonic::{Code, Extensions, Status};
 
 use super::Api;
 use crate::port::connections::Connection;
+use crate::port::handler::Handler;
 use messages::{Codec, Messages, to_json};
 pub use methods::all as all_methods;
 
 #[derive(Clone)]
 struct Gateway {
-    services: Router,
+    services: Handler,
     api: Option<Arc<Api>>,
 }
 
 /// Returns the gateway's routes for `services`. `api` is `None` on a witness.
-pub fn routes(services: Router, api: Option<Arc<Api>>) -> Router {
+pub fn routes(services: Handler, api: Option<Arc<Api>>) -> Router {
     let mut router = Router::new();
     // Clients written for etcd 3.2 and 3.3 use the older prefixes.
     for version in ["v3", "v3beta", "v3alpha"] {
