@@ -2,82 +2,81 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::OnceCell;
+use tokio::sync::oneshot::{self, Sender};
 use tokio::task::yield_now;
 use tonic::Status;
 
-/// The outcome that a group of reads shares.
-type Outcome = Arc<OnceCell<Result<(), Status>>>;
+use crate::status::stopped;
+
+type Outcome = Result<(), Status>;
 
 /// A barrier that reads pass in groups.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct ReadBarrier {
-    /// The group that new reads join. Invariant: its confirmation has not started, because an
-    /// earlier confirmation could miss a write that was acknowledged before the read (thesis §6.4).
-    open: Mutex<Outcome>,
+    /// The next group. Invariant: its confirmation has not started, because an earlier confirmation
+    /// could miss a write that was acknowledged before the read (thesis §6.4).
+    waiting: Arc<Mutex<Vec<Sender<Outcome>>>>,
 }
 
 impl ReadBarrier {
-    /// Returns the outcome of a confirmation that starts after this call. One caller in each group
-    /// runs its `confirm`. If that caller is canceled, another one takes over.
-    pub async fn pass(
-        &self,
-        confirm: impl Future<Output = Result<(), Status>>,
-    ) -> Result<(), Status> {
-        let group = self.open().clone();
-        let outcome = group.get_or_init(|| async {
-            // Let the other runnable requests join the group.
-            yield_now().await;
-            *self.open() = Outcome::default();
-            confirm.await
-        });
-        outcome.await.clone()
+    /// Returns the outcome of a confirmation that starts after this call. The `confirm` of the
+    /// first read in a group runs in a separate task, so canceling that read does not affect the
+    /// others.
+    pub fn pass<F>(&self, confirm: F) -> impl Future<Output = Outcome> + use<F>
+    where
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        let (sender, outcome) = oneshot::channel();
+        let mut waiting = self.waiting();
+        waiting.push(sender);
+        if waiting.len() == 1 {
+            drop(waiting);
+            tokio::spawn(self.clone().confirm_group(confirm));
+        }
+        async { outcome.await.unwrap_or_else(|_| Err(stopped())) }
     }
 
-    fn open(&self) -> MutexGuard<'_, Outcome> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    async fn confirm_group(self, confirm: impl Future<Output = Outcome>) {
+        // Let the other runnable requests join the group.
+        yield_now().await;
+        let group = std::mem::take(&mut *self.waiting());
+        let outcome = confirm.await;
+        for read in group {
+            // Sending fails only if the read was canceled.
+            let _ = read.send(outcome.clone());
+        }
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Vec<Sender<Outcome>>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::future::{pending, ready};
-
-    use futures_util::FutureExt;
+    use std::future::ready;
 
     use super::*;
 
-    /// Polls a read until it has finished or is waiting for a confirmation.
-    fn advance<F: Future + Unpin>(read: &mut F) -> Option<F::Output> {
-        (0..2).find_map(|_| (&mut *read).now_or_never())
+    #[tokio::test]
+    async fn group_shares_an_outcome_even_if_its_first_read_is_canceled() {
+        let barrier = ReadBarrier::default();
+        drop(barrier.pass(ready(Ok(()))));
+        assert!(barrier.pass(ready(Err(stopped()))).await.is_ok());
     }
 
-    #[test]
-    fn concurrent_reads_share_an_outcome() {
+    #[tokio::test]
+    async fn read_does_not_join_a_confirmation_that_has_started() {
         let barrier = ReadBarrier::default();
-        let first = barrier.pass(ready(Err(Status::unavailable("no leader"))));
-        let mut both = Box::pin(futures_util::future::join(first, barrier.pass(pending())));
-        assert!(matches!(advance(&mut both), Some((Err(_), Err(_)))));
-    }
-
-    #[test]
-    fn read_does_not_join_a_confirmation_that_has_started() {
-        let barrier = ReadBarrier::default();
-        let mut early = Box::pin(barrier.pass(pending()));
-        assert!(advance(&mut early).is_none());
-        let mut late = Box::pin(barrier.pass(ready(Ok(()))));
-        assert!(matches!(advance(&mut late), Some(Ok(()))));
-    }
-
-    #[test]
-    fn canceled_read_does_not_block_its_group() {
-        let barrier = ReadBarrier::default();
-        let mut first = Box::pin(barrier.pass(pending()));
-        let mut second = Box::pin(barrier.pass(ready(Ok(()))));
-        assert!(first.as_mut().now_or_never().is_none());
-        assert!(advance(&mut second).is_none());
-        assert!(advance(&mut first).is_none());
-        drop(first);
-        assert!(matches!(advance(&mut second), Some(Ok(()))));
+        let ((start, started), (finish, finished)) = (oneshot::channel(), oneshot::channel());
+        let early = barrier.pass(async {
+            start.send(()).unwrap();
+            finished.await.unwrap()
+        });
+        started.await.unwrap();
+        let late = barrier.pass(ready(Err(stopped())));
+        finish.send(Ok(())).unwrap();
+        assert!(early.await.is_ok());
+        assert!(late.await.is_err());
     }
 }

@@ -56,7 +56,7 @@ pub struct Node {
     metrics: Arc<Metrics>,
     views: Arc<Views>,
     has_caught_up: Arc<AtomicBool>,
-    barrier: Arc<ReadBarrier>,
+    barrier: ReadBarrier,
 }
 
 impl Node {
@@ -75,7 +75,7 @@ impl Node {
             metrics,
             views,
             has_caught_up: Arc::default(),
-            barrier: Arc::default(),
+            barrier: ReadBarrier::default(),
         }
     }
 
@@ -211,7 +211,8 @@ impl Node {
     /// Returns an etcd-compatible status if there is no leader or this replica cannot serve the
     /// read.
     pub async fn barrier(&self) -> Result<(), Status> {
-        let confirm = async { self.replica.read(|_| ()).await.map_err(read_error_status) };
+        let replica = self.replica.clone();
+        let confirm = async move { replica.read(|_| ()).await.map_err(read_error_status) };
         self.barrier.pass(confirm).await
     }
 

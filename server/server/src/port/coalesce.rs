@@ -1,75 +1,180 @@
 //! Combines the writes of a connection into fewer system calls.
 //!
-//! The HTTP/2 library writes each response as soon as it is ready, and a TCP write costs more than
-//! the rest of a small request. Responses usually become ready in bursts, because one commit or one
-//! read confirmation completes many requests.
+//! The HTTP/2 library writes and flushes each response as soon as it is ready, and a TCP write is a
+//! large part of the cost of a small request. Responses usually become ready in bursts, because one
+//! commit or one read confirmation completes many requests.
 
-use std::io;
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
 
-use futures_util::FutureExt;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
+use bytes::{Buf, BytesMut};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Notify;
 use tokio::task::yield_now;
 
-/// The maximum size of one write. A connection buffers at most twice this size.
-const BATCH_BYTES: usize = 64 << 10;
+/// The maximum number of bytes buffered per connection.
+const BUFFER_BYTES_MAX: usize = 64 << 10;
 
-/// Returns a buffered version of `stream`, and a future that writes the buffer to `stream`. The
-/// future completes when the buffered stream has been closed and all its data has been written.
-pub fn writes<S: AsyncRead + AsyncWrite>(
-    stream: S,
-) -> (
-    impl AsyncRead + AsyncWrite + Unpin,
-    impl Future<Output = io::Result<()>>,
-) {
-    let (reader, writer) = tokio::io::split(stream);
-    let (input, output) = tokio::io::duplex(BATCH_BYTES);
-    (tokio::io::join(reader, input), forward(output, writer))
+/// A buffered stream that leaves flushing to [`run`](Self::run). Shutting the stream down still
+/// writes all buffered data.
+pub struct Coalescing<S> {
+    state: Arc<Mutex<State<S>>>,
+    flush_requested: Arc<Notify>,
+    may_buffer: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-async fn forward(mut buffer: DuplexStream, mut writer: impl AsyncWrite + Unpin) -> io::Result<()> {
-    // The batch grows on demand, so that a connection with small responses uses little memory.
-    let mut batch = Vec::new();
-    while buffer.read_buf(&mut batch).await? > 0 {
-        if batch.len() < BATCH_BYTES {
-            // Let the other runnable tasks add their responses.
-            yield_now().await;
-            let mut more = (&mut buffer).take((BATCH_BYTES - batch.len()) as u64);
-            while let Some(Ok(1..)) = more.read_buf(&mut batch).now_or_never() {}
+struct State<S> {
+    stream: S,
+    buffer: BytesMut,
+}
+
+impl<S: AsyncWrite + Unpin> Coalescing<S> {
+    /// Wraps a stream. Writes pass straight through while `may_buffer` returns `false`.
+    pub fn new(stream: S, may_buffer: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        let buffer = BytesMut::new();
+        Self {
+            state: Arc::new(Mutex::new(State { stream, buffer })),
+            flush_requested: Arc::default(),
+            may_buffer: Box::new(may_buffer),
         }
-        writer.write_all(&batch).await?;
-        writer.flush().await?;
-        batch.clear();
     }
-    writer.shutdown().await
+
+    /// Performs the requested flushes until one fails. This future must run in the task that writes
+    /// to the stream, because a socket wakes only one writer.
+    pub fn run(&self) -> impl Future<Output = io::Result<()>> + use<S> {
+        let (state, requested) = (self.state.clone(), self.flush_requested.clone());
+        async move {
+            loop {
+                requested.notified().await;
+                // Let the other runnable tasks add their responses.
+                yield_now().await;
+                poll_fn(|context| lock(&state).poll_flush(context)).await?;
+            }
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl<S: AsyncWrite + Unpin> State<S> {
+    fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.buffer.is_empty() {
+            match ready!(Pin::new(&mut self.stream).poll_write(context, &self.buffer))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                count => self.buffer.advance(count),
+            }
+        }
+        // Free the buffer, because the connection may now stay idle.
+        self.buffer = BytesMut::new();
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Coalescing<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut lock(&self.state).stream).poll_read(context, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Coalescing<S> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let mut state = lock(&self.state);
+        let count: usize = parts.iter().map(|part| part.len()).sum();
+        if state.buffer.len() + count > BUFFER_BYTES_MAX {
+            ready!(state.poll_flush(context))?;
+        }
+        if state.buffer.is_empty() && (count > BUFFER_BYTES_MAX || !(self.may_buffer)()) {
+            return Pin::new(&mut state.stream).poll_write_vectored(context, parts);
+        }
+        for part in parts {
+            state.buffer.extend_from_slice(part);
+        }
+        Poll::Ready(Ok(count))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = lock(&self.state);
+        if state.buffer.is_empty() {
+            return state.poll_flush(context);
+        }
+        self.flush_requested.notify_one();
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = lock(&self.state);
+        ready!(state.poll_flush(context))?;
+        Pin::new(&mut state.stream).poll_shutdown(context)
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+
     use super::*;
 
-    #[tokio::test]
-    async fn burst_is_written_at_once() {
-        let (ours, mut theirs) = tokio::io::duplex(BATCH_BYTES);
-        let (mut stream, writer) = writes(ours);
-        let mut writer = Box::pin(writer);
-        stream.write_all(b"first ").await.unwrap();
-        assert!(writer.as_mut().now_or_never().is_none());
-        assert!(theirs.read_u8().now_or_never().is_none());
-        stream.write_all(b"second").await.unwrap();
-        assert!(writer.as_mut().now_or_never().is_none());
-        let mut received = Vec::new();
-        theirs.read_buf(&mut received).await.unwrap();
-        assert_eq!(received, b"first second");
+    fn connect() -> (Coalescing<DuplexStream>, DuplexStream) {
+        let (ours, theirs) = tokio::io::duplex(1000);
+        (Coalescing::new(ours, || true), theirs)
     }
 
     #[tokio::test]
-    async fn buffered_data_is_delivered_after_close() {
-        let sent = Vec::from_iter((0..5 * BATCH_BYTES).map(|at| (at % 251) as u8));
-        let (ours, mut theirs) = tokio::io::duplex(1000);
-        let (mut stream, writer) = writes(ours);
-        let (data, mut received) = (&sent, Vec::new());
-        let send = async move { stream.write_all(data).await };
-        tokio::try_join!(send, writer, theirs.read_to_end(&mut received)).unwrap();
-        assert!(received == sent);
+    async fn burst_is_written_at_once_and_its_buffer_is_freed() {
+        let (mut ours, mut theirs) = connect();
+        let mut flusher = Box::pin(ours.run());
+        for response in ["first ", "second"] {
+            assert!(theirs.read_u8().now_or_never().is_none());
+            ours.write_all(response.as_bytes()).await.unwrap();
+            ours.flush().await.unwrap();
+            assert!(flusher.as_mut().now_or_never().is_none());
+        }
+        let mut received = Vec::new();
+        theirs.read_buf(&mut received).now_or_never();
+        assert_eq!(received, b"first second");
+        assert!(!lock(&ours.state).buffer.try_reclaim(1));
+    }
+
+    #[tokio::test]
+    async fn slow_client_receives_all_data_in_order() {
+        let (mut ours, mut theirs) = connect();
+        let sizes = [10, BUFFER_BYTES_MAX, 10, 3 * BUFFER_BYTES_MAX, 10];
+        let sent = Vec::from_iter((0..).zip(sizes).map(|(byte, size)| vec![byte; size]));
+        let send = async {
+            for response in &sent {
+                ours.write_all(response).await?;
+                assert!(lock(&ours.state).buffer.len() <= BUFFER_BYTES_MAX);
+            }
+            ours.shutdown().await
+        };
+        let mut received = Vec::new();
+        tokio::try_join!(send, theirs.read_to_end(&mut received)).unwrap();
+        assert!(received == sent.concat());
     }
 }

@@ -17,16 +17,17 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::tokio_stream::StreamExt;
 
 use super::anonymous::Call;
+use super::coalesce::Coalescing;
 use super::connections::{Client, Clients, Connection};
 use super::handler::Handler;
 use super::listener::KEEPALIVE;
 use super::request_memory::{Framing, Json};
-use super::{coalesce, response_memory};
+use super::response_memory;
 
 /// The maximum number of concurrent requests per connection. Clients queue any further requests
 /// themselves.
@@ -78,34 +79,28 @@ pub(crate) async fn serve_client(
         connection: client.connection.clone(),
         handler,
         has_sent_request: AtomicBool::new(false),
+        uses_grpc: AtomicBool::new(false),
     });
     let service = service_fn(|request| Arc::clone(&connection).answer(request));
+    let state = Arc::clone(&connection);
+    let stream = Coalescing::new(client, move || state.may_buffer());
+    let mut flusher = std::pin::pin!(stream.run());
     let builder = builder(calls_max);
-    let (stream, writer) = coalesce::writes(client);
-    let serve = async {
-        let mut served = Box::pin(builder.serve_connection(TokioIo::new(stream), service));
-        tokio::select! {
-            result = &mut served => return result,
-            () = connection.first_request_timeout(deadline) => {}
-            () = stop.cancelled() => {}
-        }
-        served.as_mut().graceful_shutdown();
-        served.await
-    };
-    let serve = async {
-        if serve.await.is_ok() {
-            // The writer completes once it has sent the buffered responses.
-            std::future::pending().await
-        }
-        // Allow time to send the error, but do not wait for a client that has stopped reading.
-        sleep(NOTICE_TIME).await;
-    };
+    let mut served = Box::pin(builder.serve_connection(TokioIo::new(stream), service));
+    let login = &connection.connection.login;
     tokio::select! {
-        biased;
-        () = connection.connection.login.closed() => {}
+        _ = &mut served => return,
+        _ = &mut flusher => return,
+        () = login.closed() => return,
+        () = connection.first_request_timeout(deadline) => {}
+        () = stop.cancelled() => {}
+    }
+    served.as_mut().graceful_shutdown();
+    tokio::select! {
+        _ = served => {}
+        _ = flusher => {}
+        () = login.closed() => {}
         () = connection.first_request_timeout(deadline + NOTICE_TIME) => {}
-        () = serve => {}
-        _ = writer => {}
     }
 }
 
@@ -131,6 +126,7 @@ struct ConnectionState {
     handler: Handler,
     /// Whether any request has been fully received or answered.
     has_sent_request: AtomicBool,
+    uses_grpc: AtomicBool,
 }
 
 impl ConnectionState {
@@ -143,6 +139,7 @@ impl ConnectionState {
         } = &self.connection;
         let anonymous = login.count_call().map(Arc::new);
         let framing = if is_grpc(&request) {
+            self.uses_grpc.store(true, Ordering::Relaxed);
             Framing::Grpc
         } else {
             Framing::Json(Json::default())
@@ -177,6 +174,12 @@ impl ConnectionState {
                 _ => response,
             })
         }
+    }
+
+    /// Returns whether responses may be buffered. HTTP/1 has no concurrent responses to combine,
+    /// and the buffer of an anonymous client would not count against its limits.
+    fn may_buffer(&self) -> bool {
+        self.uses_grpc.load(Ordering::Relaxed) && !self.connection.login.is_anonymous()
     }
 
     /// Completes at `deadline` if the client has made no request by then. Otherwise, never
