@@ -8,7 +8,7 @@ use little_raft_api::etcdserverpb::watch_request::RequestUnion;
 use little_raft_api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use little_raft_benches::{Addresses, Product, Server};
 use tonic::Streaming;
-use tonic::codegen::tokio_stream::{StreamExt, once, pending};
+use tonic::codegen::tokio_stream::once;
 use tonic::transport::Channel;
 
 use crate::common::connect;
@@ -62,7 +62,9 @@ pub async fn watch(
         ..WatchCreateRequest::default()
     });
     let request_union = Some(create);
-    let requests = once(WatchRequest { request_union }).chain(pending());
+    // The request stream must end, because dropping the responses would otherwise not cancel the
+    // watch, and each round would add to the watchers of the previous rounds.
+    let requests = once(WatchRequest { request_union });
     let answers = client.watch(requests).await.expect("watch should succeed");
     let mut answers = answers.into_inner();
     answers.message().await.expect("watch should succeed");
