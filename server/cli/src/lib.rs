@@ -3,12 +3,10 @@
 //!
 //! [`client`] implements etcdctl's commands, [`demo`] runs a local three-replica cluster, and
 //! [`page`] collects the cluster state for the dashboard. The remaining modules are shared by all
-//! commands: [`times`] parses durations, [`pem`] reads certificates and keys, and [`progress`]
-//! displays progress bars.
+//! commands: [`times`] parses durations, and [`progress`] displays progress bars.
 
 pub mod client;
 pub mod demo;
 pub mod page;
-pub mod pem;
 pub mod progress;
 pub mod times;

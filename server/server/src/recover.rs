@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use little_raft::cluster::Member;
 use little_raft::raw::{DurableStateMachine, Position};
 use little_raft_archive::args::KeyArgs;
 use little_raft_archive::{ArchiveError, Branch};
 use little_raft_cli::progress;
+use little_raft_common::recover::{describe_consequences, describe_survivor};
 use little_raft_tools::recover::{Recovered, Recovery, Survivor, inspect_cluster, recover_cluster};
 
 use crate::backup::bump::{self, Bump};
@@ -121,81 +121,16 @@ fn recover(args: &RecoverArgs, log: &Path) -> Result<Recovered, RecoverError> {
     )?)
 }
 
-fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {
-    let Survivor {
-        replica,
-        cluster,
-        term,
-        last,
-        committed,
-        ..
-    } = survivor;
-    let snapshot = survivor.snapshot.map(place);
-    let snapshot = snapshot.unwrap_or_else(|| "none".into());
-    let torn = if survivor.is_torn {
-        ", followed by a torn write that was never acknowledged"
-    } else {
-        ""
-    };
-    let unfinished = if survivor.is_unfinished {
-        "  recovery:   interrupted by a crash; it completes on the next start\n"
-    } else {
-        ""
-    };
-    let members = survivor.membership.members.iter();
-    let members: Vec<String> = members.map(|entry| member(entry, survivor)).collect();
-    format!(
-        "replica {replica} in {}, of cluster {cluster:x}\n\
-        {unfinished}  \
-           log:        ends at {}{torn}; latest term is {term}\n  \
-           committed:  up to index {committed} or later\n  \
-           snapshot:   {snapshot}\n  \
-           members:    {}\n",
-        dir.display(),
-        place(*last),
-        members.join("\n              "),
-    )
-}
-
-fn place(position: Position) -> String {
-    format!("index {} of term {}", position.index, position.term)
-}
-
-fn member(member: &Member, survivor: &Survivor) -> String {
-    let own = match (member.id == survivor.replica, member.witness) {
-        (true, _) => " (this member)",
-        (false, true) => " (witness)",
-        (false, false) => "",
-    };
-    format!("{} http://{}{own}", member.id, member.address)
-}
-
 fn consequences(survivor: &Survivor, args: &RecoverArgs) -> String {
-    let (last, dir) = (survivor.last, args.data_dir.display());
-    let unsure = match last.index - survivor.committed {
-        0 => String::new(),
-        1 => format!(
-            "- entry {} may never have been committed, but will be applied\n",
-            last.index
-        ),
-        _ => format!(
-            "- entries {} to {} may never have been committed, but will be applied\n",
-            survivor.committed + 1,
-            last.index
-        ),
-    };
+    let dir = args.data_dir.display();
     let flags = further_flags(args);
-    format!(
-        "little-raft recover --data-dir {dir}{flags} --accept-data-loss makes it the only member of a new cluster:\n\
-         - entries on other members after {} are lost, even if they were acknowledged\n\
-         {unsure}\
-         - revisions are bumped by {}, above any that other members may have served; earlier revisions are marked compacted\n\
-         - the other members cannot rejoin: stop them permanently, and move their data directories aside before adding them again\n\
-         If several members survived, recover only the one whose log ends with the highest term, and then the highest index.\n\
-         Nothing was changed yet.\n",
-        place(last),
-        args.bump.bump_revision,
-    )
+    let command = format!("little-raft recover --data-dir {dir}{flags}");
+    let bump = format!(
+        "- revisions are bumped by {}, above any that other members may have served; earlier \
+         revisions are marked compacted\n",
+        args.bump.bump_revision
+    );
+    describe_consequences(survivor, &command, &bump)
 }
 
 /// Returns the optional flags that were set, so that the printed command can be copied as is.

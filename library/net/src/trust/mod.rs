@@ -2,6 +2,7 @@
 //! tools.
 
 mod ca_flag;
+pub mod pem;
 
 use std::fmt;
 use std::sync::Arc;

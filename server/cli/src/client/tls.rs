@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clap::{ArgAction, Args};
 use hyper_util::rt::TokioIo;
+use little_raft_net::trust::pem::{FileError, certificates, key};
 use little_raft_net::trust::{Trust, provider};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
@@ -29,7 +30,6 @@ use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
 use super::ClientError;
-use crate::pem::{FileError, certificates, key};
 
 /// How long to wait for the server to reject the client certificate.
 const REJECTION_TIMEOUT: Duration = Duration::from_millis(500);

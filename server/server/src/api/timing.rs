@@ -6,10 +6,10 @@ use std::time::Duration;
 use little_raft::config::Timing as Timeouts;
 use little_raft_api::group::timing_server::Timing;
 use little_raft_api::group::{GetTimingRequest, SetTimingRequest, TimingResponse};
+use little_raft_common::timing::check_cluster_timing;
 use tonic::{Request, Response, Status};
 
 use super::Api;
-use crate::config;
 
 #[tonic::async_trait]
 impl Timing for Api {
@@ -35,7 +35,7 @@ impl Timing for Api {
             heartbeat: chosen(request.heartbeat_ns, now.heartbeat_ns),
             election: chosen(request.election_ns, now.election_ns),
         };
-        config::check_cluster_timing(timing).map_err(Status::invalid_argument)?;
+        check_cluster_timing(timing).map_err(Status::invalid_argument)?;
         self.node.set_timing(timing).await?;
         tracing::info!(heartbeat = ?timing.heartbeat, election = ?timing.election, "changed the cluster's timing");
         Ok(Response::new(self.timing_now()))

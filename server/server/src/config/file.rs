@@ -5,9 +5,9 @@ use std::fs;
 use std::path::Path;
 
 use clap::{Arg, Args, Command, FromArgMatches};
+use little_raft_common::environment::nearest;
 use yaml_rust2::{Yaml, YamlLoader};
 
-use super::environment::nearest;
 use super::{ConfigError, ServeArgs};
 
 /// The TLS sections of the file, and the flag prefix that corresponds to each section.

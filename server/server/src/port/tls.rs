@@ -6,44 +6,27 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use little_raft_cli::pem::{FileError, certificates, key, revoked};
-use little_raft_net::trust::{Condition, Trust, provider_with};
+use little_raft_common::tls::{HANDSHAKE, LoadError, ServerTls};
+use little_raft_net::trust::{Condition, provider_with};
 use rustix::net::{RecvFlags, recv};
 use tokio::io::Interest;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::server::VerifierBuilderError;
 use tokio_rustls::rustls::{CertificateError, Error, ServerConfig};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
 use super::connections::Bytes;
 use super::listener::Stream;
-use crate::config::{self, Certificates};
+use crate::config::{self, AllowedNames, Certificates};
 use crate::data_dir;
 
 /// An error from loading or generating TLS certificates.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A file is unreadable or invalid.
+    /// The certificates are unreadable or invalid.
     #[error(transparent)]
-    File(#[from] FileError),
-    /// The certificate is invalid or does not match the key.
-    #[error("cannot use the certificate in {} with its key: {reason}", path.display())]
-    Own {
-        /// The file with the certificate.
-        path: PathBuf,
-        /// The reason.
-        reason: Error,
-    },
-    /// The CA certificates or the revocation list are invalid.
-    #[error("cannot use the CA certificates in {} or the CRL: {reason}", path.display())]
-    Trusted {
-        /// The file.
-        path: PathBuf,
-        /// The reason.
-        reason: VerifierBuilderError,
-    },
+    Load(#[from] LoadError),
     /// A self-signed certificate cannot be generated.
     #[error("cannot generate a certificate for {}: {reason}", names.join(", "))]
     Make {
@@ -141,7 +124,6 @@ impl Handshakes {
 
 /// Peeks at the client's first byte and returns whether it starts a TLS handshake.
 async fn begins_with_tls(stream: &Stream) -> io::Result<bool> {
-    const HANDSHAKE: u8 = 22;
     let mut first = [0];
     let mut peek = |socket: BorrowedFd<'_>| Ok(recv(socket, &mut first, RecvFlags::PEEK)?.0);
     let count = match stream {
@@ -166,31 +148,16 @@ pub(crate) fn common_name(stream: &TlsStream<Stream>) -> Option<Arc<str>> {
 }
 
 fn server_config(files: &Certificates) -> Result<ServerConfig, TlsError> {
-    let builder = ServerConfig::builder_with_provider(provider_with(&files.cipher_suites).into());
-    let builder = builder.with_safe_default_protocol_versions();
-    let builder = builder.expect("at least one cipher suite should be enabled");
-    let builder = match &files.trusted {
-        None => builder.with_no_client_auth(),
-        Some(path) => {
-            let revoked = files.revoked.as_deref().map(revoked).transpose()?;
-            let allowed = files.allowed.clone();
-            let trust = Trust {
-                authorities: certificates(path)?,
-                revoked: revoked.unwrap_or_default(),
-                condition: allowed.map(|names| -> Condition {
-                    Arc::new(move |certificate| names.allow(certificate))
-                }),
-            };
-            let (verifier, path) = (trust.in_clients(), path.clone());
-            let verifier = verifier.map_err(|reason| TlsError::Trusted { path, reason })?;
-            builder.with_client_cert_verifier(verifier)
-        }
-    };
-    let config = builder.with_single_cert(certificates(&files.own)?, key(&files.key)?);
-    let mut config = config.map_err(|reason| {
-        let path = files.own.clone();
-        TlsError::Own { path, reason }
-    })?;
+    let allow = |names: AllowedNames| -> Condition { Arc::new(move |der| names.allow(der)) };
+    let mut config = ServerTls {
+        certificate: &files.own,
+        key: &files.key,
+        trusted: files.trusted.as_deref(),
+        revoked: files.revoked.as_deref(),
+        condition: files.allowed.clone().map(allow),
+        provider: provider_with(&files.cipher_suites),
+    }
+    .load()?;
     config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
     Ok(config)
 }

@@ -113,6 +113,7 @@ fn server_sources() -> String {
     let crates = [
         "server/server",
         "server/cli",
+        "server/common",
         "library/little-raft",
         "library/engine",
         "library/tools",

@@ -2,32 +2,26 @@
 //! alerts work unchanged. Activity metrics are updated from the library's events; sizes and log
 //! positions are read at scrape time.
 
-mod archive;
-
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use little_raft::cluster::{ReplicaId, Role};
-use little_raft::internals::Campaign;
 use little_raft::status::{Event, RaftEvent, State, Status};
 use little_raft_api::ETCD_VERSION;
+use little_raft_common::metrics::{Registrar, ReplicaMetrics, signed};
 use prometheus::core::Collector;
-use prometheus::{
-    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
-    Registry, TextEncoder, exponential_buckets,
-};
+use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge};
 
-use self::archive::ArchiveMetrics;
 use crate::store::Reader;
 
 /// All metrics of a server.
 pub struct Metrics {
-    registry: Registry,
+    registry: Registrar,
     /// Client request metrics.
     pub calls: CallMetrics,
     peers: PeerMetrics,
-    archive: ArchiveMetrics,
+    replica: ReplicaMetrics,
     has_leader: IntGauge,
     is_leader: IntGauge,
     is_learner: IntGauge,
@@ -41,11 +35,6 @@ pub struct Metrics {
     /// Unset on a witness.
     store: OnceLock<StoreMetrics>,
     flushes: Histogram,
-    /// Indexed by [`Stage`](little_raft::status::Stage).
-    stages: [Histogram; 4],
-    elections: IntCounterVec,
-    is_healing: IntGauge,
-    last_repair: IntGauge,
 }
 
 /// Metrics of the store file.
@@ -103,56 +92,11 @@ impl Drop for PendingGuard<'_> {
     }
 }
 
-/// Registers metrics with static names.
-struct Registrar(Registry);
-
-impl Registrar {
-    fn add<M: Collector + Clone + 'static>(&self, metric: prometheus::Result<M>) -> M {
-        let metric = metric.expect("metric name and labels should be valid");
-        let added = self.0.register(Box::new(metric.clone()));
-        added.expect("metric names should be unique");
-        metric
-    }
-
-    fn gauge(&self, name: &str, help: &str) -> IntGauge {
-        self.add(IntGauge::new(name, help))
-    }
-
-    fn counter(&self, name: &str, help: &str) -> IntCounter {
-        self.add(IntCounter::new(name, help))
-    }
-
-    fn counters(&self, name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
-        self.add(IntCounterVec::new(Opts::new(name, help), labels))
-    }
-
-    /// Registers a histogram with `count` buckets that start at `first` seconds and double in size.
-    fn times(
-        &self,
-        name: &str,
-        help: &str,
-        labels: &[&str],
-        first: f64,
-        count: usize,
-    ) -> HistogramVec {
-        let buckets =
-            exponential_buckets(first, 2.0, count).expect("bucket parameters should be valid");
-        let options = HistogramOpts::new(name, help).buckets(buckets);
-        self.add(HistogramVec::new(options, labels))
-    }
-
-    /// Registers an info metric: a gauge that is always 1 and carries its value in a label.
-    fn info_metric(&self, name: &str, help: &str, label: &str, value: &str) {
-        let gauge = self.add(IntGaugeVec::new(Opts::new(name, help), &[label]));
-        gauge.with_label_values(&[value]).set(1);
-    }
-}
-
 impl Metrics {
     /// Registers the metrics of member `id`. If `is_extensive` is set, request latencies are
     /// recorded too.
     pub fn new(id: ReplicaId, is_extensive: bool) -> Arc<Self> {
-        let to = Registrar(Registry::new());
+        let to = Registrar::default();
         let version = ETCD_VERSION;
         to.info_metric(
             "etcd_server_id",
@@ -173,26 +117,6 @@ impl Metrics {
             "cluster_version",
             minor,
         );
-        #[cfg(target_os = "linux")]
-        to.0.register(Box::new(
-            prometheus::process_collector::ProcessCollector::for_self(),
-        ))
-        .expect("metric names should be unique");
-        let stages = to.times(
-            "little_raft_write_stage_seconds",
-            "Write latency by stage, in seconds.",
-            &["stage"],
-            0.000_1,
-            16,
-        );
-        let elections = to.counters(
-            "little_raft_elections_total",
-            "Total number of elections started by this member.",
-            &["cause"],
-        );
-        for cause in ["timeout", "transfer"] {
-            elections.with_label_values(&[cause]);
-        }
         let flushes = to.times(
             "etcd_disk_wal_fsync_duration_seconds",
             "Latency of writing and syncing the write-ahead log, in seconds.",
@@ -203,7 +127,7 @@ impl Metrics {
         Arc::new(Self {
             calls: CallMetrics::new(&to, is_extensive),
             peers: PeerMetrics::new(&to),
-            archive: ArchiveMetrics::new(&to),
+            replica: ReplicaMetrics::new(&to),
             has_leader: to.gauge(
                 "etcd_server_has_leader",
                 "1 if this member has a leader, otherwise 0.",
@@ -239,19 +163,7 @@ impl Metrics {
             ),
             store: OnceLock::new(),
             flushes: flushes.with_label_values::<&str>(&[]),
-            stages: ["queued", "flushed", "committed", "applied"]
-                .map(|stage| stages.with_label_values(&[stage])),
-            elections,
-            is_healing: to.gauge(
-                "little_raft_is_repairing",
-                "1 while this member is being repaired, otherwise 0.",
-            ),
-            last_repair: to.gauge(
-                "little_raft_last_repair_timestamp_seconds",
-                "Unix time at which this process last detected corruption or an empty data \
-                 directory.",
-            ),
-            registry: to.0,
+            registry: to,
         })
     }
 
@@ -261,7 +173,7 @@ impl Metrics {
     ///
     /// Panics if a store is already registered.
     pub fn add_store(&self, reader: Reader, quota_bytes: u64) {
-        let to = Registrar(self.registry.clone());
+        let to = &self.registry;
         to.add(Ok(reader.commit_seconds()));
         let store = self.store.get_or_init(|| {
             let quota = to.gauge("etcd_server_quota_backend_bytes", "Storage quota in bytes.");
@@ -286,23 +198,24 @@ impl Metrics {
     /// Releases the store so that it can be reopened and registered again.
     pub fn remove_store(&self) {
         if let Some(reader) = self.store.get().and_then(|store| store.reader().take()) {
-            let removed = self.registry.unregister(Box::new(reader.commit_seconds()));
+            let removed = self
+                .registry
+                .0
+                .unregister(Box::new(reader.commit_seconds()));
             removed.expect("histogram should have been registered with the store");
         }
     }
 
     /// Registers a collector that is evaluated at scrape time.
     pub(crate) fn add_collector(&self, collector: impl Collector + 'static) {
-        let added = self.registry.register(Box::new(collector));
+        let added = self.registry.0.register(Box::new(collector));
         added.expect("metric names should be unique");
     }
 
     /// Updates the metrics from a replica event.
     pub fn on_event(&self, event: &Event) {
+        self.replica.on_event(event);
         match event {
-            Event::Stage(stage, time) => {
-                self.stages[*stage as usize].observe(time.as_secs_f64());
-            }
             Event::Flushed(time) => self.flushes.observe(time.as_secs_f64()),
             Event::Sent(to, bytes) => self.peers.get(*to).sent.inc_by(*bytes as u64),
             Event::Received(from, bytes) => self.peers.get(*from).received.inc_by(*bytes as u64),
@@ -316,19 +229,6 @@ impl Metrics {
                 if leader != 0 && leader != before {
                     self.leader_changes.inc();
                 }
-            }
-            Event::Healing(repair) => {
-                self.is_healing.set(repair.ended.is_none().into());
-                let began = repair.began.duration_since(std::time::UNIX_EPOCH);
-                self.last_repair
-                    .set(signed(began.unwrap_or_default().as_secs()));
-            }
-            Event::Raft(RaftEvent::Campaigns(cause)) => {
-                let cause = match cause {
-                    Campaign::Transfer(_) => "transfer",
-                    _ => "timeout",
-                };
-                self.elections.with_label_values(&[cause]).inc();
             }
             _ => {}
         }
@@ -347,7 +247,7 @@ impl Metrics {
 
     /// Updates the archive metrics.
     pub fn set_archive(&self, status: &little_raft_archive::Status) {
-        self.archive.set(status);
+        self.replica.set_archive(status);
     }
 
     /// Renders the metrics in the Prometheus text format.
@@ -371,8 +271,7 @@ impl Metrics {
             // Create the peer's series so that they are exported before any traffic occurs.
             self.peers.get(member.id);
         }
-        let page = TextEncoder::new().encode_to_string(&self.registry.gather());
-        page.expect("encoding to a string should not fail")
+        self.registry.render()
     }
 }
 
@@ -461,8 +360,4 @@ impl PeerMetrics {
 pub fn is_learner(status: &Status) -> bool {
     let own = status.members.iter().find(|member| member.id == status.id);
     own.is_some_and(|own| own.role == Some(Role::Learner))
-}
-
-fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
 }

@@ -1,0 +1,94 @@
+//! The Prometheus metrics that the server and all apps export.
+
+mod archive;
+mod registrar;
+
+use little_raft::internals::Campaign;
+use little_raft::status::{Event, RaftEvent};
+use prometheus::{Histogram, IntCounterVec, IntGauge};
+
+pub use self::archive::{ARCHIVE_GAUGES, ArchiveGauge};
+pub use self::registrar::{Registrar, signed};
+
+/// The metrics of a replica, its archiver and its process.
+pub struct ReplicaMetrics {
+    /// Indexed by [`Stage`](little_raft::status::Stage).
+    stages: [Histogram; 4],
+    elections: IntCounterVec,
+    is_healing: IntGauge,
+    last_repair: IntGauge,
+    /// In the order of [`ARCHIVE_GAUGES`].
+    archive: Vec<IntGauge>,
+}
+
+impl ReplicaMetrics {
+    /// Registers the metrics.
+    pub fn new(to: &Registrar) -> Self {
+        #[cfg(target_os = "linux")]
+        to.0.register(Box::new(
+            prometheus::process_collector::ProcessCollector::for_self(),
+        ))
+        .expect("metric names should be unique");
+        let stages = to.times(
+            "little_raft_write_stage_seconds",
+            "Write latency by stage, in seconds.",
+            &["stage"],
+            0.000_1,
+            16,
+        );
+        let elections = to.counters(
+            "little_raft_elections_total",
+            "Total number of elections started by this member.",
+            &["cause"],
+        );
+        for cause in ["timeout", "transfer"] {
+            elections.with_label_values(&[cause]);
+        }
+        let register = |gauge: &ArchiveGauge| to.gauge(gauge.name, gauge.help);
+        Self {
+            stages: ["queued", "flushed", "committed", "applied"]
+                .map(|stage| stages.with_label_values(&[stage])),
+            elections,
+            is_healing: to.gauge(
+                "little_raft_is_repairing",
+                "1 while this member is being repaired, otherwise 0.",
+            ),
+            last_repair: to.gauge(
+                "little_raft_last_repair_timestamp_seconds",
+                "Unix time at which this process last detected corruption or an empty data \
+                 directory.",
+            ),
+            archive: ARCHIVE_GAUGES.iter().map(register).collect(),
+        }
+    }
+
+    /// Updates the metrics from a replica event.
+    pub fn on_event(&self, event: &Event) {
+        match event {
+            Event::Stage(stage, time) => {
+                self.stages[*stage as usize].observe(time.as_secs_f64());
+            }
+            Event::Healing(repair) => {
+                self.is_healing.set(repair.ended.is_none().into());
+                let began = repair.began.duration_since(std::time::UNIX_EPOCH);
+                self.last_repair
+                    .set(signed(began.unwrap_or_default().as_secs()));
+            }
+            Event::Raft(RaftEvent::Campaigns(cause)) => {
+                let cause = match cause {
+                    Campaign::Transfer(_) => "transfer",
+                    _ => "timeout",
+                };
+                self.elections.with_label_values(&[cause]).inc();
+            }
+            _ => {}
+        }
+    }
+
+    /// Updates the archive metrics.
+    pub fn set_archive(&self, status: &little_raft_archive::Status) {
+        for (gauge, definition) in self.archive.iter().zip(ARCHIVE_GAUGES) {
+            gauge.set(signed((definition.value)(status)));
+        }
+    }
+}
