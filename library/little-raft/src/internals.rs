@@ -12,7 +12,7 @@ pub use little_raft_engine::stopwatch::Stopwatch;
 pub use crate::builtin::WalStorage;
 #[cfg(feature = "net")]
 pub use crate::builtin::{TcpCluster, identify_peer};
-pub use crate::client::request::Demotion;
+pub use crate::client::request::{Demotion, Report};
 pub use crate::clock::now;
 pub use crate::export::ExportedSnapshot;
 pub use crate::heal::{Corruption, HealError, Healing, MemberFile, MemberFileKeeper};

@@ -1,6 +1,8 @@
 //! The client side of requests: [`Client`], and the blocking calls that it shares with joining and
 //! repair. The replica's side is in `serving/mod.rs`.
 
+#[cfg(feature = "internals")]
+mod admin;
 mod blocking;
 mod healing;
 pub(crate) mod joining;

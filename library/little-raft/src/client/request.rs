@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Change, Codec, InstanceId, Membership, Position, ReplicaId, codec_enum, codec_struct,
+    Change, Codec, InstanceId, Member, Membership, Position, ReplicaId, Timing, codec_enum,
+    codec_struct,
 };
 use thiserror::Error;
 
@@ -41,6 +42,10 @@ pub(crate) enum Request {
     },
     /// Adds a new replica, and returns the cluster id once the replica is a member.
     Join(Newcomer),
+    /// Returns a [`Report`].
+    Report,
+    /// Transfers leadership from this replica to another, and returns the id of the new leader.
+    Transfer(ReplicaId),
 }
 
 impl Request {
@@ -85,9 +90,33 @@ impl Demotion {
     }
 }
 
+/// A summary of a replica's [`Status`](crate::status::Status), for administrative tools.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The id of the cluster.
+    pub cluster: u64,
+    /// The id of the replica.
+    pub id: ReplicaId,
+    /// The current leader, if known.
+    pub leader: Option<ReplicaId>,
+    /// The current term.
+    pub term: u64,
+    /// The index of the last entry that is known to be committed.
+    pub committed: u64,
+    /// The index of the last applied entry.
+    pub applied: u64,
+    /// The latest membership, which may be uncommitted.
+    pub members: Vec<Member>,
+    /// The timeouts in effect.
+    pub timing: Timing,
+    /// A description of a repair in progress, or of an error that has paused applying.
+    pub problem: Option<String>,
+}
+
 codec_struct! {
     Demotion { cluster, id, instance, last }
     Newcomer { cluster, id, address, witness, version }
+    Report { cluster, id, leader, term, committed, applied, members, timing, problem }
 }
 
 /// The reason why a request failed. The strings are human-readable.
@@ -124,7 +153,7 @@ codec_enum! {
     Request as "request" {
         Addresses = 0, Register = 1, Propose { once, command } = 2, Query(query) = 3, Members = 4,
         Change { changes, version } = 5, Demote(demotion) = 6, About = 7,
-        Chunk { cluster, id, index_min } = 8, Join(newcomer) = 9,
+        Chunk { cluster, id, index_min } = 8, Join(newcomer) = 9, Report = 10, Transfer(to) = 11,
     }
     Failure as "failure" {
         Rejected(text) = 0, Transient(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4, TooOld(version) = 5,

@@ -71,6 +71,23 @@ impl Router {
         Err(failure)
     }
 
+    /// Makes one attempt at a request for one specific replica.
+    #[cfg(feature = "internals")]
+    pub(super) fn call_at(
+        &self,
+        address: &str,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Bytes, Failure> {
+        let response = exchange(
+            &*self.cluster,
+            address,
+            request.encode_with(timeout),
+            timeout,
+        );
+        response.unwrap_or_else(|error| Err(failure_of(&error)))
+    }
+
     /// Returns the first address that responds to a probe. Probing first avoids sending the actual
     /// request to a failed replica, which would leave the outcome of that request unknown.
     fn find_replica(&self, time: Duration) -> Result<String, Failure> {

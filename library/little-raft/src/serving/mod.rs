@@ -10,11 +10,11 @@ use bytes::Bytes;
 use little_raft_core::{Change, Codec, Membership, ReplicaId};
 use little_raft_engine::startup_decision::PeerReply;
 
-use crate::client::request::{Demotion, Failure, Request};
+use crate::client::request::{Demotion, Failure, Report, Request};
 use crate::members::MemberChange;
 use crate::replica::Replica;
 use crate::runtime::Runtime;
-use little_raft_engine::error::{MembersError, ProposeError, ReadError};
+use little_raft_engine::error::{MembersError, ProposeError, ReadError, TransferError};
 use little_raft_engine::proposal::ProposeOptions;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Answer, Waiter};
@@ -34,6 +34,7 @@ pub(crate) fn answer<M: RawStateMachine>(
         Ok((time, request)) if !M::Kind::IS_WITNESS => serve(replica, request, time)?,
         Ok((_, Request::Addresses)) => Ok(addresses(&replica()?)),
         Ok((_, Request::About)) => Ok(about(&replica()?)),
+        Ok((_, Request::Report)) => Ok(report(&replica()?)),
         Ok((_, Request::Join(newcomer))) => joining::add(replica, newcomer)?,
         Ok(_) => Err(Failure::Transient(
             "replica is a witness; try another replica".into(),
@@ -120,6 +121,12 @@ fn serve<M: RawStateMachine>(
             changed.map_err(|error| Failure::Transient(error.to_string()))
         }
         Request::About => Ok(about(&replica()?)),
+        Request::Report => Ok(report(&replica()?)),
+        Request::Transfer(to) => {
+            let transferred = replica()?.transfer_leadership(Some(to));
+            let leader = transferred.wait().map_err(Failure::from);
+            leader.map(|leader| leader.to_bytes())
+        }
         Request::Join(newcomer) => joining::add(replica, newcomer)?,
         Request::Chunk { id, index_min, .. } => {
             let runtime = replica()?.runtime().into_owned();
@@ -175,6 +182,24 @@ fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
         applied: status.applied,
     };
     about.to_bytes()
+}
+
+fn report<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
+    let status = replica.status();
+    let repair = status.repair.filter(|repair| repair.ended.is_none());
+    let repair = repair.map(|repair| format!("repairing: {}", repair.cause));
+    let report = Report {
+        cluster: status.cluster_id,
+        id: status.id,
+        leader: status.leader,
+        term: status.term,
+        committed: status.committed,
+        applied: status.applied,
+        members: status.members.to_vec(),
+        timing: status.timing,
+        problem: status.apply_error.map(|error| error.to_string()).or(repair),
+    };
+    report.to_bytes()
 }
 
 fn addresses<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
@@ -241,6 +266,15 @@ impl From<ReadError> for Failure {
         match error {
             ReadError::TooLong { .. } => Self::Rejected(error.to_string()),
             _ => Self::Transient(error.to_string()),
+        }
+    }
+}
+
+impl From<TransferError> for Failure {
+    fn from(error: TransferError) -> Self {
+        match error {
+            TransferError::TimedOut => Self::Unknown(error.to_string()),
+            _ => Self::Rejected(error.to_string()),
         }
     }
 }
