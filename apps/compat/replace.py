@@ -3,12 +3,11 @@ data.
 """
 
 import shutil
-import subprocess
 import tempfile
 import time
 
 import greenstalk
-from three import PROFILE, address, serve
+from three import replace, serve
 
 PORT = 11600
 
@@ -37,8 +36,7 @@ def main():
         replicas[3].wait()
         shutil.rmtree(f"{directory}/3")
 
-        replicas[4] = serve("jobs", PORT, directory, 4, [1, 2, 4], "--join")
-        subprocess.run([f"target/{PROFILE}/jobs", "replace", "3", address(PORT, 4), "--at", address(PORT, 1).partition("=")[2]], check=True)
+        replicas[4] = replace("jobs", PORT, directory, 3, 4)
         replicas[1].kill()
         assert reserve(connect(4)).body == "before"
         for replica in replicas.values():

@@ -36,6 +36,21 @@ def serve(app, port, directory, replica, members, *options):
     return subprocess.Popen([*command, *options], stdin=subprocess.PIPE)
 
 
+def replace(app, port, directory, old, new):
+    """Replaces a replica through replica 1, and returns the new process once it is a voter."""
+    first, own = (address(port, replica).partition("=")[2] for replica in [1, new])
+
+    def member(*arguments):
+        return subprocess.check_output([f"target/{PROFILE}/{app}", "member", *arguments, "--endpoints", first], text=True)
+
+    member("replace", str(old), address(port, new))
+    process = serve(app, port, directory, new, [new], "--join", first, "--peer-address", own)
+    while "learner" in member("list"):
+        assert process.poll() is None, "the new replica has exited"
+        time.sleep(0.2)
+    return process
+
+
 class Three:
     def __init__(self, app, port, under=()):
         """`under` is a wrapper command, such as `strace`."""

@@ -2,16 +2,15 @@
 
 use std::io::stderr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use little_raft::raw::RawStateMachine;
 use little_raft::{Builder, Replica};
 use little_raft_archive::{Archive, ArchiveError, Archiver, Settings, Status};
+use little_raft_common::metrics::ARCHIVE_GAUGES;
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
-
-use crate::metrics::Metric;
 
 /// The number of Raft log bytes retained for a durable state machine, so that the archiver can
 /// catch up after an election or an outage of the object store.
@@ -41,9 +40,12 @@ impl<M: RawStateMachine> ArchiveHandle<M> {
         self.0.as_ref().map(|(_, archiver)| archiver.status())
     }
 
-    /// Returns the archiver's metrics, which are empty if archiving is disabled.
-    pub fn metric_values(&self) -> Vec<Metric> {
-        self.status().iter().flat_map(metric_values).collect()
+    /// Returns the names and values of the archiver's metrics, or nothing if archiving is disabled.
+    pub fn metric_values(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let status = self.status();
+        ARCHIVE_GAUGES
+            .iter()
+            .filter_map(move |gauge| Some((gauge.name, (gauge.value)(status.as_ref()?))))
     }
 
     /// Returns this cluster's archive, if any. On the leader, this method first waits up to several
@@ -80,46 +82,17 @@ pub(crate) fn raise_log_retention<M: RawStateMachine>(replica: Builder<M>) -> Bu
     replica.options(|options| options.retained_bytes = Some(LOG_BYTES))
 }
 
-/// Logs the archiver's messages and the library's errors, such as a failed repair, to standard
+/// Logs the archiver's messages and the library's warnings, such as a rejected peer, to standard
 /// error.
 pub fn init_logging() {
     let lines = tracing_subscriber::fmt::layer().with_writer(stderr);
     let lines = lines.without_time().with_target(false);
     let targets = Targets::new()
-        .with_target("little_raft", Level::ERROR)
+        .with_target("little_raft", Level::WARN)
         .with_target("little_raft_archive", Level::INFO);
     // This fails only if another replica in this process has already installed the subscriber.
     let _ = tracing_subscriber::registry()
         .with(lines)
         .with(targets)
         .try_init();
-}
-
-fn metric_values(status: &Status) -> [Metric; 4] {
-    let seconds = |time: Option<SystemTime>| {
-        let since = time.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
-        since.unwrap_or_default().as_secs()
-    };
-    [
-        (
-            "archive_is_writer",
-            "Whether this replica is the archive writer",
-            status.is_writer.into(),
-        ),
-        (
-            "archive_lagging_since_timestamp_seconds",
-            "Unix time since which the archive has been lagging, or 0 if it is up to date",
-            seconds(status.behind_since),
-        ),
-        (
-            "archive_last_snapshot_timestamp_seconds",
-            "Unix time at which the latest snapshot was archived",
-            seconds(status.last_snapshot),
-        ),
-        (
-            "archive_clock_offset_seconds",
-            "Absolute difference between this replica's wall clock and cluster time",
-            status.clock_offset.as_secs(),
-        ),
-    ]
 }

@@ -8,6 +8,8 @@ use std::{env, io, thread};
 
 use little_raft_archive::args::WriteArgs;
 
+use crate::environment;
+
 /// The delay before a killed replica is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(3);
 
@@ -44,6 +46,10 @@ impl DemoOptions {
         let program = env::current_exe()?;
         let replicas = [1, 2, 3].map(|id| {
             let mut replica = Command::new(&program);
+            // These variables may point to a real cluster or its archive.
+            for name in environment::variables() {
+                replica.env_remove(name);
+            }
             let listen = format!("127.0.0.1:{}", port + id - 1);
             replica
                 .args(["serve", "--with-parent", "--members", &members])

@@ -17,13 +17,18 @@ use tokio::time::sleep;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A TCP stream that can be monitored for a disconnect while a server uses it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct WatchedStream(Arc<TcpStream>);
 
 impl WatchedStream {
     /// Wraps `stream`.
     pub fn new(stream: TcpStream) -> Self {
         Self(Arc::new(stream))
+    }
+
+    /// Returns the underlying socket.
+    pub fn socket(&self) -> &TcpStream {
+        &self.0
     }
 
     /// Returns a future that completes shortly after the client closes its side of the connection.
@@ -71,7 +76,7 @@ impl AsyncWrite for WatchedStream {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if crate::is_stopping() {
+        if crate::shutdown::is_stopping() {
             return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
         }
         loop {

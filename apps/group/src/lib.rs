@@ -1,10 +1,13 @@
-//! Code shared by all apps: replica options, the client port, archiving, and a local three-replica
-//! demo cluster.
+//! Code shared by all apps: replica options, the client port, TLS, metrics, archiving, the
+//! administrative commands and a local three-replica demo cluster.
 
+mod admin;
 mod archive;
 mod demo;
 mod disconnect;
 mod disk;
+mod environment;
+mod http;
 mod list;
 mod log;
 mod metrics;
@@ -12,13 +15,14 @@ mod options;
 mod port;
 mod process;
 mod ready;
-mod replace;
 mod replay;
 mod restore;
+pub mod shutdown;
 mod skip;
 mod staging;
 mod status;
 mod throttle;
+mod tls;
 mod web;
 
 use std::error::Error;
@@ -27,22 +31,24 @@ use std::time::{Duration, SystemTime};
 
 use little_raft::request::ProposeOptions;
 
+pub use admin::{AdminCommand, Recoverable};
 pub use archive::{ArchiveHandle, init_logging};
 pub use demo::DemoOptions;
-pub use disconnect::WatchedStream;
 pub use disk::{DiskFull, DiskSpace, propose};
+pub use environment::parse;
+pub use http::{HTTP_TIMEOUT, serve_http};
 pub use list::ArchiveCommand;
-pub use metrics::{METRICS_TYPE, metrics};
+pub use metrics::{Metrics, Scrape};
 pub use options::{ReplicaOptions, Started};
-pub use port::Port;
-pub use process::{exit_with_replica, is_stopping};
+pub use port::{Connection, Port, bind};
+pub use process::exit_with_replica;
 pub use ready::{NotReady, probe_readiness};
-pub use replace::ReplaceOptions;
 pub use replay::{REPLAY, ReplayError, ReplayedState, Restorable};
 pub use restore::RestoreOptions;
 pub use skip::SkipOptions;
 pub use status::StatusChanges;
 pub use throttle::LogThrottle;
+pub use tls::{Acceptor, Connector, Io, TlsError};
 pub use web::WebOptions;
 
 /// The timeout for a proposal, after which its outcome is reported as unknown.

@@ -1,47 +1,157 @@
-//! Prometheus metrics.
+//! Prometheus metrics. Activity metrics are updated from requests and from the library's events,
+//! while sizes and log positions are read at scrape time.
+//!
+//! The metrics that the server also has start with `little_raft_`, and all others with the name of
+//! the app.
 
-use little_raft::status::Status;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-/// The `Content-Type` of the Prometheus text format.
-pub const METRICS_TYPE: &str = "text/plain; version=0.0.4";
+use axum::extract::{MatchedPath, Request, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use little_raft::Replica;
+use little_raft::raw::RawStateMachine;
+use little_raft::status::Event;
+use little_raft_common::metrics::{Registrar, ReplicaMetrics, signed};
+use prometheus::core::Collector;
+use prometheus::{HistogramVec, IntCounterVec, Registry, TEXT_FORMAT};
+use rustix::fs::statvfs;
 
-/// An app-specific metric: name, description and value. It is a counter if the name ends in
-/// `_total`, and a gauge otherwise.
-pub type Metric = (&'static str, &'static str, u64);
+use crate::archive::ArchiveHandle;
 
-/// Renders the app-specific metrics and the metrics common to all apps, using only local state.
-pub fn metrics(app: &str, status: &Status, own: &[Metric]) -> String {
-    let all = [
-        (
-            "has_leader",
-            "Whether this replica has a known leader",
-            status.leader.is_some().into(),
-        ),
-        (
-            "is_leader",
-            "Whether this replica is the leader",
-            (status.leader == Some(status.id)).into(),
-        ),
-        (
-            "committed",
-            "Index of the last committed log entry",
-            status.committed,
-        ),
-        (
-            "applied",
-            "Index of the last applied log entry",
-            status.applied,
-        ),
-    ];
-    let mut page = String::new();
-    for (name, help, value) in own.iter().chain(&all) {
-        let kind = if name.ends_with("_total") {
-            "counter"
-        } else {
-            "gauge"
-        };
-        let name = format!("{app}_{name}");
-        page += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n");
+/// The metrics that all apps share.
+pub struct Metrics {
+    registrar: Registrar,
+    replica: ReplicaMetrics,
+    latency: HistogramVec,
+    errors: IntCounterVec,
+    data_dir: PathBuf,
+}
+
+impl Metrics {
+    /// Creates the metrics of the replica in `data_dir`.
+    pub fn new(data_dir: &Path) -> Arc<Self> {
+        // Each scrape registers the request metrics under the name of the app.
+        let (registrar, requests) = (Registrar::default(), Registrar::default());
+        Arc::new(Self {
+            replica: ReplicaMetrics::new(&registrar),
+            latency: requests.times(
+                "request_duration_seconds",
+                "Request latency in seconds",
+                &["request"],
+                0.000_25,
+                18,
+            ),
+            errors: requests.counters(
+                "request_errors_total",
+                "Total number of failed requests",
+                &["request", "code"],
+            ),
+            data_dir: data_dir.into(),
+            registrar,
+        })
     }
-    page
+
+    pub(crate) fn on_event(&self, event: &Event) {
+        self.replica.on_event(event);
+    }
+
+    /// Records the latency of a request. `request` must come from a fixed set of names.
+    pub fn observe(&self, request: &str, latency: Duration) {
+        self.latency
+            .with_label_values(&[request])
+            .observe(latency.as_secs_f64());
+    }
+
+    /// Counts a failed request. Both arguments must come from fixed sets of names.
+    pub fn count_error(&self, request: &str, code: &str) {
+        self.errors.with_label_values(&[request, code]).inc();
+    }
+
+    /// Middleware that records the latency and the errors of HTTP requests, by route.
+    pub async fn track(State(metrics): State<Arc<Self>>, request: Request, next: Next) -> Response {
+        let route = request.extensions().get::<MatchedPath>().cloned();
+        let route = route.as_ref().map_or("other", MatchedPath::as_str);
+        let start = Instant::now();
+        let response = next.run(request).await;
+        metrics.observe(route, start.elapsed());
+        let status = response.status();
+        if status.is_client_error() || status.is_server_error() {
+            metrics.count_error(route, status.as_str());
+        }
+        response
+    }
+
+    /// Collects the current values, without contacting other replicas.
+    ///
+    /// # Panics
+    /// Panics if `app` is empty.
+    pub fn scrape<M: RawStateMachine>(
+        &self,
+        app: &str,
+        replica: &Replica<M>,
+        archive: &ArchiveHandle<M>,
+    ) -> Scrape {
+        let status = replica.status();
+        self.replica.set_status(&status);
+        if let Some(status) = archive.status() {
+            self.replica.set_archive(&status);
+        }
+        let registry = Registry::new_custom(Some(app.into()), None);
+        let scrape = Scrape {
+            shared: self.registrar.render(),
+            app: Registrar(registry.expect("the app should have a name")),
+        };
+        scrape.add(Ok(self.latency.clone()));
+        scrape.add(Ok(self.errors.clone()));
+        let (has_leader, is_leader) = (status.leader.is_some(), status.leader == Some(status.id));
+        scrape.gauge("has_leader", "1 if a leader is known", has_leader.into());
+        scrape.gauge("is_leader", "1 on the leader", is_leader.into());
+        scrape.gauge("committed", "Last committed log index", status.committed);
+        scrape.gauge("applied", "Last applied log index", status.applied);
+        // The directory may be missing during a repair, which must not fail the scrape.
+        if let Ok(disk) = statvfs(&self.data_dir) {
+            let (size, available) = (disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize);
+            scrape.gauge("disk_size_bytes", "Size of the data disk", size);
+            scrape.gauge("disk_available_bytes", "Free disk space", available);
+        }
+        scrape
+    }
+}
+
+/// The response to one scrape, to which an app adds its own metrics. Their names are prefixed with
+/// the name of the app. The methods panic if a name is invalid or already in use.
+pub struct Scrape {
+    shared: String,
+    app: Registrar,
+}
+
+impl Scrape {
+    /// Adds a gauge.
+    pub fn gauge(&self, name: &str, help: &str, value: u64) {
+        self.app.gauge(name, help).set(signed(value));
+    }
+
+    /// Adds a counter.
+    pub fn counter(&self, name: &str, help: &str, value: u64) {
+        self.app.counter(name, help).inc_by(value);
+    }
+
+    /// Adds a new metric of any type, and returns it.
+    pub fn add<M: Collector + Clone + 'static>(&self, metric: prometheus::Result<M>) -> M {
+        self.app.add(metric)
+    }
+}
+
+impl IntoResponse for Scrape {
+    fn into_response(self) -> Response {
+        (
+            [(CONTENT_TYPE, TEXT_FORMAT)],
+            self.shared + &self.app.render(),
+        )
+            .into_response()
+    }
 }

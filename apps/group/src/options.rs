@@ -2,16 +2,20 @@
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use little_raft::cluster::Member;
 use little_raft::error::{StartError, StorageError};
+use little_raft::internals::{Peers, RemotePeers, is_token_of};
 use little_raft::raw::{DurableStateMachine, RawStateMachine};
 use little_raft::{Builder, Replica};
 use little_raft_archive::args::WriteArgs;
-use tokio::net::TcpListener;
 
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
+use crate::metrics::Metrics;
 use crate::process::exit_on_stdin_eof;
 use crate::staging;
+use crate::tls::{ClientTlsOptions, PeerTlsOptions};
 
 /// The default for `--members`: a single-replica cluster.
 pub const DEFAULT_MEMBERS: &str = "1=127.0.0.1:7000";
@@ -19,8 +23,8 @@ pub const DEFAULT_MEMBERS: &str = "1=127.0.0.1:7000";
 /// The subdirectory of the data directory that the library passes to a durable state machine.
 pub(crate) const STATE_DIR: &str = "state";
 
-/// A running replica and its archive.
-pub type Started<M> = (Replica<M>, ArchiveHandle<M>);
+/// A running replica, its archive and its metrics.
+pub type Started<M> = (Replica<M>, ArchiveHandle<M>, Arc<Metrics>);
 
 /// The replica options that all apps share.
 #[derive(clap::Args, Clone, Debug)]
@@ -32,9 +36,14 @@ pub struct ReplicaOptions {
     #[arg(long, value_delimiter = ',', value_parser = member, default_value = DEFAULT_MEMBERS)]
     #[arg(help_heading = "Cluster")]
     pub members: Vec<(u64, String)>,
-    /// Join an existing cluster. Run `replace` afterwards to make this replica a member
-    #[arg(long, help_heading = "Cluster")]
-    pub join: bool,
+    /// Join the running cluster that has a replica at this peer address. --members is then ignored
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    #[arg(requires_all = ["id", "peer_address"], help_heading = "Cluster")]
+    pub join: Vec<String>,
+    /// Peer address of this replica, if it uses --join
+    #[arg(long, value_name = "HOST:PORT", requires = "join")]
+    #[arg(help_heading = "Cluster")]
+    pub peer_address: Option<String>,
     /// Data directory of this replica
     #[arg(long, help_heading = "Storage")]
     pub data_dir: PathBuf,
@@ -48,6 +57,12 @@ pub struct ReplicaOptions {
     /// Exit when standard input is closed
     #[arg(long, hide = true)]
     pub with_parent: bool,
+    /// TLS options for clients
+    #[command(flatten)]
+    pub tls: ClientTlsOptions,
+    /// TLS options for peers
+    #[command(flatten)]
+    pub peer_tls: PeerTlsOptions,
     /// Archive options
     #[command(flatten, next_help_heading = "Archive")]
     pub archive: WriteArgs,
@@ -62,15 +77,6 @@ pub fn member(text: &str) -> Result<(u64, String), String> {
 }
 
 impl ReplicaOptions {
-    /// Binds the client address.
-    ///
-    /// # Errors
-    /// Returns an error if the address cannot be bound. The message includes the address.
-    pub async fn bind(&self) -> Result<TcpListener, String> {
-        let listener = TcpListener::bind(&self.listen).await;
-        listener.map_err(|error| format!("cannot listen on {}: {error}", self.listen))
-    }
-
     /// Starts a replica of the cluster `name`, and its archiver. The `start` callback receives the
     /// configured builder. Binaries should call [`exit_with_replica`](crate::exit_with_replica)
     /// afterwards.
@@ -88,19 +94,15 @@ impl ReplicaOptions {
         }
         init_logging();
         let archive = self.archive.open()?;
-        // The token prevents replicas of different apps from forming a cluster if they reuse
-        // addresses.
-        let builder = Replica::builder(self.id)
-            .members(self.members.clone())
-            .data_dir(&self.data_dir)
-            .bootstrap(|bootstrap| bootstrap.token = name.to_owned())
-            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = self.join)
-            .healing(|healing| healing.enabled = !self.no_self_healing)
-            .release(env!("CARGO_PKG_VERSION"));
-        let replica = start(builder)?;
+        let metrics = Metrics::new(&self.data_dir);
+        let observer = Arc::clone(&metrics);
+        let replica = start(
+            self.builder(name)?
+                .observer(move |event| observer.on_event(event)),
+        )?;
         let archiving = ArchiveHandle::start(archive, &replica)?;
         crate::log!("replica {} has started", self.id);
-        Ok((replica, archiving))
+        Ok((replica, archiving, metrics))
     }
 
     /// Like [`start`](Self::start), for a durable state machine. The library calls `open` again
@@ -120,6 +122,42 @@ impl ReplicaOptions {
             Some(_) => raise_log_retention(builder).start_durable(open),
             None => builder.start_durable(open),
         })
+    }
+
+    fn builder<M: RawStateMachine>(&self, name: &str) -> Result<Builder<M>, Box<dyn Error>> {
+        // The token prevents replicas of different apps from forming a cluster if they reuse
+        // addresses.
+        let mut builder = Replica::builder(self.id)
+            .data_dir(&self.data_dir)
+            .bootstrap(|bootstrap| bootstrap.token = name.to_owned())
+            .healing(|healing| healing.enabled = !self.no_self_healing)
+            .release(env!("CARGO_PKG_VERSION"));
+        if let Some(tls) = self.peer_tls.transport() {
+            tls.check()?;
+            builder = builder.tls(tls);
+        }
+        let Some(address) = &self.peer_address else {
+            return Ok(builder.members(self.members.clone()));
+        };
+        self.reject_other_app(name)?;
+        Ok(builder.join(&self.join).address(address))
+    }
+
+    /// A cluster adds any replica that requests to join, even one that cannot apply its commands.
+    /// Unreachable replicas are skipped, because a restart must not depend on them.
+    fn reject_other_app(&self, name: &str) -> Result<(), String> {
+        let tls = self.peer_tls.transport();
+        let peers = tls.map_or_else(RemotePeers::tcp, RemotePeers::tls);
+        for address in &self.join {
+            if let Ok(about) = peers.about(&Member::voter(0, address))
+                && !is_token_of(about.cluster, name, &[about])
+            {
+                return Err(format!(
+                    "the replica at {address} runs a different app; check --join"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Without this check, the state in an old data directory would appear to be empty.

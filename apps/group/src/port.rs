@@ -4,6 +4,7 @@
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -11,7 +12,10 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
+use crate::disconnect::WatchedStream;
+use crate::shutdown;
 use crate::throttle::LogThrottle;
+use crate::tls::{Acceptor, Io, TlsError};
 
 /// The number of file descriptors reserved for the log, snapshots and peer connections. No more
 /// than half of the open file limit is reserved.
@@ -29,7 +33,58 @@ const LOG_INTERVAL: Duration = Duration::from_secs(3600);
 /// TCP keepalive settings: idle time, probe interval and probe count.
 const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(30), Duration::from_secs(10), 3);
 
-/// A listener that accepts clients for the lifetime of the process.
+/// Throttles the logging of failed handshakes, because any client can cause them at will.
+static REJECTED: LogThrottle = LogThrottle::every(Duration::from_secs(10));
+
+/// Binds a listener.
+///
+/// # Errors
+/// Returns an error if the address cannot be bound. The message includes the address.
+pub async fn bind(address: &str) -> Result<TcpListener, String> {
+    let listener = TcpListener::bind(address).await;
+    listener.map_err(|error| format!("cannot listen on {address}: {error}"))
+}
+
+/// An established client connection.
+pub struct Connection {
+    /// The decrypted stream.
+    pub stream: Box<dyn Io>,
+    /// The client's address.
+    pub from: SocketAddr,
+    tcp: WatchedStream,
+}
+
+impl Connection {
+    /// Returns a future that completes shortly after the client closes its side of the connection.
+    pub fn disconnected(&self) -> impl Future<Output = ()> + use<> {
+        self.tcp.disconnected()
+    }
+
+    /// Closes the connection if sent data remains unacknowledged for `timeout`.
+    #[cfg(target_os = "linux")]
+    pub fn set_send_timeout(&self, timeout: Duration) {
+        // This fails only if the client has disconnected.
+        let _ = SockRef::from(self.tcp.socket()).set_tcp_user_timeout(Some(timeout));
+    }
+
+    /// Returns `None` if the handshake fails or the shutdown begins first.
+    async fn establish(stream: TcpStream, from: SocketAddr, tls: &Acceptor) -> Option<Self> {
+        // This fails only if the client has disconnected.
+        stream.set_nodelay(true).ok()?;
+        let tcp = WatchedStream::new(stream);
+        match shutdown::unless_draining(tls.accept(tcp.clone())).await? {
+            Ok(stream) => Some(Self { stream, from, tcp }),
+            // The client only probed whether the port is open.
+            Err(TlsError::Io(error)) if error.kind() == ErrorKind::UnexpectedEof => None,
+            Err(error) => {
+                REJECTED.emit(format_args!("rejected client at {from}: {error}"));
+                None
+            }
+        }
+    }
+}
+
+/// A listener for client connections.
 #[derive(Debug)]
 pub struct Port {
     listener: TcpListener,
@@ -51,6 +106,28 @@ impl Port {
             listener,
             log: LogThrottle::every(LOG_INTERVAL),
         })
+    }
+
+    /// Runs `handle` in a new task for each connection. When the shutdown begins, the port is
+    /// closed, and the process waits for those tasks before it exits.
+    pub async fn serve<F: Future<Output = ()> + Send>(
+        mut self,
+        tls: Acceptor,
+        handle: impl Fn(Connection) -> F + Send + Sync + 'static,
+    ) -> ! {
+        let shared = Arc::new((tls, handle));
+        while let Some((stream, from)) = shutdown::unless_draining(self.accept()).await {
+            let (shared, guard) = (Arc::clone(&shared), shutdown::guard());
+            tokio::spawn(async move {
+                let (tls, handle) = &*shared;
+                if let Some(connection) = Connection::establish(stream, from, tls).await {
+                    handle(connection).await;
+                }
+                drop(guard);
+            });
+        }
+        drop(self);
+        std::future::pending().await
     }
 
     /// Accepts the next client connection, waiting for a free file descriptor if necessary.

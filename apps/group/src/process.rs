@@ -3,7 +3,6 @@
 #![allow(clippy::exit)]
 
 use std::io::{Read, stdin};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{io, process, thread};
 
@@ -14,20 +13,13 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
-use crate::{ArchiveHandle, LogThrottle, NotReady, ReplicaOptions, StatusChanges, skip};
+use crate::{ArchiveHandle, LogThrottle, NotReady, ReplicaOptions, StatusChanges, shutdown, skip};
 
-static IS_STOPPING: AtomicBool = AtomicBool::new(false);
 static WAITING_REPAIR: LogThrottle = LogThrottle::every(Duration::from_secs(10));
 
-/// Returns whether the process is shutting down. During shutdown, the process must not send
-/// responses, because a write that is acknowledged at this point might not be archived.
-pub fn is_stopping() -> bool {
-    IS_STOPPING.load(Ordering::SeqCst)
-}
-
-/// Logs leadership and repair events, and exits the process when the replica stops. On SIGTERM, a
-/// leader first archives its last writes and transfers leadership. Tests must not call this
-/// function.
+/// Logs leadership and repair events, and exits the process when the replica stops. On SIGTERM, the
+/// running requests are completed first, and then a leader archives its last writes and transfers
+/// leadership. Tests must not call this function.
 ///
 /// # Errors
 /// Returns an error if the signal handler cannot be installed.
@@ -40,7 +32,7 @@ pub fn exit_with_replica<M: RawStateMachine>(
     let (stopping, archiver) = (replica.clone(), archiving.clone());
     tokio::spawn(async move {
         terminate.recv().await;
-        IS_STOPPING.store(true, Ordering::SeqCst);
+        shutdown::drain().await;
         let _ = spawn_blocking(move || archiver.stop()).await;
         // The thread below reports the result.
         let _ = stopping.stop().await;

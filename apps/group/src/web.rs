@@ -79,7 +79,10 @@ impl WebOptions {
             return Ok(());
         };
         // Some WebSocket libraries send the server's own address as the origin.
-        let is_same_origin = is_fixed(name) && origin.strip_prefix("http://") == Some(&*host);
+        let origin_host = origin
+            .strip_prefix("http://")
+            .or(origin.strip_prefix("https://"));
+        let is_same_origin = is_fixed(name) && origin_host == Some(&*host);
         if is_same_origin || contains(&self.allow_origin, &origin) {
             Ok(())
         } else {

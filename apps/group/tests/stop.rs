@@ -1,5 +1,4 @@
-//! Checks that a stopped replica does not exit the test process. Exiting would cause all running
-//! tests to be reported as passing.
+//! Starts and stops replicas within the test process.
 
 #[path = "common/address.rs"]
 mod address;
@@ -38,13 +37,14 @@ fn stop_a_replica_and_fail(directory: &str) {
     let started = options
         .replica
         .start("test", |builder| builder.start(|| Nothing));
-    let (replica, _) = started.expect("replica should start");
+    let (replica, ..) = started.expect("replica should start");
     let _ = replica.stop().wait();
     // Wait briefly, so that the test detects a background thread that wrongly exits the process.
     thread::sleep(Duration::from_millis(300));
     panic!("the failure after the stop");
 }
 
+/// Exiting would cause all running tests to be reported as passing.
 #[test]
 fn stopped_replica_does_not_exit_the_test_process() {
     if let Ok(directory) = env::var(INNER) {
@@ -60,4 +60,25 @@ fn stopped_replica_does_not_exit_the_test_process() {
     let printed = String::from_utf8_lossy(&ended.stderr);
     assert!(printed.contains("the failure after the stop"), "{printed}");
     assert!(!ended.status.success());
+}
+
+#[test]
+fn replica_does_not_join_another_app() {
+    let (directory, first) = (tempfile::tempdir().unwrap(), address::free_address());
+    let start = |app: &str, flags: String| {
+        let data_dir = format!("--data-dir={}", directory.path().join(app).display());
+        let arguments = [app, "--listen=", &data_dir]
+            .into_iter()
+            .chain(flags.split(' '));
+        let options = Options::parse_from(arguments).replica;
+        options.start(app, |builder| builder.start(|| Nothing))
+    };
+    let (replica, ..) = start("jobs", format!("--members=1={first}")).unwrap();
+    let join = format!(
+        "--id=2 --join={first} --peer-address={}",
+        address::free_address()
+    );
+    let error = start("logs", join).err().expect("join should be rejected");
+    assert!(error.to_string().contains("different app"), "{error}");
+    assert_eq!(replica.status().members.len(), 1);
 }

@@ -4,19 +4,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_group::LogThrottle;
-#[cfg(target_os = "linux")]
-use socket2::SockRef;
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader, BufWriter};
-use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedReadHalf;
+use apps_group::{Io, LogThrottle, shutdown};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader, BufWriter, ReadHalf};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::clients::Tubes;
 use crate::job::{Client, SECOND};
 use crate::jobs::Jobs;
 use crate::machine::Command;
-use crate::request::{self, Request};
+use crate::request::{self, Malformed, Request};
 use crate::service::{Failure, Service};
 use crate::stats;
 
@@ -39,19 +35,15 @@ type Answer = Vec<u8>;
 struct Connection {
     service: Arc<Service>,
     client: Client,
-    input: BufReader<OwnedReadHalf>,
+    input: BufReader<ReadHalf<Box<dyn Io>>>,
     has_reserved: bool,
 }
 
 /// Serves a client until it disconnects, then releases its reserved jobs.
-///
-/// # Errors
-/// Returns an error if the connection fails.
-pub async fn serve(service: Arc<Service>, stream: TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
+pub async fn serve(service: Arc<Service>, accepted: apps_group::Connection) {
     #[cfg(target_os = "linux")]
-    SockRef::from(&stream).set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
-    let (input, output) = stream.into_split();
+    accepted.set_send_timeout(TCP_USER_TIMEOUT);
+    let (input, output) = tokio::io::split(accepted.stream);
     let client = service.clients.register();
     let mut connection = Connection {
         service,
@@ -59,7 +51,8 @@ pub async fn serve(service: Arc<Service>, stream: TcpStream) -> io::Result<()> {
         input: BufReader::with_capacity(BUFFER_BYTES, input),
         has_reserved: false,
     };
-    let ended = connection
+    // A broken client connection is not a server error.
+    let _ = connection
         .answer_all(BufWriter::with_capacity(BUFFER_BYTES, output))
         .await;
     connection.service.clients.all().remove(&client);
@@ -67,26 +60,28 @@ pub async fn serve(service: Arc<Service>, stream: TcpStream) -> io::Result<()> {
         // If this proposal fails, the jobs are released when their time to run (TTR) expires.
         let _ = connection.service.propose(Command::Leave { client }).await;
     }
-    ended
 }
 
 impl Connection {
     async fn answer_all(&mut self, mut output: impl AsyncWriteExt + Unpin) -> io::Result<()> {
-        let job_bytes_max = self.service.job_bytes_max;
-        while let Some(request) = request::read(&mut self.input, job_bytes_max).await? {
-            if let Ok(Request::Reserve(_)) = request {
+        while let Some(request) = self.next_request().await? {
+            let is_reserve = matches!(request, Ok(Request::Reserve(_)));
+            if is_reserve {
                 // `reserve` may block for a long time, so send the earlier responses first.
                 output.flush().await?;
             }
             let answer = match request {
                 Ok(Request::Quit) => break,
-                Ok(request) => self.answer(request).await.unwrap_or_else(|failure| {
-                    FAILED.emit(format_args!("request failed: {failure}"));
-                    line(failure.answer())
-                }),
-                Err(malformed) => line(malformed.answer()),
+                Ok(request) => self.answer_and_record(request).await,
+                Err(malformed) => {
+                    self.service
+                        .metrics
+                        .count_error("other", malformed.answer());
+                    line(malformed.answer())
+                }
             };
-            if apps_group::is_stopping() {
+            if is_reserve && shutdown::is_draining() {
+                // The worker could not finish a job on this connection, so let it fail over.
                 break;
             }
             output.write_all(&answer).await?;
@@ -97,11 +92,32 @@ impl Connection {
         }
         // If the input ended with a truncated request, the responses to earlier requests are still
         // in the buffer.
-        output.flush().await
+        output.shutdown().await
+    }
+
+    /// Returns `None` at the end of the input, or if the shutdown begins before the next request.
+    async fn next_request(&mut self) -> io::Result<Option<Result<Request, Malformed>>> {
+        let Some(arrived) = shutdown::unless_draining(self.input.fill_buf()).await else {
+            return Ok(None);
+        };
+        arrived?;
+        request::read(&mut self.input, self.service.job_bytes_max).await
+    }
+
+    async fn answer_and_record(&mut self, request: Request) -> Answer {
+        let (counter, start) = (stats::counter(&request), Instant::now());
+        self.service.count(counter);
+        let answer = self.answer(request).await;
+        let (metrics, name) = (&self.service.metrics, counter.trim_start_matches("cmd-"));
+        metrics.observe(name, start.elapsed());
+        answer.unwrap_or_else(|failure| {
+            FAILED.emit(format_args!("request failed: {failure}"));
+            metrics.count_error(name, failure.answer());
+            line(failure.answer())
+        })
     }
 
     async fn answer(&mut self, request: Request) -> Result<Answer, Failure> {
-        self.service.count(stats::counter(&request));
         let client = self.client;
         Ok(match request {
             Request::Put(order, body) => {
@@ -318,8 +334,8 @@ impl Connection {
             id = place.job() => return Ok(Ok(id)),
             () = soon => "DEADLINE_SOON",
             () = ends => "TIMED_OUT",
-            // The client has disconnected, so the response is irrelevant.
-            () = disconnected(&mut self.input) => "TIMED_OUT",
+            // The connection is closing, so the response is irrelevant.
+            _ = shutdown::unless_draining(disconnected(&mut self.input)) => "TIMED_OUT",
         };
         Ok(place.give_up().await.ok_or(reason))
     }

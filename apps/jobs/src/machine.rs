@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
-use apps_group::{DiskSpace, Restorable, unix_nanos};
+use apps_group::{DiskSpace, Recoverable, Restorable, unix_nanos};
 use bytes::Bytes;
-use little_raft::raw::LeaderQuery;
+use little_raft::raw::{LeaderQuery, Position};
 use little_raft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -164,6 +164,12 @@ impl Restorable for Machine {
 
     fn create(_: &Path) -> io::Result<Self> {
         Ok(Self::default())
+    }
+}
+
+impl Recoverable for Machine {
+    fn durable_position(_: &Path, _: u64) -> io::Result<Option<Position>> {
+        Ok(None)
     }
 }
 

@@ -6,6 +6,7 @@ mod disk;
 mod job;
 mod jobs;
 mod machine;
+mod metrics;
 mod request;
 mod service;
 #[cfg(test)]
@@ -21,7 +22,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_group::{
-    ArchiveCommand, DemoOptions, Port, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions,
+    Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, ReplicaOptions, RestoreOptions,
+    SkipOptions, bind,
 };
 use clap::Parser;
 use mimalloc::MiMalloc;
@@ -43,15 +45,9 @@ enum Options {
     /// Run a three-replica cluster on this host
     Demo(DemoOptions),
     /// Run one replica
-    Serve {
-        #[command(flatten)]
-        replica: ReplicaOptions,
-        /// Maximum job size in bytes
-        #[arg(long, default_value_t = 65_535, help_heading = "Client API")]
-        max_job_size: usize,
-    },
-    /// Replace a lost replica with a new replica
-    Replace(ReplaceOptions),
+    Serve(Box<ServeOptions>),
+    #[command(flatten)]
+    Admin(AdminCommand),
     /// Skip a poison entry that stops the replicas each time they start
     Skip(SkipOptions),
     /// Inspect an archive
@@ -61,14 +57,23 @@ enum Options {
     Restore(RestoreOptions),
 }
 
+#[derive(clap::Args)]
+struct ServeOptions {
+    #[command(flatten)]
+    replica: ReplicaOptions,
+    /// Maximum job size in bytes
+    #[arg(long, default_value_t = 65_535, help_heading = "Client API")]
+    max_job_size: usize,
+    /// Address on which to serve Prometheus metrics at /metrics, over plain HTTP
+    #[arg(long, value_name = "HOST:PORT", help_heading = "Client API")]
+    listen_metrics: Option<String>,
+}
+
 fn main() -> ExitCode {
-    apps_group::end(match Options::parse() {
+    apps_group::end(match apps_group::parse() {
         Options::Demo(options) => options.run("jobs", PORT).map_err(Into::into),
-        Options::Serve {
-            replica,
-            max_job_size,
-        } => serve(&replica, max_job_size),
-        Options::Replace(options) => options.run(),
+        Options::Serve(options) => serve(&options),
+        Options::Admin(command) => command.run::<Machine>(),
         Options::Skip(options) => options.run(),
         Options::Archive(command) => command.run(),
         Options::Restore(options) => options.run::<Machine>(),
@@ -76,16 +81,20 @@ fn main() -> ExitCode {
 }
 
 #[tokio::main]
-async fn serve(options: &ReplicaOptions, max_job_size: usize) -> Result<(), Box<dyn Error>> {
-    let mut port = Port::new(options.bind().await?)?;
-    let service = Service::start(options, max_job_size)?;
-    apps_group::exit_with_replica(&service.replica, &service.archiving, options)?;
-    loop {
-        let (stream, _) = port.accept().await;
-        let service = Arc::clone(&service);
-        tokio::spawn(async move {
-            // A broken client connection is not a server error.
-            let _ = connection::serve(service, stream).await;
-        });
+async fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
+    let tls = Acceptor::new(&options.replica.tls)?;
+    let port = Port::new(bind(&options.replica.listen).await?)?;
+    let metrics_port = match &options.listen_metrics {
+        Some(address) => Some(Port::new(bind(address).await?)?),
+        None => None,
+    };
+    let service = Service::start(&options.replica, options.max_job_size)?;
+    apps_group::exit_with_replica(&service.replica, &service.archiving, &options.replica)?;
+    if let Some(port) = metrics_port {
+        tokio::spawn(metrics::serve(port, Arc::clone(&service)));
     }
+    port.serve(tls, move |client| {
+        connection::serve(Arc::clone(&service), client)
+    })
+    .await
 }

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use apps_group::{
-    ArchiveHandle, DiskFull, DiskSpace, ReplicaOptions, Restorable, propose_options, unix_nanos,
+    ArchiveHandle, DiskFull, DiskSpace, Metrics, ReplicaOptions, Restorable, propose_options,
+    unix_nanos,
 };
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError};
@@ -26,6 +27,8 @@ pub struct Service {
     pub replica: Replica<Machine>,
     /// The replica's archive.
     pub archiving: ArchiveHandle<Machine>,
+    /// The Prometheus metrics.
+    pub metrics: Arc<Metrics>,
     /// Decides whether there is space for new jobs.
     pub disk: DiskSpace,
     /// Signals that jobs may be available.
@@ -80,7 +83,7 @@ impl Service {
             ..LocalState::default()
         };
         let shared = local.clone();
-        let (replica, archiving) = options.start(Machine::CLUSTER_NAME, |builder| {
+        let (replica, archiving, metrics) = options.start(Machine::CLUSTER_NAME, |builder| {
             disk::set(builder, options).start(move || Machine::new(shared.clone()))
         })?;
         local.disk.attach(&replica);
@@ -91,6 +94,7 @@ impl Service {
         let service = Arc::new(Self {
             replica,
             archiving,
+            metrics,
             disk: local.disk,
             news: local.news.subscribe(),
             line: WaitQueue::default(),

@@ -272,7 +272,8 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
             .leader
             .map_or_else(|| "none".to_owned(), |id| id.to_string()),
     );
-    for (name, _, value) in service.archiving.metric_values() {
+    for (name, value) in service.archiving.metric_values() {
+        let name = name.trim_start_matches("little_raft_");
         page.add(&name.replace('_', "-"), value);
     }
     Ok(page.0)

@@ -1,15 +1,16 @@
 //! The `tail` subcommand, which prints new lines in color.
 
 use std::error::Error;
-use std::io::{IsTerminal, stdout};
+use std::io::{self, IsTerminal, stdout};
 use std::time::Duration;
 
+use apps_group::Connector;
 use axum::http::HeaderValue;
 use axum::http::header::AUTHORIZATION;
 use chrono::{DateTime, SecondsFormat};
 use futures_util::StreamExt;
 use serde::Deserialize;
-use tokio_tungstenite::connect_async;
+use tokio_tungstenite::client_async;
 use tokio_tungstenite::tungstenite::Error as HttpError;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
@@ -36,6 +37,7 @@ struct Stream {
 /// # Errors
 /// Returns an error if the first connection attempt fails.
 pub async fn follow(
+    connector: &Connector,
     addresses: &[String],
     query: &str,
     limit: usize,
@@ -57,7 +59,11 @@ pub async fn follow(
         request.headers_mut().extend(login);
         let tenant = tenant.clone().map(|id| (tenant::HEADER, id));
         request.headers_mut().extend(tenant);
-        let mut socket = match connect_async(request).await {
+        let connect = async {
+            let stream = connector.connect(address).await;
+            client_async(request, stream.map_err(io::Error::other)?).await
+        };
+        let mut socket = match connect.await {
             Ok((socket, _)) => socket,
             Err(HttpError::Http(answer)) if !was_connected => {
                 let reason = answer.into_body().unwrap_or_default();

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, mpsc};
 
-use apps_group::ArchiveHandle;
+use apps_group::{ArchiveHandle, Metrics};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
@@ -47,7 +47,9 @@ impl Client {
             .storage(MemoryStorage::new())
             .cluster(MemoryCluster::new().link(1))
             .start_durable(move |dir| Ok(open(dir)?.with_local(shared.clone())));
-        let service = Service::new((replica.unwrap(), ArchiveHandle::default()), local, keep);
+        let metrics = Metrics::new(dir.path());
+        let started = (replica.unwrap(), ArchiveHandle::default(), metrics);
+        let service = Service::new(started, local, keep);
         let router = router(Arc::clone(&service), users);
         Self {
             service,
@@ -315,12 +317,15 @@ async fn metrics_are_exported() {
     let client = Client::new();
     let pushed = client.push(&line("mail", client.service.time(), "x")).await;
     assert_eq!(pushed.0, 204);
+    assert_eq!(client.push(&json!("invalid")).await.0, 400);
     let request = Request::get("/metrics").body(Body::empty());
     let (_, text) = client.ask(request.unwrap()).await;
     for line in [
         "# TYPE logs_lines gauge",
         "logs_lines 1",
         "logs_is_leader 1",
+        r#"logs_request_duration_seconds_count{request="/loki/api/v1/push"} 2"#,
+        r#"logs_request_errors_total{code="400",request="/loki/api/v1/push"} 1"#,
     ] {
         assert!(text.lines().any(|actual| actual == line), "{text}");
     }

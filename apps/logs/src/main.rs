@@ -47,8 +47,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_group::{
-    ArchiveCommand, DemoOptions, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions,
-    WebOptions,
+    Acceptor, AdminCommand, ArchiveCommand, Connector, DemoOptions, Metrics, Port, ReplicaOptions,
+    RestoreOptions, SkipOptions, WebOptions, bind,
 };
 use axum::Router;
 use axum::http::HeaderValue;
@@ -81,7 +81,7 @@ enum Options {
     /// Run one replica
     Serve {
         #[command(flatten)]
-        replica: ReplicaOptions,
+        replica: Box<ReplicaOptions>,
         #[command(flatten)]
         web: WebOptions,
         /// Retention period in hours
@@ -117,9 +117,18 @@ enum Options {
         /// Authenticate as the first NAME:PASSWORD in this file
         #[arg(long)]
         user_file: Option<PathBuf>,
+        /// Connect with TLS, and verify the replicas with these CA certificates (PEM)
+        #[arg(long)]
+        cacert: Option<PathBuf>,
+        /// Client certificate (PEM), for replicas that use --trusted-ca-file
+        #[arg(long, requires_all = ["cacert", "key"])]
+        cert: Option<PathBuf>,
+        /// Private key for --cert (PEM)
+        #[arg(long, requires = "cert")]
+        key: Option<PathBuf>,
     },
-    /// Replace a lost replica with a new replica
-    Replace(ReplaceOptions),
+    #[command(flatten)]
+    Admin(AdminCommand),
     /// Skip a poison entry that stops the replicas each time they start
     Skip(SkipOptions),
     /// Inspect an archive
@@ -131,7 +140,7 @@ enum Options {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    apps_group::end(run(Options::parse()).await)
+    apps_group::end(run(apps_group::parse()).await)
 }
 
 async fn run(options: Options) -> Result<(), Box<dyn Error>> {
@@ -151,7 +160,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
             let users = user_file.map(|path| Users::read(&path)).transpose()?;
             serve(&replica, &web, keep, users).await?;
         }
-        Options::Replace(options) => options.run()?,
+        Options::Admin(command) => command.run::<Machine>()?,
         Options::Skip(options) => options.run()?,
         Options::Archive(command) => command.run()?,
         Options::Restore(options) => options.run::<Machine>()?,
@@ -161,10 +170,14 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
             limit,
             tenant,
             user_file,
+            cacert,
+            cert,
+            key,
         } => {
             let users = user_file.map(|path| Users::read(&path)).transpose()?;
             let login = users.map(|users| users.login()).transpose()?;
-            follow::follow(&addresses, &query, limit, login, tenant).await?;
+            let connector = Connector::new(cacert, cert.zip(key));
+            follow::follow(&connector, &addresses, &query, limit, login, tenant).await?;
         }
     }
     Ok(())
@@ -176,8 +189,10 @@ async fn serve(
     keep: Retention,
     users: Option<Users>,
 ) -> Result<(), Box<dyn Error>> {
-    let listener = options.bind().await?;
+    let tls = Acceptor::new(&options.tls)?;
+    let listener = bind(&options.listen).await?;
     let address = listener.local_addr()?;
+    let port = Port::new(listener)?;
     let service = Service::start(options, keep)?;
     apps_group::exit_with_replica(&service.replica, &service.archiving, options)?;
     let has_auth = users.is_some();
@@ -186,7 +201,7 @@ async fn serve(
         router: web.guard(router(Arc::clone(&service), users), address, has_auth),
         service,
     };
-    Ok(server.run(listener).await?)
+    server.run(port, tls).await
 }
 
 fn router(service: Arc<Service>, users: Option<Users>) -> Router {
@@ -210,5 +225,6 @@ fn router(service: Arc<Service>, users: Option<Users>) -> Router {
     }
     // Readiness probes need no authentication.
     let router = router.route("/ready", get(status::ready));
-    router.with_state(service)
+    let track = from_fn_with_state(Arc::clone(&service.metrics), Metrics::track);
+    router.layer(track).with_state(service)
 }

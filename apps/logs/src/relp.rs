@@ -3,10 +3,11 @@
 
 use std::io;
 
+use apps_group::shutdown;
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::logs::StreamLimit;
 use crate::memory::MemoryPermit;
@@ -42,7 +43,9 @@ pub async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin,
 ) -> io::Result<()> {
     let mut stream = BufReader::with_capacity(BUFFER_BYTES, stream);
-    while !stream.fill_buf().await?.is_empty() {
+    while let Some(input) = shutdown::unless_draining(stream.fill_buf()).await
+        && !input?.is_empty()
+    {
         let mut permit = service.memory.permit();
         let frames = timeout(IO_TIMEOUT, read_batch(&mut stream, &mut permit)).await??;
         let lines = frames.iter().filter(|frame| frame.command == "syslog");
@@ -55,18 +58,22 @@ pub async fn serve(
             // On failure, nothing is acknowledged, so the sender reconnects and resends the
             // messages.
             service.disk.admit().map_err(io::Error::other)?;
+            let start = Instant::now();
             let pushed = service.push(service.command(batches)).await;
+            service.metrics.observe("relp", start.elapsed());
             if let Some(rejected) = pushed.map_err(io::Error::other)?.rejected_batch {
                 // Acknowledge the stored messages, so that the sender resends only the rejected
                 // messages.
                 let stored = lines.take(rejected);
                 let answers: String = stored.map(answer_to).collect();
                 stream.write_all(answers.as_bytes()).await?;
+                stream.flush().await?;
                 return Err(io::Error::other(StreamLimit));
             }
         }
         let answers: String = frames.iter().map(answer_to).collect();
         stream.write_all(answers.as_bytes()).await?;
+        stream.flush().await?;
         if frames.iter().any(|frame| frame.command == "close") {
             return Ok(());
         }

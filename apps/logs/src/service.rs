@@ -8,10 +8,12 @@ use std::thread;
 use std::time::Duration;
 
 use apps_group::{
-    ArchiveHandle, DiskSpace, ReplicaOptions, Restorable, Started, propose_options, unix_nanos,
+    ArchiveHandle, DiskSpace, Metrics, Recoverable, ReplicaOptions, Restorable, Started,
+    propose_options, unix_nanos,
 };
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError, StartError, StorageError};
+use little_raft::raw::{DurableStateMachine, Position};
 use little_raft::status::Status;
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, oneshot};
@@ -42,6 +44,8 @@ pub struct Service {
     pub replica: Replica<Machine>,
     /// The replica's archive.
     pub archiving: ArchiveHandle<Machine>,
+    /// The Prometheus metrics.
+    pub metrics: Arc<Metrics>,
     /// Decides whether there is space for new lines.
     pub disk: DiskSpace,
     /// Publishes new lines.
@@ -59,6 +63,12 @@ impl Restorable for Machine {
 
     fn create(dir: &Path) -> io::Result<Self> {
         ChunkStore::open_real(dir.to_owned()).map(Self::new)
+    }
+}
+
+impl Recoverable for Machine {
+    fn durable_position(dir: &Path, _: u64) -> io::Result<Option<Position>> {
+        Ok(Some(Self::create(dir)?.durable().0))
     }
 }
 
@@ -114,7 +124,7 @@ impl Service {
 
     /// Creates the service for a started replica, whose state machine shares `local`.
     pub fn new(
-        (replica, archiving): Started<Machine>,
+        (replica, archiving, metrics): Started<Machine>,
         local: LocalState,
         keep: Retention,
     ) -> Arc<Self> {
@@ -122,6 +132,7 @@ impl Service {
         Arc::new(Self {
             replica,
             archiving,
+            metrics,
             disk,
             new_lines,
             memory: MemoryBudget::new(),

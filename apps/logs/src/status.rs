@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use apps_group::{METRICS_TYPE, NotReady, probe_readiness};
+use apps_group::{NotReady, Scrape, probe_readiness};
 use axum::Json;
 use axum::extract::State;
-use axum::http::header;
-use axum::response::IntoResponse;
 use serde_json::{Value, json};
 
 use crate::error::HttpError;
@@ -35,29 +33,21 @@ pub async fn version() -> Json<Value> {
 }
 
 /// Returns this replica's Prometheus metrics, without contacting other replicas.
-pub async fn metrics(State(service): State<Arc<Service>>) -> Result<impl IntoResponse, HttpError> {
-    let logs = service.local_logs().await.map_err(HttpError::unavailable)?;
-    let status = service.status();
-    let ((lines, bytes), streams) = (logs.size(), logs.labels().count());
-    let own = [
-        ("lines", "Number of stored lines", lines),
-        (
-            "bytes",
-            "Uncompressed size of the stored lines in bytes",
-            bytes,
-        ),
-        (
-            "streams",
-            "Number of streams with stored lines",
-            streams as u64,
-        ),
-        (
+pub async fn metrics(State(service): State<Arc<Service>>) -> Scrape {
+    let scrape = service
+        .metrics
+        .scrape("logs", &service.replica, &service.archiving);
+    // The state is unavailable during a repair, when the other metrics matter most.
+    if let Ok(logs) = service.local_logs().await {
+        let ((lines, bytes), streams) = (logs.size(), logs.labels().count() as u64);
+        scrape.gauge("lines", "Number of stored lines", lines);
+        scrape.gauge("bytes", "Uncompressed size of the stored lines", bytes);
+        scrape.gauge("streams", "Number of streams with stored lines", streams);
+        scrape.counter(
             "added_total",
             "Total number of lines added to the cluster",
             logs.last_line(),
-        ),
-    ];
-    let own = [&own[..], &service.archiving.metric_values()].concat();
-    let page = apps_group::metrics("logs", &status, &own);
-    Ok(([(header::CONTENT_TYPE, METRICS_TYPE)], page))
+        );
+    }
+    scrape
 }

@@ -42,8 +42,8 @@ fn restore_discards_lines_after_the_chosen_time() {
     push(&logs, "new");
     assert_eq!(lines(&logs), ["old", "new"]);
     let (_, metrics) = logs.call("GET /metrics", "");
-    assert!(metrics.contains("\nlogs_archive_is_writer 1\n"));
-    assert!(metrics.contains("\nlogs_archive_clock_offset_seconds "));
+    assert!(metrics.contains("\nlittle_raft_archive_is_writer 1\n"));
+    assert!(metrics.contains("\nlittle_raft_archive_clock_offset_seconds "));
     let later = cluster.moment();
     drop(logs);
 

@@ -17,7 +17,7 @@ fn old_layout_is_rejected() {
 }
 
 #[test]
-fn running_replicas_are_repaired() {
+fn lost_replicas_are_repaired_or_recovered() {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos();
     let write = |logs: &Program, item| {
         let values = [[now.to_string(), format!("item {item}")]];
@@ -31,6 +31,7 @@ fn running_replicas_are_repaired() {
         ensure(status == 200, response).map(|()| count)
     };
     data_dir::check_running_replicas_are_repaired(LOGS, write, count);
+    data_dir::check_quorum_loss_is_recovered(LOGS, write, count);
 }
 
 #[test]

@@ -14,7 +14,7 @@ import time
 from clients import Connection, ask
 
 sys.path.append("compat")
-from three import PROFILE, address, serve
+from three import replace, serve
 
 MEGABYTES = int(sys.argv[1]) if len(sys.argv) > 1 else 2_000
 PORT = 11600
@@ -67,9 +67,7 @@ def main():
         print(f"uploaded {MEGABYTES} MB in {time.monotonic() - begun:.1f} s", flush=True)
         measure("baseline", lambda: time.sleep(10))
         measure("during a fork", lambda: (Connection(PORT + 1).manage("default/fork/copy"), [await_copy(replica) for replica in [1, 2, 3]]))
-        replicas.append(serve("sql", PORT, directory, 4, [1, 2, 4], "--join"))
-        replace = [f"target/{PROFILE}/sql", "replace", "3", address(PORT, 4), "--at", address(PORT, 1).partition("=")[2]]
-        measure("while a new replica catches up", lambda: subprocess.run(replace, check=True))
+        measure("while a new replica catches up", lambda: replicas.append(replace("sql", PORT, directory, 3, 4)))
         for replica in replicas:
             replica.kill()
             replica.wait()

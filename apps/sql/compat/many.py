@@ -5,7 +5,6 @@ and restart time must meet their targets. Usage: many.py [COUNT]
 import concurrent.futures
 import pathlib
 import re
-import subprocess
 import sys
 import tempfile
 import time
@@ -14,7 +13,7 @@ from clients import Connection, figures, leader_among, start_load, until
 
 sys.path.append("compat")
 from figures import show
-from three import PROFILE, address, serve
+from three import replace, serve
 
 COUNT = int(sys.argv[1]) if len(sys.argv) > 1 else 10_000
 PORT = 11660
@@ -123,8 +122,7 @@ def return_after_long(directory, replicas, leader):
 
 def add_member(directory, replicas):
     begun = time.monotonic()
-    replicas[4] = serve("sql", PORT, directory, 4, [1, 2, 4], "--join")
-    subprocess.run([f"target/{PROFILE}/sql", "replace", "3", address(PORT, 4), "--at", address(PORT, 1).partition("=")[2]], check=True)
+    replicas[4] = replace("sql", PORT, directory, 3, 4)
     Connection(PORT + 4).send("GET", "/file")
     seconds = time.monotonic() - begun
     theirs = for_all(PORT + 1, lambda connection, name: hash(connection.send("GET", f"/dev/{name}/file")), 4)

@@ -16,8 +16,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use apps_group::{
-    ArchiveCommand, DemoOptions, Port, ReplaceOptions, ReplicaOptions, RestoreOptions, SkipOptions,
-    WebOptions,
+    Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, ReplicaOptions, RestoreOptions,
+    SkipOptions, WebOptions, bind,
 };
 use clap::Parser;
 use tokio::runtime;
@@ -43,9 +43,9 @@ enum Options {
     /// Run a three-replica cluster on this host
     Demo(DemoOptions),
     /// Run one replica
-    Serve(ServeOptions),
-    /// Replace a lost replica with a new replica
-    Replace(ReplaceOptions),
+    Serve(Box<ServeOptions>),
+    #[command(flatten)]
+    Admin(AdminCommand),
     /// Skip a poison entry that stops the replicas each time they start
     Skip(SkipOptions),
     /// Inspect an archive
@@ -58,6 +58,8 @@ enum Options {
 }
 
 #[derive(clap::Args)]
+// Replicas forward requests to each other's client ports, so they need TLS if clients do.
+#[command(mut_arg("cert_file", |arg| arg.requires("peer_cert_file")))]
 struct ServeOptions {
     #[command(flatten)]
     replica: ReplicaOptions,
@@ -73,10 +75,10 @@ struct ServeOptions {
 }
 
 fn main() -> ExitCode {
-    apps_group::end(match Options::parse() {
+    apps_group::end(match apps_group::parse() {
         Options::Demo(options) => options.run("sql", PORT).map_err(Into::into),
         Options::Serve(options) => serve(&options),
-        Options::Replace(options) => options.run(),
+        Options::Admin(command) => command.run::<Machine>(),
         Options::Skip(options) => options.run(),
         Options::Archive(command) => command.run(),
         Options::Restore(options) => options.run::<Machine>(),
@@ -101,7 +103,9 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
         }
         None => None,
     };
-    let listener = options.replica.bind().await?;
+    let peer_tls = &options.replica.peer_tls;
+    let tls = Acceptor::new(&options.replica.tls)?.with_peers(peer_tls);
+    let listener = bind(&options.replica.listen).await?;
     let address = listener.local_addr()?;
     // Creating the port raises the open file limit. This must happen before the service starts,
     // because the limit determines how many databases stay open.
@@ -115,7 +119,14 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
             .iter()
             .flat_map(|name| [name.clone(), format!("*.{name}")]),
     );
-    let api = Api::new(service, ApiOptions { token, domain });
+    let api = Api::new(
+        service,
+        ApiOptions {
+            token,
+            domain,
+            connector: peer_tls.connector(),
+        },
+    );
     api.start_peer_tasks(address.port());
-    connections::serve(port, web.guard(api.pages(), address, has_auth)).await
+    connections::serve(port, tls, web.guard(api.pages(), address, has_auth)).await
 }

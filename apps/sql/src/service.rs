@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use apps_group::{
-    ArchiveHandle, DiskSpace, ReplicaOptions, Restorable, StatusChanges, propose_options,
+    ArchiveHandle, DiskSpace, Metrics, ReplicaOptions, Restorable, StatusChanges, propose_options,
 };
 use little_raft::Replica;
 use little_raft::cluster::ReplicaId;
@@ -43,6 +43,8 @@ pub struct Service {
     pub replica: Replica<Machine>,
     /// The replica's archive.
     pub archiving: ArchiveHandle<Machine>,
+    /// The Prometheus metrics.
+    pub metrics: Arc<Metrics>,
     /// Decides whether there is space for new data.
     pub disk: DiskSpace,
     /// The state that survives a repair.
@@ -78,7 +80,7 @@ impl Service {
             local: Arc::clone(&local),
             current,
         };
-        let (replica, archiving) =
+        let (replica, archiving, metrics) =
             options.start_durable(Machine::CLUSTER_NAME, OLD_FILES, move |dir| {
                 factory.open(dir)
             })?;
@@ -90,6 +92,7 @@ impl Service {
         Ok(Arc::new(Self {
             replica,
             archiving,
+            metrics,
             disk,
             local,
             reopened,

@@ -187,7 +187,7 @@ fn archive_failure_is_reported_and_does_not_block_writes() {
     };
     wait_for("nothing has been archived since", &|| sql.log());
     wait_for(r#""behind_since":"2"#, &|| manage(sql, "GET", "", ""));
-    let metric = "\nsql_archive_lagging_since_timestamp_seconds ";
+    let metric = "\nlittle_raft_archive_lagging_since_timestamp_seconds ";
     let metrics = wait_for(metric, &|| sql.call("GET /metrics", "").1);
     assert!(!metrics.contains(&format!("{metric}0")));
 

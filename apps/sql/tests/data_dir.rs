@@ -32,7 +32,7 @@ fn old_layout_is_rejected() {
 }
 
 #[test]
-fn running_replicas_are_repaired() {
+fn lost_replicas_are_repaired_or_recovered() {
     let write = |sql: &Program, item| {
         execute(sql, "", "CREATE TABLE IF NOT EXISTS t (x PRIMARY KEY)")?;
         execute(sql, "", &format!("INSERT OR IGNORE INTO t VALUES ({item})")).map(drop)
@@ -42,6 +42,7 @@ fn running_replicas_are_repaired() {
         Ok(rows.len())
     };
     data_dir::check_running_replicas_are_repaired(SQL, write, count);
+    data_dir::check_quorum_loss_is_recovered(SQL, write, count);
 }
 
 #[test]

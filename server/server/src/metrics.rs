@@ -252,6 +252,7 @@ impl Metrics {
 
     /// Renders the metrics in the Prometheus text format.
     pub fn page(&self, status: &Status) -> String {
+        self.replica.set_status(status);
         self.has_leader.set(status.leader.is_some().into());
         self.is_leader.set((status.state == State::Leader).into());
         self.is_learner.set(is_learner(status).into());

@@ -7,6 +7,7 @@
 pub mod program;
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 use std::thread;
@@ -55,6 +56,24 @@ impl Archived {
         let mut command = self.command(&["serve", "--archive-url=archive"]);
         command.args(["--archive-max-lag", self.max_lag]);
         Program::serve(command.args(self.member(id)).args(flags))
+    }
+
+    /// Starts a new replica with the peer address `address`. It is configured through the
+    /// environment.
+    pub fn join(&self, id: u64, address: SocketAddr, flags: &[&str]) -> Program {
+        let mut command = self.command(&["serve", "--archive-url=archive"]);
+        command
+            .env("LITTLE_RAFT_ID", id.to_string())
+            .env("LITTLE_RAFT_DATA_DIR", id.to_string())
+            .env("LITTLE_RAFT_PEER_ADDRESS", address.to_string())
+            .env("LITTLE_RAFT_JOIN", self.first_peer());
+        Program::serve(command.args(flags))
+    }
+
+    /// Returns the peer address of replica 1.
+    pub fn first_peer(&self) -> &str {
+        let address = self.members.split(['=', ',']).nth(2);
+        address.expect("cluster should have a member")
     }
 
     /// Starts all replicas and waits until the archive has a restorable point in time.
@@ -113,6 +132,7 @@ impl Archived {
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(self.path);
         command.current_dir(&self.directory).args(words);
+        command.env("LITTLE_RAFT_ENDPOINTS", self.first_peer());
         command
     }
 

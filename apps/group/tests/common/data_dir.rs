@@ -6,7 +6,7 @@ pub mod archived;
 use std::fs;
 use std::path::Path;
 
-use self::archived::program::Program;
+use self::archived::program::{Program, free_address};
 use self::archived::{Archived, eventually};
 
 /// Checks that `binary` refuses to start if its data directory contains `old_file`.
@@ -78,9 +78,45 @@ pub fn check_repair_waits_for_peers(binary: &'static str, state_file: &str, heal
         "{status} {reason}"
     );
     eventually(|| ensure(first.log().contains("waiting for peers"), first.log()));
+    let is_repairing = |value| {
+        let (_, metrics) = first.call("GET /metrics", "");
+        let line = format!("\nlittle_raft_is_repairing {value}\n");
+        ensure(metrics.contains(&line), metrics)
+    };
+    is_repairing(1).unwrap();
     let _peers = [2, 3].map(|id| cluster.serve_one(id, &[]));
     eventually(|| ensure(first.call(health, "").0 == 200, first.log()));
+    eventually(|| is_repairing(0));
     assert!(!first.log().contains("panicked"), "{}", first.log());
+}
+
+/// Recovers a cluster from one replica, which must keep its data and pass it on to a new replica.
+pub fn check_quorum_loss_is_recovered(
+    binary: &'static str,
+    write: impl Fn(&Program, usize) -> Result<(), String>,
+    count: impl Fn(&Program) -> Result<usize, String>,
+) {
+    let cluster = Archived::new(binary, 2);
+    let await_items = |replica: &Program, expected| {
+        eventually(|| count(replica).and_then(|n| ensure(n == expected, format!("{n} items"))));
+    };
+    let replicas = cluster.start(&[]);
+    eventually(|| write(&replicas[0], 1));
+    let recover = ["recover", "--data-dir=1", "--accept-data-loss"];
+    cluster
+        .run(&recover)
+        .expect_err("a running replica should be rejected");
+    drop(replicas);
+
+    let plan = cluster.run(&recover[..2]).unwrap();
+    assert!(plan.contains("Nothing was changed"), "{plan}");
+    assert_eq!(cluster.run(&recover[..2]).unwrap(), plan);
+    cluster.run(&recover).unwrap();
+    let survivor = cluster.serve_one(1, &[]);
+    eventually(|| write(&survivor, 2));
+    await_items(&survivor, 2);
+    await_items(&cluster.join(3, free_address(), &[]), 2);
+    cluster.moment();
 }
 
 fn remove_log(dir: &Path) {

@@ -110,11 +110,20 @@ impl Program {
 
     /// Sends SIGTERM and waits for the process to exit.
     pub fn terminate(&mut self) {
+        self.terminate_during(|| {});
+    }
+
+    /// Like [`terminate`](Self::terminate), but calls `draining` once the client port is closed.
+    pub fn terminate_during(&mut self, draining: impl FnOnce()) {
         // `wait` would close the child's stdin, which would make the child exit.
         let _input = self.process.stdin.take();
         let kill = format!("kill -TERM {}", self.process.id());
         let sent = Command::new("sh").args(["-c", &kill]).status();
         assert!(sent.is_ok_and(|status| status.success()));
+        while TcpStream::connect(self.address).is_ok() {
+            thread::sleep(Duration::from_millis(10));
+        }
+        draining();
         assert!(self.process.wait().is_ok_and(|status| status.success()));
     }
 }

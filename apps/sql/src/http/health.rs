@@ -26,20 +26,26 @@ pub async fn health(State(api): State<Arc<Api>>) -> Response {
     }
 }
 
-/// Middleware that rejects all requests while the replica is stopped for a repair, because its state
-/// is then closed or incomplete.
+/// Middleware that rejects requests while the replica is stopped for a repair, because its state is
+/// then closed or incomplete. The metrics remain available.
 pub async fn reject_during_repair(
     State(api): State<Arc<Api>>,
     request: Request,
     next: Next,
 ) -> Response {
     let replica = &api.service.replica;
-    if !replica.is_repairing() && api.service.reopened.borrow().is_some() {
+    if has_state(&api) || request.uri().path() == "/metrics" {
         return next.run(request).await;
     }
+    api.service.metrics.count_error("other", "503");
     let reason = NotReady::of_repair(&replica.status());
     let reason = reason.map_or_else(|| "repair in progress".into(), |it| it.to_string());
     Failure::no_leader(reason).into_response()
+}
+
+/// Returns whether the state machine is open.
+pub fn has_state(api: &Api) -> bool {
+    !api.service.replica.is_repairing() && api.service.reopened.borrow().is_some()
 }
 
 async fn probe(api: &Api) -> Result<(), Box<dyn Error + Send + Sync>> {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use apps_group::shutdown;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
@@ -32,6 +33,8 @@ const FORWARDED: HeaderName = HeaderName::from_static("x-little-raft-passed");
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The backoff between attempts.
 const BACKOFF: Duration = Duration::from_millis(20);
+/// How long a leader that is shutting down keeps its role for the sake of running requests.
+const STEP_DOWN_DELAY: Duration = Duration::from_secs(1);
 
 /// Marks the response to a request that had no effect because this replica is no longer the leader.
 #[derive(Clone)]
@@ -75,6 +78,15 @@ pub async fn forward(State(api): State<Arc<Api>>, request: Request, next: Next) 
             answer.unwrap_or_else(|| misdirected.into_response())
         }
     }
+}
+
+/// Transfers leadership if the running requests delay a shutdown. The client port is already closed
+/// at that point, so the other replicas cannot forward requests until there is a new leader.
+pub async fn step_down_on_slow_shutdown(api: Arc<Api>) {
+    shutdown::draining().await;
+    sleep(STEP_DOWN_DELAY).await;
+    // This fails on a follower or a sole replica, neither of which blocks other replicas.
+    let _ = api.service.replica.transfer_leadership(None).await;
 }
 
 fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {

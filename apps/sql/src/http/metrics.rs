@@ -1,92 +1,82 @@
 //! Prometheus metrics for this replica and each of its databases.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering::Relaxed;
 
-use apps_group::METRICS_TYPE;
+use apps_group::Scrape;
 use axum::extract::State;
-use axum::http::header::CONTENT_TYPE;
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
+use prometheus::{GaugeVec, IntCounterVec, Opts};
 use tokio::task::spawn_blocking;
 
 use crate::failure::Failure;
 use crate::http::Api;
+use crate::http::health::has_state;
 use crate::http::namespaces::{Description, describe_all};
 
-/// A per-database metric: name, type, description and value. Idle databases report only their size.
-type Series = (
-    &'static str,
-    &'static str,
-    &'static str,
-    fn(&Description) -> Option<f64>,
-);
-
-const SERIES: [Series; 4] = [
-    (
-        "bytes",
-        "gauge",
-        "Size of the database in bytes",
-        |database| Some(database.bytes as f64),
-    ),
-    (
-        "statements_total",
-        "counter",
-        "Total number of statements executed in the database on this replica",
-        |database| (database.statements > 0).then_some(database.statements as f64),
-    ),
-    (
-        "slowest_statement_seconds",
-        "gauge",
-        "Duration of the slowest statement in the database on this replica",
-        |database| database.slowest.first().map(|slow| slow.seconds),
-    ),
-    (
-        "damaged",
-        "gauge",
-        "1 while the database file on this replica is corrupt, and absent otherwise",
-        |database| database.damage.as_ref().map(|_| 1.0),
-    ),
-];
-
 /// Returns all metrics.
-pub async fn metrics(State(api): State<Arc<Api>>) -> Result<impl IntoResponse, Failure> {
-    let page = spawn_blocking(move || page(&api)).await?;
-    Ok(([(CONTENT_TYPE, METRICS_TYPE)], page))
+pub async fn metrics(State(api): State<Arc<Api>>) -> Result<Response, Failure> {
+    Ok(spawn_blocking(move || scrape(&api).into_response()).await?)
 }
 
-fn page(api: &Api) -> String {
-    let (service, databases) = (&api.service, describe_all(&api.service));
-    let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-    let own = [
-        (
-            "commits_total",
-            "Total number of changes committed through this replica, each with one or more \
-             transactions",
-            count(&service.commits),
-        ),
-        (
-            "conflicts_total",
-            "Total number of changes rejected because another change committed first",
-            count(&service.conflicts),
-        ),
-        (
-            "streams",
-            "Number of idle streams that are waiting for their client's next request",
-            api.streams.count() as u64,
-        ),
-        ("databases", "Number of databases", databases.len() as u64),
-    ];
-    let own = [&own[..], &service.archiving.metric_values()].concat();
-    let mut page = apps_group::metrics("sql", &service.replica.status(), &own);
-    for (name, kind, help, value) in SERIES {
-        let name = format!("sql_database_{name}");
-        page += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
-        for (database, value) in databases
-            .iter()
-            .filter_map(|database| Some((&database.name, value(database)?)))
-        {
-            page += &format!("{name}{{database=\"{database}\"}} {value}\n");
+fn scrape(api: &Api) -> Scrape {
+    let service = &api.service;
+    let scrape = service
+        .metrics
+        .scrape("sql", &service.replica, &service.archiving);
+    scrape.counter(
+        "commits_total",
+        "Total number of changes committed through this replica, each with one or more \
+         transactions",
+        service.commits.load(Relaxed),
+    );
+    scrape.counter(
+        "conflicts_total",
+        "Total number of changes rejected because another change committed first",
+        service.conflicts.load(Relaxed),
+    );
+    scrape.gauge(
+        "streams",
+        "Number of idle streams that are waiting for their client's next request",
+        api.streams.count() as u64,
+    );
+    if has_state(api) {
+        add_databases(&scrape, &describe_all(service));
+    }
+    scrape
+}
+
+/// Idle databases report only their size.
+fn add_databases(scrape: &Scrape, databases: &[Description]) {
+    scrape.gauge("databases", "Number of databases", databases.len() as u64);
+    let gauge = |name, help| scrape.add(GaugeVec::new(Opts::new(name, help), &["database"]));
+    let bytes = gauge("database_bytes", "Size of the database in bytes");
+    let slowest = gauge(
+        "database_slowest_statement_seconds",
+        "Duration of the slowest statement in the database on this replica",
+    );
+    let damaged = gauge(
+        "database_damaged",
+        "1 while the database file on this replica is corrupt, and absent otherwise",
+    );
+    let statements = Opts::new(
+        "database_statements_total",
+        "Total number of statements executed in the database on this replica",
+    );
+    let statements = scrape.add(IntCounterVec::new(statements, &["database"]));
+    for database in databases {
+        let name = &[&database.name];
+        bytes.with_label_values(name).set(database.bytes as f64);
+        if database.statements > 0 {
+            statements
+                .with_label_values(name)
+                .inc_by(database.statements);
+        }
+        if let Some(statement) = database.slowest.first() {
+            slowest.with_label_values(name).set(statement.seconds);
+        }
+        if database.damage.is_some() {
+            damaged.with_label_values(name).set(1.0);
         }
     }
-    page
 }

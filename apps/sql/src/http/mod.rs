@@ -31,6 +31,7 @@ mod upload_tests;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use apps_group::{Connector, Metrics};
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::http::header::CONTENT_SECURITY_POLICY;
@@ -64,6 +65,8 @@ pub struct ApiOptions {
     pub token: Option<String>,
     /// The domain whose subdomains select databases.
     pub domain: Option<String>,
+    /// Connects to the other replicas.
+    pub connector: Connector,
 }
 
 /// The state that all requests share.
@@ -87,7 +90,11 @@ impl Api {
         let streams = Arc::new(Streams::new(STREAMS_MAX));
         tokio::spawn(Arc::clone(&streams).watch());
         Arc::new(Self {
-            peers: Peers::new(Arc::clone(&service), options.token.as_deref()),
+            peers: Peers::new(
+                Arc::clone(&service),
+                options.token.as_deref(),
+                options.connector.clone(),
+            ),
             id: service.replica.id(),
             service,
             options,
@@ -97,10 +104,11 @@ impl Api {
         })
     }
 
-    /// Announces this replica's client port to the other replicas, and starts repairing corrupt
-    /// databases.
+    /// Announces this replica's client port to the other replicas, and starts the background
+    /// tasks that depend on them.
     pub fn start_peer_tasks(self: &Arc<Self>, port: u16) {
         tokio::spawn(peers::announce(Arc::clone(&self.service), port));
+        tokio::spawn(leader::step_down_on_slow_shutdown(Arc::clone(self)));
         repair::start(self);
     }
 
@@ -149,6 +157,10 @@ impl Api {
             .route("/", get(overview))
             .fallback(names::not_found)
             .method_not_allowed_fallback(names::wrong_method)
+            .layer(from_fn_with_state(
+                Arc::clone(&self.service.metrics),
+                Metrics::track,
+            ))
             .with_state(Arc::clone(&self));
         // The database name must be removed from the path before routing.
         let named = Router::new().fallback_service(pages);

@@ -3,21 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_group::propose_options;
+use apps_group::{Connector, HTTP_TIMEOUT, propose_options};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::{HeaderValue, Response};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use little_raft::cluster::ReplicaId;
 use thiserror::Error;
 use tokio::time::sleep;
 
 use crate::files::write_queue::lock;
-use crate::http::connections::IDLE_MAX;
 use crate::service::Service;
 use crate::state::command::{Action, Command};
 
@@ -27,7 +25,7 @@ const BACKOFF: Duration = Duration::from_millis(100);
 /// Sends requests to other replicas.
 pub struct Peers {
     service: Arc<Service>,
-    client: Client<HttpConnector, Body>,
+    client: Client<Connector, Body>,
     token: Option<HeaderValue>,
 }
 
@@ -57,12 +55,10 @@ pub async fn announce(service: Arc<Service>, port: u16) {
 
 impl Peers {
     /// Creates the client. All replicas share the same operator token.
-    pub fn new(service: Arc<Service>, token: Option<&str>) -> Self {
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
+    pub fn new(service: Arc<Service>, token: Option<&str>, connector: Connector) -> Self {
         let mut client = Client::builder(TokioExecutor::new());
         // Avoid sending a request on a connection that the peer is about to close.
-        client.pool_idle_timeout(IDLE_MAX / 2);
+        client.pool_idle_timeout(HTTP_TIMEOUT / 2);
         Self {
             service,
             client: client.build(connector),
@@ -88,6 +84,7 @@ impl Peers {
         mut request: Request,
     ) -> Result<Response<Incoming>, PeerError> {
         let address = self.address(to).ok_or(PeerError::Refused)?;
+        // The connector adds TLS regardless of the scheme.
         let uri = format!("http://{address}{}", request.uri().path()).parse();
         *request.uri_mut() = uri.map_err(|_| PeerError::Refused)?;
         // Replace the `Host` header and remove the `Origin` header. This replica has already

@@ -14,6 +14,7 @@ mod factory_tests;
 mod flusher;
 pub mod machine;
 pub mod receipts;
+mod recover;
 pub mod snapshot;
 pub mod staged;
 #[cfg(test)]

@@ -4,7 +4,7 @@ mod archive;
 mod registrar;
 
 use little_raft::internals::Campaign;
-use little_raft::status::{Event, RaftEvent};
+use little_raft::status::{Event, RaftEvent, Repair, Status};
 use prometheus::{Histogram, IntCounterVec, IntGauge};
 
 pub use self::archive::{ARCHIVE_GAUGES, ArchiveGauge};
@@ -68,12 +68,7 @@ impl ReplicaMetrics {
             Event::Stage(stage, time) => {
                 self.stages[*stage as usize].observe(time.as_secs_f64());
             }
-            Event::Healing(repair) => {
-                self.is_healing.set(repair.ended.is_none().into());
-                let began = repair.began.duration_since(std::time::UNIX_EPOCH);
-                self.last_repair
-                    .set(signed(began.unwrap_or_default().as_secs()));
-            }
+            Event::Healing(repair) => self.set_repair(repair),
             Event::Raft(RaftEvent::Campaigns(cause)) => {
                 let cause = match cause {
                     Campaign::Transfer(_) => "transfer",
@@ -83,6 +78,22 @@ impl ReplicaMetrics {
             }
             _ => {}
         }
+    }
+
+    /// Updates the metrics from the replica's status, because a replica that is stopped for a
+    /// repair emits no events.
+    pub fn set_status(&self, status: &Status) {
+        match &status.repair {
+            Some(repair) if repair.ended.is_none() => self.set_repair(repair),
+            _ => self.is_healing.set(0),
+        }
+    }
+
+    fn set_repair(&self, repair: &Repair) {
+        self.is_healing.set(repair.ended.is_none().into());
+        let began = repair.began.duration_since(std::time::UNIX_EPOCH);
+        self.last_repair
+            .set(signed(began.unwrap_or_default().as_secs()));
     }
 
     /// Updates the archive metrics.

@@ -76,7 +76,7 @@ fn p59_cluster_recovers_from_its_last_member() {
         .expect("output should contain a log position");
     for line in [
         format!("replica {id} in {dir}, of cluster {old}\n"),
-        format!("{id} {peer} (this member)\n"),
+        format!("{id} {} (this member)\n", peer.trim_start_matches("http://")),
         "\n  snapshot:   none\n".into(),
         format!(
             "little-raft recover --data-dir {dir} --accept-data-loss makes it the only member of a new cluster:\n\

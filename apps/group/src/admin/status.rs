@@ -1,0 +1,87 @@
+//! The `status` command, which also works without a quorum.
+
+use std::error::Error;
+use std::io::{self, Write, stdout};
+
+use little_raft::cluster::{Member, Role};
+use little_raft::internals::Report;
+
+use super::target::{Target, cause};
+
+pub(super) fn print(target: &Target) -> Result<(), Box<dyn Error>> {
+    let (
+        client,
+        Report {
+            cluster, members, ..
+        },
+    ) = target.connect()?;
+    // Send all requests first, so that they time out concurrently.
+    let requests = Vec::from_iter(members.iter().map(|member| client.report(&member.address)));
+    let (mut rows, mut healthy) = (Vec::new(), 0);
+    for (member, request) in members.iter().zip(requests) {
+        let report = match request.wait() {
+            Ok(report) if (report.cluster, report.id) == (cluster, member.id) => Ok(report),
+            Ok(_) => Err("a different replica is at this address".to_owned()),
+            Err(error) => Err(format!("unreachable: {}", cause(error))),
+        };
+        let problem = report
+            .as_ref()
+            .map_or_else(|error| Some(error.clone()), problem);
+        healthy += usize::from(problem.is_none());
+        rows.push(row(member, report.ok(), problem));
+    }
+    print_table(
+        [
+            "ID",
+            "ADDRESS",
+            "ROLE",
+            "TERM",
+            "COMMITTED",
+            "APPLIED",
+            "HEALTH",
+        ],
+        rows,
+    )?;
+    if members.is_empty() || healthy < members.len() {
+        return Err(format!("only {healthy} of {} replicas are healthy", members.len()).into());
+    }
+    Ok(())
+}
+
+fn problem(report: &Report) -> Option<String> {
+    let no_leader = report.leader.is_none().then(|| "no leader".to_owned());
+    report.problem.clone().or(no_leader)
+}
+
+fn row(member: &Member, report: Option<Report>, problem: Option<String>) -> [String; 7] {
+    let is_leader = report.as_ref().and_then(|report| report.leader) == Some(member.id);
+    let role = if is_leader { "leader" } else { role(member) };
+    let [term, committed, applied] = match report {
+        Some(report) => [report.term, report.committed, report.applied].map(|n| n.to_string()),
+        None => ["-"; 3].map(String::from),
+    };
+    let (id, address) = (member.id.0.to_string(), member.address.clone());
+    let health = problem.unwrap_or_else(|| "ok".into());
+    [id, address, role.into(), term, committed, applied, health]
+}
+
+pub(super) fn role(member: &Member) -> &'static str {
+    match member.role {
+        Some(Role::Voter) => "voter",
+        _ => "learner",
+    }
+}
+
+pub(super) fn print_table<const N: usize>(
+    header: [&str; N],
+    mut rows: Vec<[String; N]>,
+) -> io::Result<()> {
+    rows.insert(0, header.map(String::from));
+    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
+    for row in &rows {
+        let pad = |(column, cell)| format!("{cell:0$}  ", width(column));
+        let line: String = row.iter().enumerate().map(pad).collect();
+        writeln!(stdout(), "{}", line.trim_end())?;
+    }
+    Ok(())
+}

@@ -1,0 +1,56 @@
+//! The connection from an administrative command to its cluster.
+
+use std::error::Error;
+
+use little_raft::Client;
+use little_raft::cluster::Witness;
+use little_raft::error::ClientError;
+use little_raft::internals::Report;
+
+use crate::tls::PeerTlsOptions;
+
+/// The flags that select a cluster.
+#[derive(clap::Args, Clone, Debug)]
+pub struct Target {
+    /// Peer addresses of one or more replicas
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    #[arg(default_value = "127.0.0.1:7000")]
+    endpoints: Vec<String>,
+    #[command(flatten)]
+    tls: PeerTlsOptions,
+}
+
+impl Target {
+    /// Returns a client, and the status of the first endpoint that has a leader, or else of any
+    /// endpoint that responds. A wrong address or certificate is thus reported without retries.
+    pub(super) fn connect(&self) -> Result<(Client<Witness>, Report), Box<dyn Error>> {
+        let client = match self.tls.transport() {
+            Some(tls) => Client::with_tls(&self.endpoints, tls),
+            None => Client::new(&self.endpoints),
+        };
+        let (mut leaderless, mut errors) = (None, Vec::new());
+        for address in &self.endpoints {
+            match client.report(address).wait() {
+                Ok(report) if report.leader.is_some() => return Ok((client, report)),
+                Ok(report) => leaderless = Some(report),
+                Err(error) => errors.push(format!("{address}: {}", cause(error))),
+            }
+        }
+        let unreachable = || {
+            format!(
+                "cannot reach a replica ({}); --endpoints must be peer addresses, and a cluster \
+                 with TLS requires --peer-cert-file",
+                errors.join(", ")
+            )
+        };
+        Ok((client, leaderless.ok_or_else(unreachable)?))
+    }
+}
+
+/// Describes why a status request failed. Its outcome is irrelevant, because it changes nothing.
+pub(super) fn cause(error: ClientError) -> String {
+    match error {
+        ClientError::Unavailable(cause) | ClientError::Unknown(cause) => cause,
+        error => error.to_string(),
+    }
+}

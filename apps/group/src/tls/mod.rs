@@ -1,0 +1,116 @@
+//! TLS for clients and between replicas. The flags are named as in the server, and the files are
+//! read for each connection, so certificates can be rotated without a restart.
+
+mod acceptor;
+mod connector;
+
+use std::io;
+use std::path::PathBuf;
+
+use little_raft::config::Tls;
+use little_raft_common::tls::LoadError;
+use thiserror::Error;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+pub use self::acceptor::Acceptor;
+pub use self::connector::Connector;
+
+/// The ALPN protocol with which a replica connects to the client port of another replica. Such a
+/// connection uses the peer certificates, because the certificate for clients is often valid only
+/// for the name of a load balancer.
+const PEER_PROTOCOL: &[u8] = b"little-raft-peer";
+
+/// A connection with or without TLS.
+pub trait Io: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static> Io for T {}
+
+/// The reason why a connection could not be established.
+#[derive(Debug, Error)]
+pub enum TlsError {
+    /// This process's certificates are unreadable or invalid.
+    #[error(transparent)]
+    Load(#[from] LoadError),
+    /// The connection or the handshake failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The client did not start a TLS handshake.
+    #[error("the client must use TLS")]
+    Required,
+    /// The client started a TLS handshake, but this replica has no certificate for clients.
+    #[error("the client uses TLS, but --cert-file is not set")]
+    Disabled,
+}
+
+/// The TLS flags for the client port.
+#[derive(clap::Args, Clone, Debug, Default)]
+pub struct ClientTlsOptions {
+    /// Certificate chain for the client port (PEM). Clients must then use TLS
+    #[arg(long, requires = "key_file", help_heading = "TLS")]
+    pub cert_file: Option<PathBuf>,
+    /// Private key for --cert-file (PEM)
+    #[arg(long, requires = "cert_file", help_heading = "TLS")]
+    pub key_file: Option<PathBuf>,
+    /// CA certificates (PEM). Clients must present a certificate signed by one of them
+    #[arg(long, requires = "cert_file", help_heading = "TLS")]
+    pub trusted_ca_file: Option<PathBuf>,
+}
+
+/// The TLS flags for replicas and administrative commands.
+#[derive(clap::Args, Clone, Debug, Default)]
+pub struct PeerTlsOptions {
+    /// Certificate chain to present to replicas (PEM)
+    #[arg(long, requires_all = ["peer_key_file", "peer_trusted_ca_file"], help_heading = "TLS")]
+    pub peer_cert_file: Option<PathBuf>,
+    /// Private key for --peer-cert-file (PEM)
+    #[arg(long, requires = "peer_cert_file", help_heading = "TLS")]
+    pub peer_key_file: Option<PathBuf>,
+    /// CA certificates (PEM). Replicas and administrative commands must present a certificate
+    /// signed by one of them
+    #[arg(long, requires = "peer_cert_file", help_heading = "TLS")]
+    pub peer_trusted_ca_file: Option<PathBuf>,
+}
+
+/// The PEM files of one side of a connection.
+#[derive(Clone, Debug)]
+struct Files {
+    certificate: PathBuf,
+    key: PathBuf,
+    trusted: Option<PathBuf>,
+}
+
+impl ClientTlsOptions {
+    fn files(&self) -> Option<Files> {
+        Some(Files {
+            certificate: self.cert_file.clone()?,
+            key: self.key_file.clone()?,
+            trusted: self.trusted_ca_file.clone(),
+        })
+    }
+}
+
+impl PeerTlsOptions {
+    /// Returns a connector for the client ports of other replicas.
+    pub fn connector(&self) -> Connector {
+        let identity = self.peer_cert_file.clone().zip(self.peer_key_file.clone());
+        Connector::new(self.peer_trusted_ca_file.clone(), identity).with_protocol(PEER_PROTOCOL)
+    }
+
+    /// Returns the configuration of the Raft transport, or `None` if TLS is disabled.
+    pub(crate) fn transport(&self) -> Option<Tls> {
+        let files = self.files()?;
+        Some(Tls::from_files(
+            files.certificate,
+            files.key,
+            files.trusted?,
+        ))
+    }
+
+    fn files(&self) -> Option<Files> {
+        Some(Files {
+            certificate: self.peer_cert_file.clone()?,
+            key: self.peer_key_file.clone()?,
+            trusted: Some(self.peer_trusted_ca_file.clone()?),
+        })
+    }
+}
