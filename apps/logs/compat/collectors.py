@@ -73,7 +73,7 @@ def test_clients():
     status, reason = push([[str(now), "good"], [str(now), "x" * 300_000], [str(now), "too", {"trace.id": "7"}]])
     assert status == 400 and "total ignored: 1 out of 3" in reason, reason
     lines = query("query_range", query='{source="fluent-bit"} | trace_id="7"')["result"]
-    assert [value[1:] for stream in lines for value in stream["values"]] == [["too", {"structuredMetadata": {"trace_id": "7"}}]]
+    assert [value[1:] for stream in lines for value in stream["values"]] == [["too", {"structuredMetadata": {"detected_level": "unknown", "trace_id": "7"}}]]
     status, reason = ask("loki/api/v1/push", b"{}", Authorization="Bearer guessed", Content_Type="application/json")
     assert status == 401, reason
 
@@ -92,7 +92,7 @@ def test_opentelemetry(format, compression):
     [metadata] = [more["structuredMetadata"] for _, text, more in stream["values"] if "order" in text]
     assert abs(int(metadata.pop("observed_timestamp")) - time.time_ns()) < 600 * 10**9
     assert metadata == {
-        **{"host_name": "one", "scope_name": "orders", "scope_version": "1.2", "event_name": "failed"},
+        **{"host_name": "one", "scope_name": "orders", "scope_version": "1.2", "event_name": "failed", "detected_level": "error"},
         **{"severity_number": "17", "severity_text": "ERROR", "trace_id": "0af7" * 8, "span_id": "b7ad" * 4, "flags": "1"},
         **{"http_status_code": "200", "share": "0.5", "paid": "true", "items": '["tea",-2]', "key": "AQI="},
     }, metadata

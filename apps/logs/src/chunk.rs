@@ -59,7 +59,7 @@ impl Chunk {
     }
 
     /// Returns the row range of each wanted stream.
-    fn row_ranges(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<RowRange> {
+    pub fn row_ranges(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<RowRange> {
         let mut end = 0;
         let place = |(stream, lines): &(u32, u32)| {
             let start = end;

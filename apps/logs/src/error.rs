@@ -5,6 +5,7 @@ use std::fmt::Display;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
+use crate::compute::EvalError;
 use crate::logs::SelectError;
 
 /// An error response with a status and a message.
@@ -38,6 +39,15 @@ impl From<SelectError> for HttpError {
         match error {
             SelectError::TooLarge => Self::bad(error),
             SelectError::File(_) | SelectError::Canceled => Self::unavailable(error),
+        }
+    }
+}
+
+impl From<EvalError> for HttpError {
+    fn from(error: EvalError) -> Self {
+        match error {
+            EvalError::Select(error) => error.into(),
+            EvalError::Limit(_) | EvalError::Pipeline(..) => Self::bad(error),
         }
     }
 }

@@ -14,6 +14,7 @@ use tokio_tungstenite::tungstenite::Error as HttpError;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use crate::line::{Labels, Time};
+use crate::logql::DETECTED_LEVEL;
 use crate::tenant;
 
 /// The backoff between connection attempts.
@@ -104,12 +105,14 @@ fn sorted(news: TailMessage) -> Vec<(Time, Labels, String)> {
 fn print(time: Time, labels: &Labels, text: &str) {
     let time = DateTime::from_timestamp_nanos(time as i64);
     let time = time.to_rfc3339_opts(SecondsFormat::Millis, true);
+    let level = labels.get(DETECTED_LEVEL).unwrap_or_default();
+    let labels = labels.filter(|name| name != DETECTED_LEVEL);
     if !stdout().is_terminal() {
         return println!("{time} {labels} {text}");
     }
-    let colour = match labels.get("level").unwrap_or_default() {
-        "emerg" | "alert" | "crit" | "critical" | "err" | "error" | "fatal" => 31,
-        "warning" | "warn" => 33,
+    let colour = match level {
+        "emerg" | "alert" | "critical" | "error" | "fatal" => 31,
+        "warn" => 33,
         "debug" | "trace" => 90,
         _ => 0,
     };

@@ -215,7 +215,7 @@ async fn metadata_does_not_create_streams() {
     let query = "query_range?query={app=%22mail%22}|trace_id=%227%22";
     let answer = client.get(query).await;
     let expected = json!([{
-        "stream": { "app": "mail", "trace_id": "7" },
+        "stream": { "app": "mail", "detected_level": "unknown", "trace_id": "7" },
         "values": [[(now - 2).to_string(), "7"]],
     }]);
     assert_eq!(answer["data"]["result"], expected);
@@ -229,12 +229,14 @@ async fn metadata_does_not_create_streams() {
         answer.starts_with(r#"{"status":"success","data":{"encodingFlags":["categorize-labels"],"#)
     );
     let answer: Value = serde_json::from_str(&answer).unwrap();
+    let metadata =
+        |id| json!({ "structuredMetadata": { "detected_level": "unknown", "trace_id": id } });
     let expected = json!([{
         "stream": { "app": "mail" },
         "values": [
-            [now.to_string(), "none", {}],
-            [(now - 1).to_string(), "8", { "structuredMetadata": { "trace_id": "8" } }],
-            [(now - 2).to_string(), "7", { "structuredMetadata": { "trace_id": "7" } }],
+            [now.to_string(), "none", { "structuredMetadata": { "detected_level": "unknown" } }],
+            [(now - 1).to_string(), "8", metadata("8")],
+            [(now - 2).to_string(), "7", metadata("7")],
         ],
     }]);
     assert_eq!(answer["data"]["result"], expected);
@@ -258,14 +260,16 @@ async fn grafana_histogram_queries_work() {
             "query_range?query={query}&start={start}&end={now}&step=1000ms"
         ))
         .await;
+    let metric = json!({ "detected_level": "unknown" });
     let values = json!([[seconds(2), "1"], [seconds(0), "2"]]);
     let expected =
-        json!({ "resultType": "matrix", "result": [{ "metric": {}, "values": values }] });
+        json!({ "resultType": "matrix", "result": [{ "metric": metric, "values": values }] });
     assert_eq!(answer["data"], expected);
 
     let query = "rate({app=%22mail%22}[2s])";
     let answer = client.get(&format!("query?query={query}&time={now}")).await;
-    let result = json!([{ "metric": { "app": "mail" }, "value": [seconds(0), "1"] }]);
+    let metric = json!({ "app": "mail", "detected_level": "unknown" });
+    let result = json!([{ "metric": metric, "value": [seconds(0), "1"] }]);
     assert_eq!(
         answer["data"],
         json!({ "resultType": "vector", "result": result })

@@ -105,9 +105,13 @@ impl Labels {
 
     /// Returns the in-memory size in bytes.
     pub fn bytes(&self) -> usize {
-        let bytes = |(name, value): (&str, &str)| name.len() + value.len() + LABEL_BYTES;
-        self.iter().map(bytes).sum()
+        self.iter().map(label_bytes).sum()
     }
+}
+
+/// Returns the in-memory size of a label in bytes.
+pub fn label_bytes((name, value): (&str, &str)) -> usize {
+    name.len() + value.len() + LABEL_BYTES
 }
 
 /// Replaces the characters that are not valid in a label name with underscores.

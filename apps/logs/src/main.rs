@@ -22,6 +22,8 @@ mod parquet;
 mod port;
 mod push;
 mod query;
+#[cfg(test)]
+mod query_tests;
 mod rejection;
 mod relp;
 mod service;
@@ -194,6 +196,7 @@ fn router(service: Arc<Service>, users: Option<Users>) -> Router {
         .route("/push", post(push::push))
         .route("/query", any(query::query))
         .route("/query_range", any(query::query_range))
+        .route("/format_query", any(query::format_query))
         .route("/labels", any(query::labels))
         .route("/label", any(query::labels))
         .route("/label/{name}/values", any(query::values))

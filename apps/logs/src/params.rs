@@ -111,6 +111,12 @@ impl Params {
         Ok(start..end)
     }
 
+    /// Returns the requested time range, which is unbounded by default.
+    pub fn times_or_all(&self) -> Result<Range<Time>, HttpError> {
+        let start = self.get("start").map_or(Ok(0), time)?;
+        Ok(start..self.get("end").map_or(Ok(TIME_MAX), time)?)
+    }
+
     /// Returns the time of an instant query, which defaults to `now`.
     pub fn time(&self, now: Time) -> Result<Time, HttpError> {
         self.get("time").map_or(Ok(now), time)

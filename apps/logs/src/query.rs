@@ -12,11 +12,11 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::compute::{Accumulator, EvalTimes, Series};
+use crate::compute::{EvalTimes, Series, evaluate};
 use crate::error::HttpError;
 use crate::line::{Labels, Line, Time};
-use crate::logql::{Expr, Metric};
-use crate::logs::{IsCanceled, Logs, ReadUnit, SelectError};
+use crate::logql::{self, Entry, Expr, Query};
+use crate::logs::{ANSWER_BYTES_MAX, IsCanceled, Logs, SelectError, StreamSize, check_canceled};
 use crate::params::Params;
 use crate::service::Service;
 use crate::streams::{Encoding, Stream, streams};
@@ -71,12 +71,12 @@ pub async fn query_range(
             Ok(success(Streams {
                 encoding_flags: encoding.flags(),
                 result_type: "streams",
-                result: streams(&lines, encoding),
+                result: streams(&entries(&query, &lines, is_canceled)?, encoding),
                 stats: json!({}),
             }))
         }
         Expr::Numbers(metric) => {
-            let series = series_of(logs, &metric, params.eval_times(now)?, is_canceled)?;
+            let series = evaluate(logs, &metric, params.eval_times(now)?, is_canceled)?;
             let one = |(labels, series): &(Labels, Series)| {
                 let numbers: Vec<_> = series.iter().map(written).collect();
                 json!({ "metric": labels, "values": numbers })
@@ -95,16 +95,12 @@ pub async fn query(
     params: Params,
 ) -> Answer {
     let time = params.time(service.time())?;
-    // Grafana's connection test.
-    if params.text()?.replace(' ', "") == "vector(1)+vector(1)" {
-        return Ok(vector(&[(Labels::default(), vec![(time, 2.0)])]));
-    }
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let Expr::Numbers(metric) = params.expr()? else {
             let reason = "log queries are not supported as instant queries; use query_range";
             return Err(HttpError::bad(reason));
         };
-        let series = series_of(logs, &metric, EvalTimes::one(time), is_canceled)?;
+        let series = evaluate(logs, &metric, EvalTimes::one(time), is_canceled)?;
         Ok(vector(&series))
     };
     service.read(tenants, inspect).await
@@ -119,55 +115,56 @@ fn vector(series: &[(Labels, Series)]) -> Response {
     success(json!({ "resultType": "vector", "result": result }))
 }
 
-/// Computes the series of a query.
-fn series_of(
-    logs: &Logs,
-    metric: &Metric,
-    eval_times: EvalTimes,
+/// Runs the pipeline on the selected lines. Selection does not keep the pipeline's output, because
+/// it can be far larger than the lines, most of which are usually beyond the query's `limit`.
+fn entries<'a>(
+    query: &Query,
+    lines: &'a [Line],
     is_canceled: IsCanceled<'_>,
-) -> Result<Vec<(Labels, Series)>, HttpError> {
-    let mut counts = Accumulator::new(metric, eval_times);
-    let selects = |labels: &_| !is_canceled() && metric.query.selects(labels);
-    for part in logs.parts(eval_times.lines(metric.range), false, selects) {
-        count(&part, metric, &mut counts, is_canceled)?;
-        if is_canceled() {
-            return Err(SelectError::Canceled.into());
+) -> Result<Vec<Entry<'a>>, SelectError> {
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    for entry in lines.iter().filter_map(|line| query.process(line)) {
+        check_canceled(is_canceled)?;
+        bytes += entry.bytes();
+        if bytes > ANSWER_BYTES_MAX {
+            return Err(SelectError::TooLarge);
         }
+        entries.push(entry);
     }
-    Ok(counts.finish())
-}
-
-/// Counts the lines of a part, reading only streams and timestamps where possible.
-fn count(
-    part: &ReadUnit<'_>,
-    metric: &Metric,
-    counts: &mut Accumulator<'_>,
-    is_canceled: IsCanceled<'_>,
-) -> Result<(), HttpError> {
-    let has = |line: &Line| !is_canceled() && metric.query.has(line);
-    if !metric.needs_texts() {
-        let needs = |name: &str| metric.query.needs(name) || counts.needs(name);
-        let streams = part.read_times(needs, |one, other| counts.share_points(one, other));
-        if let Some(streams) = streams.map_err(HttpError::unavailable)? {
-            for (labels, times) in streams {
-                let line = Line::without_text(labels);
-                if has(&line) {
-                    counts.add_all(&line, &times).map_err(HttpError::bad)?;
-                }
-            }
-            return Ok(());
-        }
-    }
-    let lines = part.read().map_err(HttpError::unavailable)?;
-    let mut lines = lines.iter().filter(|line| has(line));
-    lines
-        .try_for_each(|line| counts.add(line))
-        .map_err(HttpError::bad)
+    Ok(entries)
 }
 
 /// Formats a point like Loki and Prometheus: the time in seconds, and the value as a string.
 fn written((time, number): &(Time, f64)) -> (f64, String) {
-    (*time as f64 / 1e9, number.to_string())
+    let number = match *number {
+        f64::INFINITY => "+Inf".to_owned(),
+        f64::NEG_INFINITY => "-Inf".to_owned(),
+        number => number.to_string(),
+    };
+    (*time as f64 / 1e9, number)
+}
+
+/// Validates and formats a query.
+pub async fn format_query(
+    State(service): State<Arc<Service>>,
+    tenants: Tenants,
+    params: Params,
+) -> Answer {
+    let inspect = move |_: &Logs, _: IsCanceled<'_>| {
+        logql::format(params.text()?)
+            .map(success)
+            .map_err(HttpError::bad)
+    };
+    service.read(tenants, inspect).await
+}
+
+/// Returns the streams that match the selectors and the time range of a request.
+fn requested_streams(
+    logs: &Logs,
+    params: &Params,
+    is_canceled: IsCanceled<'_>,
+) -> Result<Vec<StreamSize>, HttpError> {
+    Ok(logs.stream_sizes(params.times_or_all()?, params.streams()?, is_canceled)?)
 }
 
 async fn from_labels(
@@ -177,10 +174,8 @@ async fn from_labels(
     list: impl Fn(Vec<&Labels>) -> Value + Send + 'static,
 ) -> Answer {
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
-        let is_asked = params.streams()?;
-        let labels = logs
-            .labels()
-            .filter(|labels| !is_canceled() && is_asked(labels));
+        let streams = requested_streams(logs, &params, is_canceled)?;
+        let labels = streams.iter().map(|stream| &*stream.labels);
         Ok(success(list(labels.collect())))
     };
     service.read(tenants, inspect).await
@@ -223,11 +218,34 @@ pub async fn series(
 }
 
 /// Returns the number of streams, lines and bytes.
-pub async fn size(State(service): State<Arc<Service>>, tenants: Tenants) -> Answer {
-    let inspect = |logs: &Logs, _: IsCanceled<'_>| {
-        let ((entries, bytes), streams) = (logs.visible_size(), logs.labels().count());
+pub async fn size(State(service): State<Arc<Service>>, tenants: Tenants, params: Params) -> Answer {
+    let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
+        let sizes = requested_streams(logs, &params, is_canceled)?;
+        let entries: u64 = sizes.iter().map(|size| size.lines).sum();
+        let bytes: u64 = sizes.iter().map(|size| size.bytes).sum();
+        let streams = sizes.len();
         let size = json!({ "streams": streams, "chunks": 0, "entries": entries, "bytes": bytes });
         Ok(Json(size).into_response())
     };
     service.read(tenants, inspect).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pipeline_output_is_limited_and_cancelable() {
+        // The lines are just within the limit, but share their memory.
+        let padding = "x".repeat(ANSWER_BYTES_MAX / 1_000 - 1_000);
+        let labels = Labels::from_iter([("app".to_owned(), padding)]);
+        let lines = vec![Line::without_text(labels.into()); 1_000];
+        let run = |length, is_canceled| {
+            let query = format!("{{}} | line_format `{}`", "x".repeat(length));
+            entries(&Query::parse(&query).unwrap(), &lines, &move || is_canceled)
+        };
+        assert!(run(1, false).is_ok());
+        assert!(matches!(run(1_000, false), Err(SelectError::TooLarge)));
+        assert!(matches!(run(1, true), Err(SelectError::Canceled)));
+    }
 }

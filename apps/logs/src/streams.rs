@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use axum::http::HeaderMap;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
-use crate::line::{Labels, Line};
+use crate::logql::Entry;
 
 /// The header with which Grafana requests metadata separately from labels.
 const FLAGS: &str = "x-loki-response-encoding-flags";
 const APART: &str = "categorize-labels";
 
-/// Where a response puts the metadata of lines.
+/// Where a response puts the metadata and the extracted labels of lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
     /// The metadata is merged into the stream labels, so that lines with different metadata form
@@ -45,7 +45,7 @@ impl Encoding {
 /// A stream in a response.
 #[derive(Debug, Serialize)]
 pub struct Stream<'a> {
-    stream: BTreeMap<&'a str, &'a str>,
+    stream: Pairs<'a>,
     values: Vec<Value<'a>>,
 }
 
@@ -60,32 +60,46 @@ struct Value<'a>(
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct More<'a> {
-    #[serde(skip_serializing_if = "Labels::is_empty")]
-    structured_metadata: &'a Labels,
+    structured_metadata: Pairs<'a>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    parsed: &'a BTreeMap<String, String>,
 }
 
-/// Groups lines by stream.
-pub fn streams(lines: &[Line], encoding: Encoding) -> Vec<Stream<'_>> {
-    let mut streams: BTreeMap<(&Labels, Option<&Labels>), Vec<Value<'_>>> = BTreeMap::new();
-    for line in lines {
-        let structured_metadata = &line.record.metadata;
-        let (more, label) = match encoding {
-            Encoding::Together => (None, Some(structured_metadata)),
-            Encoding::Apart => (
-                Some(More {
-                    structured_metadata,
-                }),
-                None,
-            ),
-        };
-        let time = line.record.time.to_string();
-        let values = streams.entry((&line.labels, label)).or_default();
-        values.push(Value(time, &line.record.text, more));
+/// Labels sorted by name. A response may hold a million of these, so a map would be too large.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Pairs<'a>(Box<[(&'a str, &'a str)]>);
+
+impl<'a> Pairs<'a> {
+    fn new(labels: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+        Self(BTreeMap::from_iter(labels).into_iter().collect())
     }
-    let streams = streams.into_iter().map(|((labels, more), values)| {
-        let more = more.into_iter().flat_map(Labels::iter);
-        let stream = labels.iter().chain(more).collect();
-        Stream { stream, values }
-    });
-    streams.collect()
+}
+
+impl Serialize for Pairs<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        out.collect_map(self.0.iter().copied())
+    }
+}
+
+/// Groups entries by stream.
+pub fn streams<'a>(entries: &'a [Entry<'_>], encoding: Encoding) -> Vec<Stream<'a>> {
+    let mut streams: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for entry in entries {
+        let (stream, more) = match encoding {
+            Encoding::Together => (Pairs::new(entry.labels()), None),
+            Encoding::Apart => {
+                let more = More {
+                    structured_metadata: Pairs::new(entry.metadata()),
+                    parsed: &entry.parsed,
+                };
+                (Pairs::new(entry.line.labels.iter()), Some(more))
+            }
+        };
+        let value = Value(entry.line.record.time.to_string(), &entry.text, more);
+        streams.entry(stream).or_default().push(value);
+    }
+    let streams = streams.into_iter();
+    streams
+        .map(|(stream, values)| Stream { stream, values })
+        .collect()
 }

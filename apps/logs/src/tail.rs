@@ -1,5 +1,6 @@
 //! The tail endpoint, which streams new lines over a WebSocket.
 
+use std::mem;
 use std::sync::Arc;
 
 use apps_group::REQUEST_TIMEOUT;
@@ -8,10 +9,12 @@ use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use serde_json::json;
+use tokio::task::coop::consume_budget;
 use tokio::time::timeout;
 
 use crate::error::HttpError;
 use crate::line::{Line, TIME_MAX};
+use crate::logql::{Entry, Query};
 use crate::logs::{IsCanceled, Logs};
 use crate::params::Params;
 use crate::service::Service;
@@ -20,6 +23,9 @@ use crate::tenant::{Tenant, Tenants};
 
 /// The maximum size of a client message in bytes. Clients are not expected to send messages.
 const MESSAGE_BYTES_MAX: usize = 1 << 10;
+/// The size at which pending entries are sent. It limits memory usage, because a pipeline can
+/// multiply the size of the lines.
+const BATCH_BYTES: usize = 1 << 20;
 
 /// Sends the latest lines, then streams new ones.
 pub async fn tail(
@@ -48,7 +54,10 @@ pub async fn tail(
     let socket = socket.max_message_size(MESSAGE_BYTES_MAX);
     Ok(socket.on_upgrade(async move |mut socket| {
         loop {
-            if !lines.is_empty() && send(&mut socket, &lines, encoding).await.is_err() {
+            if send_matching(&mut socket, &query, &lines, encoding)
+                .await
+                .is_err()
+            {
                 return;
             }
             let added: Arc<[Line]> = tokio::select! {
@@ -77,19 +86,45 @@ pub async fn tail(
                         ..line.clone()
                     })
                 })
-                .filter(|line| line.number > seen && query.selects(&line.labels) && query.has(line))
+                .filter(|line| line.number > seen && query.selects(&line.labels))
                 .collect();
             seen = added.last().map_or(seen, |line| seen.max(line.number));
         }
     }))
 }
 
-async fn send(
+/// Runs the pipeline on `lines` and sends its output.
+async fn send_matching(
     socket: &mut WebSocket,
+    query: &Query,
     lines: &[Line],
     encoding: Encoding,
 ) -> Result<(), axum::Error> {
-    let (streams, flags) = (streams(lines, encoding), encoding.flags());
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for line in lines {
+        if let Some(entry) = query.process(line) {
+            bytes += entry.bytes();
+            batch.push(entry);
+        }
+        if bytes >= BATCH_BYTES {
+            send(socket, mem::take(&mut batch), encoding).await?;
+            bytes = 0;
+        }
+        // Parsing a large push must not starve the other tasks of this thread.
+        consume_budget().await;
+    }
+    if !batch.is_empty() {
+        send(socket, batch, encoding).await?;
+    }
+    Ok(())
+}
+
+async fn send(
+    socket: &mut WebSocket,
+    entries: Vec<Entry<'_>>,
+    encoding: Encoding,
+) -> Result<(), axum::Error> {
+    let (streams, flags) = (streams(&entries, encoding), encoding.flags());
     let message = json!({ "encodingFlags": flags, "streams": streams });
     let sent = socket.send(Message::Text(message.to_string().into()));
     // The timeout keeps a stalled client from pinning new lines in memory.

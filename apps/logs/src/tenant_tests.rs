@@ -43,11 +43,15 @@ impl Client {
     async fn streams_as(&self, tenants: &str, path: &str) -> Value {
         let response = self.get_as(tenants, path).await;
         let streams = response["data"]["result"].as_array().unwrap();
-        streams
-            .iter()
-            .map(|stream| stream["stream"].clone())
-            .collect()
+        streams.iter().map(stored_labels).collect()
     }
+}
+
+/// Returns the labels of a stream in a response, without the detected level.
+fn stored_labels(stream: &Value) -> Value {
+    let mut labels = stream["stream"].clone();
+    labels.as_object_mut().unwrap().remove("detected_level");
+    labels
 }
 
 #[tokio::test]
@@ -192,8 +196,8 @@ async fn tail_follows_one_tenant() {
         let message = message.unwrap().unwrap().unwrap().into_data();
         let message: Value = serde_json::from_slice(&message).unwrap();
         let streams = message["streams"].as_array().unwrap();
-        let labels = Vec::from_iter(streams.iter().map(|stream| &stream["stream"]));
-        assert_eq!(labels, [&json!({ "app": app })]);
+        let labels = Vec::from_iter(streams.iter().map(stored_labels));
+        assert_eq!(labels, [json!({ "app": app })]);
     }
     assert!(connect("a|b").await.is_err());
 }

@@ -1,16 +1,54 @@
 //! The input cursor of the query parser.
 
+use std::str::FromStr;
+
 use super::QueryError;
 use crate::line::{TIME_MAX, Time};
 
-/// The unparsed remainder of a query, without leading whitespace.
+/// The maximum depth of recursion, so that deeply nested input cannot overflow the stack.
+const DEPTH_MAX: usize = 64;
+/// The maximum number of parameters of a parser, which compares each of them with every key.
+const PARAMETERS_MAX: usize = 64;
+
+/// The unparsed remainder of a query, without leading whitespace and comments.
 #[derive(Clone, Copy, Debug)]
-pub struct Cursor<'a>(&'a str);
+pub struct Cursor<'a> {
+    text: &'a str,
+    depth: usize,
+}
 
 impl<'a> Cursor<'a> {
     /// Creates a cursor at the start of `query`.
     pub fn new(query: &'a str) -> Self {
-        Self(query.trim())
+        Self {
+            text: skip_blank(query.trim_end()),
+            depth: 0,
+        }
+    }
+
+    /// Runs a parser that may recurse.
+    pub fn nested<T>(
+        &mut self,
+        take: impl FnOnce(&mut Self) -> Result<T, QueryError>,
+    ) -> Result<T, QueryError> {
+        if self.depth == DEPTH_MAX {
+            return Err(QueryError::TooMany("nested expressions", DEPTH_MAX));
+        }
+        self.depth += 1;
+        let parsed = take(self);
+        self.depth -= 1;
+        parsed
+    }
+
+    /// Runs a parser between parentheses.
+    pub fn parenthesized<T>(
+        &mut self,
+        take: impl FnOnce(&mut Self) -> Result<T, QueryError>,
+    ) -> Result<T, QueryError> {
+        self.expect("(")?;
+        let parsed = self.nested(take)?;
+        self.expect(")")?;
+        Ok(parsed)
     }
 
     /// Finishes parsing.
@@ -18,7 +56,7 @@ impl<'a> Cursor<'a> {
     /// # Errors
     /// Returns an error if input remains.
     pub fn end(self) -> Result<(), QueryError> {
-        match self.0 {
+        match self.text {
             "" => Ok(()),
             _ => Err(self.unsupported()),
         }
@@ -28,19 +66,19 @@ impl<'a> Cursor<'a> {
     pub fn expected(&self, expected: &'static str) -> QueryError {
         QueryError::Expected {
             expected,
-            rest: self.0.to_owned(),
+            rest: self.text.to_owned(),
         }
     }
 
     /// Returns an error for an unsupported feature at the current position.
     pub fn unsupported(&self) -> QueryError {
-        QueryError::Unsupported(self.0.to_owned())
+        QueryError::Unsupported(self.text.to_owned())
     }
 
     /// Consumes `text` if it comes next.
     pub fn skip(&mut self, text: &str) -> bool {
-        let rest = self.0.strip_prefix(text);
-        self.0 = rest.map_or(self.0, str::trim_start);
+        let rest = self.text.strip_prefix(text);
+        self.text = rest.map_or(self.text, skip_blank);
         rest.is_some()
     }
 
@@ -59,64 +97,125 @@ impl<'a> Cursor<'a> {
     /// Parses a range such as `[5m]`.
     pub fn range(&mut self) -> Result<Time, QueryError> {
         let range = self
-            .0
+            .text
             .strip_prefix('[')
             .and_then(|rest| rest.split_once(']'));
         let range = range.and_then(|(range, rest)| Some((duration(range)?, rest)));
         let (range, rest) = range.ok_or_else(|| self.expected("a range such as [5m]"))?;
-        self.0 = rest.trim_start();
+        self.text = skip_blank(rest);
         Ok(range)
     }
 
-    /// Consumes the first of `texts` that comes next, if any.
-    pub fn skip_any<const N: usize>(&mut self, texts: [&str; N]) -> bool {
-        texts.into_iter().any(|text| self.skip(text))
+    /// Returns whether `text` comes next.
+    pub fn is_at(&self, text: &str) -> bool {
+        self.text.starts_with(text)
     }
 
     /// Consumes `word` if it comes next as a whole word.
     pub fn skip_word(&mut self, word: &str) -> bool {
-        let mut rest = *self;
-        let is_next = rest.name().is_ok_and(|name| name == word);
-        if is_next {
-            *self = rest;
-        }
-        is_next
+        self.peek_name() == Some(word) && self.skip(word)
     }
 
-    /// Consumes the first matching operator, and returns its `(is_negated, is_regex)` flags.
-    pub fn operator(&mut self, operators: [(&str, bool, bool); 4]) -> Option<(bool, bool)> {
-        let mut operators = operators.into_iter();
-        let operator = operators.find(|(operator, ..)| self.skip(operator));
-        operator.map(|(_, is_negated, is_regex)| (is_negated, is_regex))
+    /// Consumes the first of `choices` that comes next, and returns its value.
+    pub fn one_of<T: Copy>(&mut self, choices: &[(&str, T)]) -> Option<T> {
+        let choice = choices.iter().find(|(text, _)| self.skip(text));
+        choice.map(|(_, value)| *value)
+    }
+
+    /// Returns the identifier that comes next, without consuming it.
+    pub fn peek_name(&self) -> Option<&'a str> {
+        let mut words = self.text.split(|c: char| !c.is_alphanumeric() && c != '_');
+        words.next().filter(|name| !name.is_empty())
     }
 
     /// Parses an identifier.
     pub fn name(&mut self) -> Result<String, QueryError> {
-        let end = self.0.find(|c: char| !c.is_alphanumeric() && c != '_');
-        let (name, rest) = self.0.split_at(end.unwrap_or(self.0.len()));
-        if name.is_empty() {
-            return Err(self.expected("a label name"));
-        }
-        self.0 = rest.trim_start();
+        let name = self
+            .peek_name()
+            .ok_or_else(|| self.expected("a label name"))?;
+        self.skip(name);
         Ok(name.to_owned())
+    }
+
+    /// Consumes a number with optional units, such as `-1e-3` or `1m30s`, if one comes next.
+    pub fn literal(&mut self) -> Option<&'a str> {
+        let mut allows_sign = true;
+        let is_end = |c: char| {
+            let is_sign = allows_sign && matches!(c, '+' | '-');
+            allows_sign = matches!(c, 'e' | 'E');
+            !is_sign && !c.is_alphanumeric() && c != '.'
+        };
+        let literal = self.text.split(is_end).next()?;
+        let digits = literal.trim_start_matches(['+', '-', '.']);
+        (digits.starts_with(|c: char| c.is_ascii_digit()) && self.skip(literal)).then_some(literal)
+    }
+
+    /// Parses a number, which the error describes as `expected`.
+    pub fn number<T: FromStr>(&mut self, expected: &'static str) -> Result<T, QueryError> {
+        let (before, number) = (*self, self.literal().and_then(|text| text.parse().ok()));
+        number.ok_or_else(|| before.expected(expected))
+    }
+
+    /// Parses the optional parameters of a parser, such as `a, b="c"`, where `a` means `a="a"`.
+    pub fn parameters(&mut self) -> Result<Vec<(String, String)>, QueryError> {
+        let (mut parameters, mut has_more) = (Vec::new(), self.peek_name().is_some());
+        while has_more {
+            if parameters.len() == PARAMETERS_MAX {
+                return Err(QueryError::TooMany("parser parameters", PARAMETERS_MAX));
+            }
+            let name = self.name()?;
+            let value = if self.skip("=") {
+                self.string()?
+            } else {
+                name.clone()
+            };
+            parameters.push((name, value));
+            has_more = self.skip(",");
+        }
+        Ok(parameters)
+    }
+
+    /// Consumes any token. Returns its source text, and whether whitespace or a comment follows.
+    pub fn token(&mut self) -> Option<(&'a str, bool)> {
+        let text = self.text;
+        let length = match text.as_bytes() {
+            [] => return None,
+            [b'"', ..] => text.len() - unquote(&text[1..])?.1.len(),
+            [b'`', ..] => text[1..].find('`')? + 2,
+            [b'|' | b'!' | b'=' | b'<' | b'>', b'=' | b'~', ..] => 2,
+            _ => self
+                .peek_name()
+                .map_or(text.ceil_char_boundary(1), str::len),
+        };
+        let (token, rest) = text.split_at(length);
+        self.text = skip_blank(rest);
+        Some((token, self.text.len() < rest.len()))
     }
 
     /// Parses a double-quoted string with escapes, or a raw string in backticks.
     pub fn string(&mut self) -> Result<String, QueryError> {
-        if let Some(rest) = self.0.strip_prefix('`') {
+        if let Some(rest) = self.text.strip_prefix('`') {
             let (text, rest) = rest
                 .split_once('`')
                 .ok_or_else(|| self.expected("a closing backtick"))?;
-            self.0 = rest.trim_start();
+            self.text = skip_blank(rest);
             return Ok(text.to_owned());
         }
-        let text = self.0.strip_prefix('"');
+        let text = self.text.strip_prefix('"');
         let (text, rest) = text
             .and_then(unquote)
             .ok_or_else(|| self.expected("a quoted string"))?;
-        self.0 = rest.trim_start();
+        self.text = skip_blank(rest);
         Ok(text)
     }
+}
+
+/// Removes leading whitespace and comments.
+fn skip_blank(mut text: &str) -> &str {
+    while let Some(comment) = text.trim_start().strip_prefix('#') {
+        text = comment.split_once('\n').map_or("", |(_, rest)| rest);
+    }
+    text.trim_start()
 }
 
 /// Parses a non-zero duration such as `1m30s`.
@@ -128,7 +227,7 @@ pub fn duration(text: &str) -> Option<Time> {
 
 /// Unescapes a Go string literal up to its closing quote. Log collectors format labels as Go
 /// strings, which have more escape sequences than JSON strings.
-fn unquote(text: &str) -> Option<(String, &str)> {
+pub fn unquote(text: &str) -> Option<(String, &str)> {
     let (mut bytes, mut rest) = (Vec::new(), text);
     loop {
         let end = rest.find(['"', '\\'])?;

@@ -1,60 +1,72 @@
 //! LogQL metric queries, such as `sum by (level) (count_over_time({app="mail"} |= "error" [5m]))`.
 
-use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
 
 use super::cursor::Cursor;
-use super::{AGGREGATIONS_MAX, Query, QueryError};
-use crate::line::{Labels, Line, Time};
+use super::number::{Comparison, take_comparison};
+use super::{Grouping, QueryError, RangeAggregation};
+
+/// The maximum number of vector aggregations and binary operators, each of which iterates over all
+/// points.
+const OPERATIONS_MAX: usize = 16;
 
 /// A metric query.
 #[derive(Clone, Debug)]
-pub struct Metric {
-    /// The vector aggregations, outermost first.
-    pub aggregations: Vec<Aggregation>,
-    /// The range aggregation.
-    pub function: Function,
-    /// The log query that selects the lines.
-    pub query: Query,
-    /// The length of the window that precedes each point.
-    pub range: Time,
+pub enum Metric {
+    /// A number.
+    Scalar(f64),
+    /// `vector(number)`, a series without labels.
+    Vector(f64),
+    /// A range aggregation.
+    Range(RangeAggregation),
+    /// A vector aggregation, which merges each group of series into one.
+    Aggregate(Operator, Grouping, Box<Self>),
+    /// `topk` or `bottomk`.
+    Rank(Rank, Grouping, Box<Self>),
+    /// A binary operation.
+    Binary(Box<Self>, Binary, Box<Self>),
 }
 
-/// A range aggregation over lines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Function {
-    /// `count_over_time`
-    Lines,
-    /// `rate`
-    LinesPerSecond,
-    /// `bytes_over_time`
-    Bytes,
-    /// `bytes_rate`
-    BytesPerSecond,
+/// The values that `topk` or `bottomk` keeps at each point.
+#[derive(Clone, Copy, Debug)]
+pub struct Rank {
+    /// The number of values per group.
+    pub count: NonZeroUsize,
+    /// Whether to keep the largest values instead of the smallest.
+    pub is_top: bool,
 }
 
-impl Function {
-    fn named(name: &str) -> Option<Self> {
-        Some(match name {
-            "count_over_time" => Self::Lines,
-            "rate" => Self::LinesPerSecond,
-            "bytes_over_time" => Self::Bytes,
-            "bytes_rate" => Self::BytesPerSecond,
-            _ => return None,
-        })
+/// A binary operator.
+#[derive(Clone, Copy, Debug)]
+pub enum Binary {
+    /// `+`, `-`, `*` or `/`
+    Arithmetic(fn(f64, f64) -> f64),
+    /// A comparison, which removes the points for which it is false.
+    Filter(Comparison),
+    /// `or`
+    Or,
+}
+
+impl Binary {
+    /// Consumes an operator if one comes next, and returns it with its precedence.
+    fn take(rest: &mut Cursor<'_>) -> Option<(Self, u8)> {
+        if rest.skip_word("or") {
+            return Some((Self::Or, 0));
+        }
+        if let Some(comparison) = take_comparison(rest) {
+            return Some((Self::Filter(comparison), 1));
+        }
+        rest.one_of(&[
+            ("+", (Self::Arithmetic(|left, right| left + right), 2)),
+            ("-", (Self::Arithmetic(|left, right| left - right), 2)),
+            ("*", (Self::Arithmetic(|left, right| left * right), 3)),
+            ("/", (Self::Arithmetic(|left, right| left / right), 3)),
+        ])
     }
 }
 
-/// A vector aggregation, which merges several series into one.
-#[derive(Clone, Debug)]
-pub struct Aggregation {
-    /// The operator that combines the values.
-    pub operator: Operator,
-    /// The labels to group by.
-    pub grouping: Grouping,
-}
-
 /// An aggregation operator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Operator {
     /// `sum`
     Sum,
@@ -66,10 +78,12 @@ pub enum Operator {
     Max,
     /// `avg`
     Average,
+    /// A quantile between 0 and 1, which only range aggregations support.
+    Quantile(f64),
 }
 
 impl Operator {
-    fn named(name: &str) -> Option<Self> {
+    pub(super) fn named(name: &str) -> Option<Self> {
         Some(match name {
             "sum" => Self::Sum,
             "count" => Self::Count,
@@ -81,115 +95,124 @@ impl Operator {
     }
 }
 
-/// The labels by which series are grouped.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Grouping {
-    /// Only these labels.
-    By(BTreeSet<String>),
-    /// All labels except these.
-    Without(BTreeSet<String>),
-}
-
-impl Grouping {
-    /// Returns the grouping by all labels.
-    pub fn by_all() -> Self {
-        Self::Without(BTreeSet::new())
-    }
-
-    fn take(rest: &mut Cursor<'_>) -> Result<Option<Self>, QueryError> {
-        let group = if rest.skip_word("by") {
-            Self::By
-        } else if rest.skip_word("without") {
-            Self::Without
-        } else {
-            return Ok(None);
-        };
-        rest.expect("(")?;
-        let mut names = BTreeSet::new();
-        while !rest.skip(")") {
-            if !names.is_empty() && !rest.skip(",") {
-                return Err(rest.expected("a comma or )"));
-            }
-            names.insert(rest.name()?);
-        }
-        Ok(Some(group(names)))
-    }
-
-    /// Returns whether the grouping includes a label.
-    pub fn has(&self, name: &str) -> bool {
-        match self {
-            Self::By(names) => names.contains(name),
-            Self::Without(names) => !names.contains(name),
-        }
-    }
-
-    /// Returns the grouping key for a label set.
-    pub fn of(&self, labels: &Labels) -> Labels {
-        labels.filter(|name| self.has(name))
-    }
-
-    /// Returns the grouping key for a line's stream labels and metadata.
-    pub fn of_line(&self, line: &Line) -> Labels {
-        let labels = self.of(&line.labels);
-        if line.record.metadata.is_empty() {
-            labels
-        } else {
-            labels.with(self.of(&line.record.metadata))
-        }
-    }
-}
-
 impl Metric {
-    /// Returns whether evaluation needs the text of the lines.
-    pub fn needs_texts(&self) -> bool {
-        matches!(self.function, Function::Bytes | Function::BytesPerSecond)
-            || self.query.needs_texts()
-    }
-
     /// Parses a metric query.
     ///
     /// # Errors
     /// Returns an error if the query is invalid or uses unsupported LogQL features.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         let mut rest = Cursor::new(text);
-        // Use a loop instead of recursion, because deeply nested input could overflow the stack.
-        let mut operators = Vec::new();
-        let function = loop {
-            let before = rest;
-            let name = rest.name().map_err(|_| rest.expected("{ or a function"))?;
-            if let Some(function) = Function::named(&name) {
-                break function;
-            }
-            let operator = Operator::named(&name).ok_or_else(|| before.unsupported())?;
-            operators.push((operator, Grouping::take(&mut rest)?));
-            rest.expect("(")?;
-        };
-        if operators.len() > AGGREGATIONS_MAX {
-            return Err(QueryError::TooDeep);
-        }
-        rest.expect("(")?;
-        let query = Query::take(&mut rest)?;
-        let range = rest.range()?;
-        rest.expect(")")?;
-        let mut aggregations = Vec::new();
-        for (operator, before) in operators.into_iter().rev() {
-            rest.expect(")")?;
-            let grouping = match before {
-                None => Grouping::take(&mut rest)?,
-                before => before,
-            };
-            aggregations.push(Aggregation {
-                operator,
-                grouping: grouping.unwrap_or(Grouping::By(BTreeSet::new())),
-            });
-        }
+        let metric = Parser::default().expression(&mut rest, 0)?;
         rest.end()?;
-        aggregations.reverse();
-        Ok(Self {
-            aggregations,
-            function,
-            query,
-            range,
-        })
+        metric.require_series()
+    }
+
+    fn require_series(self) -> Result<Self, QueryError> {
+        match self {
+            Self::Scalar(_) => Err(QueryError::Invalid(
+                "expected series, but found a number; use vector(...)",
+            )),
+            _ => Ok(self),
+        }
+    }
+
+    fn binary(self, operator: Binary, right: Self) -> Result<Self, QueryError> {
+        let (left, right) = match (self, operator, right) {
+            (Self::Scalar(left), Binary::Arithmetic(apply), Self::Scalar(right)) => {
+                return Ok(Self::Scalar(apply(left, right)));
+            }
+            (left, Binary::Or, right) => (left.require_series()?, right.require_series()?),
+            (left @ Self::Scalar(_), _, right) => (left, right.require_series()?),
+            (left, _, right) => (left, right),
+        };
+        Ok(Self::Binary(left.into(), operator, right.into()))
+    }
+
+    fn aggregate(self, operator: Operator, grouping: Grouping) -> Self {
+        match self {
+            // Compute a sum while reading the lines. Otherwise, the intermediate result could
+            // contain one series per line.
+            Self::Range(mut range) if operator == Operator::Sum && range.function.is_additive() => {
+                range.grouping = range.grouping.intersection(&grouping);
+                Self::Range(range)
+            }
+            _ => Self::Aggregate(operator, grouping, self.into()),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Parser {
+    operations: usize,
+}
+
+impl Parser {
+    fn count_operation(&mut self) -> Result<(), QueryError> {
+        self.operations += 1;
+        if self.operations > OPERATIONS_MAX {
+            return Err(QueryError::TooMany(
+                "operators and aggregations",
+                OPERATIONS_MAX,
+            ));
+        }
+        Ok(())
+    }
+
+    /// Parses an expression whose operators have at least the precedence `minimum`.
+    fn expression(&mut self, rest: &mut Cursor<'_>, minimum: u8) -> Result<Metric, QueryError> {
+        let mut left = self.operand(rest)?;
+        loop {
+            let mut after = *rest;
+            match Binary::take(&mut after) {
+                Some((operator, precedence)) if precedence >= minimum => {
+                    self.count_operation()?;
+                    *rest = after;
+                    left = left.binary(operator, self.expression(rest, precedence + 1)?)?;
+                }
+                _ => return Ok(left),
+            }
+        }
+    }
+
+    fn operand(&mut self, rest: &mut Cursor<'_>) -> Result<Metric, QueryError> {
+        let name = rest.peek_name().unwrap_or_default();
+        if let Some(operator) = Operator::named(name) {
+            let ((), grouping, inner) = self.aggregation(rest, |_| Ok(()))?;
+            Ok(inner.aggregate(operator, grouping))
+        } else if name == "topk" || name == "bottomk" {
+            let (count, grouping, inner) = self.aggregation(rest, |rest| {
+                let count = rest.number("a positive integer")?;
+                rest.expect(",").map(|()| count)
+            })?;
+            let is_top = name == "topk";
+            Ok(Metric::Rank(Rank { count, is_top }, grouping, inner.into()))
+        } else if rest.skip_word("vector") {
+            rest.parenthesized(|rest| rest.number("a number"))
+                .map(Metric::Vector)
+        } else if rest.is_at("(") {
+            rest.parenthesized(|rest| self.expression(rest, 0))
+        } else if let Some(literal) = rest.literal() {
+            Cursor::new(literal).number("a number").map(Metric::Scalar)
+        } else {
+            RangeAggregation::take(rest).map(Metric::Range)
+        }
+    }
+
+    /// Parses a vector aggregation, whose grouping may precede or follow its arguments.
+    fn aggregation<T>(
+        &mut self,
+        rest: &mut Cursor<'_>,
+        parameter: impl FnOnce(&mut Cursor<'_>) -> Result<T, QueryError>,
+    ) -> Result<(T, Grouping, Metric), QueryError> {
+        self.count_operation()?;
+        rest.name()?;
+        let before = Grouping::take(rest)?;
+        let (parameter, inner) =
+            rest.parenthesized(|rest| Ok((parameter(rest)?, self.expression(rest, 0)?)))?;
+        let grouping = match before {
+            Some(grouping) => grouping,
+            None => Grouping::take(rest)?.unwrap_or_else(Grouping::by_none),
+        };
+        Ok((parameter, grouping, inner.require_series()?))
     }
 }

@@ -6,7 +6,7 @@ mod dedup;
 mod read;
 
 pub use budget::StreamLimit;
-pub use read::{IsCanceled, ReadUnit, SelectError};
+pub use read::{ANSWER_BYTES_MAX, IsCanceled, ReadUnit, SelectError, StreamSize, check_canceled};
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,7 +1,7 @@
 //! Queries over the log store. A query reads only a few chunks at a time, to bound memory usage.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::parquet::Times;
 /// The maximum number of parts that one query reads concurrently.
 const AT_ONCE_MAX: usize = 4;
 /// The memory limit for the lines of one response, including their labels.
-const ANSWER_BYTES_MAX: usize = 512 << 20;
+pub const ANSWER_BYTES_MAX: usize = 512 << 20;
 
 /// A callback that returns whether the client has disconnected.
 pub type IsCanceled<'a> = &'a (dyn Fn() -> bool + Sync);
@@ -35,6 +35,25 @@ pub enum SelectError {
     /// The client has disconnected.
     #[error("client disconnected")]
     Canceled,
+}
+
+/// Returns an error if the client has disconnected.
+pub fn check_canceled(is_canceled: IsCanceled<'_>) -> Result<(), SelectError> {
+    if is_canceled() {
+        return Err(SelectError::Canceled);
+    }
+    Ok(())
+}
+
+/// The size of a stream within a time range.
+#[derive(Debug)]
+pub struct StreamSize {
+    /// The stream's labels.
+    pub labels: Arc<Labels>,
+    /// The exact number of lines.
+    pub lines: u64,
+    /// An estimate, which assumes that all lines of a chunk have the same size.
+    pub bytes: u64,
 }
 
 /// Reads parts concurrently and returns the matching lines.
@@ -72,22 +91,36 @@ impl Logs {
         self
     }
 
-    /// Returns the number of lines and bytes in the [visible](Self::scoped) streams. The size of a
-    /// chunk is divided among its streams in proportion to their line counts.
-    pub fn visible_size(&self) -> (u64, u64) {
-        let is_visible = |stream: &u32| self.streams.contains_key(stream);
-        let new = self.new.values().filter(|(stream, _)| is_visible(stream));
-        let new = new.map(|(_, record)| (1, record.bytes() as u64));
-        let chunks = self.chunks().map(|chunk| {
-            let streams = chunk
-                .streams
-                .iter()
-                .filter(|(stream, _)| is_visible(stream));
-            let lines: u64 = streams.map(|(_, lines)| u64::from(*lines)).sum();
-            (lines, chunk.bytes * lines / chunk.lines)
-        });
-        let sizes = new.chain(chunks);
-        sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1))
+    /// Returns the wanted streams that have lines in a time range, sorted by their labels.
+    ///
+    /// # Errors
+    /// If a file cannot be read, or the client has disconnected.
+    pub fn stream_sizes(
+        &self,
+        times: Range<Time>,
+        wants: impl Fn(&Labels) -> bool,
+        is_canceled: IsCanceled<'_>,
+    ) -> Result<Vec<StreamSize>, SelectError> {
+        // All parts share a stream's labels, so their address identifies the stream cheaply.
+        let mut sizes = HashMap::new();
+        let mut add = |labels: &Arc<Labels>, lines, bytes| {
+            let size = sizes
+                .entry(Arc::as_ptr(labels))
+                .or_insert_with(|| StreamSize {
+                    labels: Arc::clone(labels),
+                    lines: 0,
+                    bytes: 0,
+                });
+            size.lines += lines;
+            size.bytes += bytes;
+        };
+        for part in self.parts(times, false, |labels| !is_canceled() && wants(labels)) {
+            check_canceled(is_canceled)?;
+            part.measure(&mut add)?;
+        }
+        let mut sizes: Vec<_> = sizes.into_values().filter(|size| size.lines > 0).collect();
+        sizes.sort_unstable_by(|one, other| one.labels.cmp(&other.labels));
+        check_canceled(is_canceled).map(|()| sizes)
     }
 
     /// Returns the parts that may contain lines of the wanted streams in a time range. For a
@@ -180,11 +213,7 @@ impl Logs {
             // so the number of concurrent reads is increased gradually.
             (rest, at_once) = (later, AT_ONCE_MAX.min(2 * at_once));
         }
-        if is_canceled() {
-            Err(SelectError::Canceled)
-        } else {
-            Ok(found)
-        }
+        check_canceled(is_canceled).map(|()| found)
     }
 
     /// Returns the labels of all streams that have lines.
@@ -219,6 +248,29 @@ enum Source<'a> {
 }
 
 impl ReadUnit<'_> {
+    /// Calls `add` with the line and byte counts of the wanted streams. A file is read only if its
+    /// chunk is partly outside the time range.
+    fn measure(&self, mut add: impl FnMut(&Arc<Labels>, u64, u64)) -> io::Result<()> {
+        let Source::Chunk(chunk) = self.source else {
+            for line in self.read()? {
+                add(&line.labels, 1, line.record.bytes() as u64);
+            }
+            return Ok(());
+        };
+        let mut add =
+            |labels: &_, lines: u64| add(labels, lines, chunk.bytes * lines / chunk.lines);
+        if self.times.contains(&self.first) && self.times.contains(&self.last) {
+            for (rows, labels) in chunk.row_ranges(&self.wanted) {
+                add(&labels, rows.len() as u64);
+            }
+        } else {
+            for (labels, times) in chunk.read_times(&self.times, &self.wanted)? {
+                add(&labels, times.len() as u64);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the timestamps of each wanted stream in ascending order, without reading the text of
     /// the lines. If `share_points` returns `true` for the first and last timestamps, the first
     /// timestamp is used for all lines.

@@ -1,0 +1,189 @@
+//! Evaluates range aggregations.
+
+use std::collections::{HashMap, hash_map};
+
+use super::{Budget, EvalError, EvalTimes, Matrix, Numbers};
+use crate::line::{Labels, Line, Time};
+use crate::logql::{DETECTED_LEVEL, Entry, Function, Operator, RangeAggregation, labeled_level};
+use crate::logs::{IsCanceled, Logs, ReadUnit, SelectError, check_canceled};
+use crate::parquet::Times;
+
+/// The lines of one series.
+struct Tally {
+    /// The change in the line and byte counts at each evaluation time, with one extra slot at the
+    /// end.
+    changes: Vec<(i64, i64)>,
+    /// The unwrapped values, in unspecified order.
+    samples: Vec<(Time, f64)>,
+}
+
+/// Accumulates the lines of a range aggregation.
+pub struct Accumulator<'a> {
+    metric: &'a RangeAggregation,
+    eval_times: EvalTimes,
+    budget: &'a mut Budget,
+    is_canceled: IsCanceled<'a>,
+    series: HashMap<Labels, Tally>,
+}
+
+impl<'a> Accumulator<'a> {
+    /// Creates an empty accumulator.
+    pub fn new(
+        metric: &'a RangeAggregation,
+        eval_times: EvalTimes,
+        budget: &'a mut Budget,
+        is_canceled: IsCanceled<'a>,
+    ) -> Self {
+        Self {
+            metric,
+            eval_times,
+            budget,
+            is_canceled,
+            series: HashMap::new(),
+        }
+    }
+
+    /// Reads the lines and computes the series.
+    pub fn evaluate(mut self, logs: &Logs) -> Result<Matrix, EvalError> {
+        let Self {
+            metric,
+            is_canceled,
+            ..
+        } = self;
+        let times = self.eval_times.lines(metric.range, metric.offset);
+        let selects = |labels: &_| !is_canceled() && metric.query.selects(labels);
+        for part in logs.parts(times, false, selects) {
+            check_canceled(is_canceled)?;
+            if let Some(streams) = self.read_times(&part)? {
+                for (labels, times) in streams.into_iter().filter(|(_, times)| !times.is_empty()) {
+                    self.add(&Line::without_text(labels), &times)?;
+                }
+            } else {
+                for line in part.read().map_err(SelectError::File)? {
+                    self.add(&line, &[line.record.time])?;
+                }
+            }
+        }
+        Ok(self.finish()?)
+    }
+
+    /// Returns the streams and timestamps of a part, or `None` if its lines must be read in full.
+    fn read_times(&self, part: &ReadUnit<'_>) -> Result<Option<Vec<Times>>, SelectError> {
+        if self.metric.needs_texts() {
+            return Ok(None);
+        }
+        let share_points = |one, other| self.points(one) == self.points(other);
+        let streams = part.read_times(|name| self.metric.needs(name), share_points)?;
+        let has_level = |(labels, _): &Times| labeled_level(labels).is_some();
+        Ok(streams
+            .filter(|streams| !self.metric.needs(DETECTED_LEVEL) || streams.iter().all(has_level)))
+    }
+
+    /// Returns the indexes of the points at which a line enters and leaves the window.
+    fn points(&self, time: Time) -> (usize, usize) {
+        self.eval_times
+            .points(time, self.metric.range, self.metric.offset)
+    }
+
+    /// Adds copies of `line` with the given timestamps, which must be in ascending order.
+    fn add(&mut self, line: &Line, mut times: &[Time]) -> Result<(), EvalError> {
+        check_canceled(self.is_canceled)?;
+        let Self {
+            metric, eval_times, ..
+        } = *self;
+        let Some(entry) = metric.query.process(line) else {
+            return Ok(());
+        };
+        if let Some(kind) = entry.error() {
+            return Err(EvalError::Pipeline(
+                kind.to_owned(),
+                Labels::clone(&line.labels),
+            ));
+        }
+        if let Some(sample) = entry.sample {
+            self.budget.add_sample()?;
+            self.tally(&entry)?.samples.push((line.record.time, sample));
+            return Ok(());
+        }
+        let changes = &mut self.tally(&entry)?.changes;
+        let points = |time: &Time| eval_times.points(*time, metric.range, metric.offset);
+        while let Some((enter, leave)) = times.first().map(points) {
+            let count = times.partition_point(|time| points(time) == (enter, leave));
+            for (at, lines) in [(enter, count as i64), (leave, -(count as i64))] {
+                changes[at].0 += lines;
+                changes[at].1 += lines * entry.text.len() as i64;
+            }
+            times = &times[count..];
+        }
+        Ok(())
+    }
+
+    fn tally(&mut self, entry: &Entry<'_>) -> Result<&mut Tally, EvalError> {
+        Ok(
+            match self.series.entry(self.metric.grouping.of_entry(entry)) {
+                hash_map::Entry::Occupied(series) => series.into_mut(),
+                hash_map::Entry::Vacant(series) => {
+                    let points = self.eval_times.count();
+                    self.budget.add_series(series.key(), points)?;
+                    series.insert(Tally {
+                        changes: vec![(0, 0); points + 1],
+                        samples: Vec::new(),
+                    })
+                }
+            },
+        )
+    }
+
+    fn finish(mut self) -> Result<Matrix, SelectError> {
+        let mut matrix = Matrix::new();
+        let seconds = self.metric.range as f64 / 1e9;
+        for (labels, Tally { changes, samples }) in std::mem::take(&mut self.series) {
+            let numbers = match self.metric.function {
+                Function::Lines | Function::Absent => totals(&changes, |lines, _| lines),
+                Function::LinesPerSecond => totals(&changes, |lines, _| lines / seconds),
+                Function::Bytes => totals(&changes, |_, bytes| bytes),
+                Function::BytesPerSecond => totals(&changes, |_, bytes| bytes / seconds),
+                Function::Unwrapped(operator) => self.windows(samples, operator)?,
+            };
+            matrix.insert(labels, numbers);
+        }
+        if self.metric.function == Function::Absent {
+            let absent = |at: usize| {
+                matrix
+                    .values()
+                    .all(|numbers| numbers[at].is_none())
+                    .then_some(1.0)
+            };
+            let numbers = (0..self.eval_times.count()).map(absent).collect();
+            return Ok([(self.metric.query.required_labels(), numbers)].into());
+        }
+        Ok(matrix)
+    }
+
+    /// Applies `operator` to the samples in the window of each point.
+    fn windows(
+        &self,
+        mut samples: Vec<(Time, f64)>,
+        operator: Operator,
+    ) -> Result<Numbers, SelectError> {
+        samples.sort_unstable_by_key(|(time, _)| *time);
+        let window = |at| {
+            check_canceled(self.is_canceled)?;
+            let start = samples.partition_point(|(time, _)| self.points(*time).1 <= at);
+            let end = samples.partition_point(|(time, _)| self.points(*time).0 <= at);
+            Ok(operator.of(samples[start..end].iter().map(|(_, value)| *value)))
+        };
+        (0..self.eval_times.count()).map(window).collect()
+    }
+}
+
+/// Applies `function` to the number of lines and bytes in each non-empty window.
+fn totals(changes: &[(i64, i64)], function: impl Fn(f64, f64) -> f64) -> Numbers {
+    let (mut lines, mut bytes) = (0, 0);
+    let number = |(more_lines, more_bytes): &(i64, i64)| {
+        lines += more_lines;
+        bytes += more_bytes;
+        (lines > 0).then(|| function(lines as f64, bytes as f64))
+    };
+    changes[..changes.len() - 1].iter().map(number).collect()
+}
