@@ -195,7 +195,8 @@ fn unwrapped_values_are_aggregated_per_window() {
         "{app=web, detected_level=error, level=error} 20:333 30:337 40:9",
     );
     check(
-        "sum(max_over_time({} |= `5` | line_format `2m` | pattern `<d>` | unwrap duration(d) [9s]))",
+        "sum(max_over_time({} |= `5` | line_format `2m` | pattern `<d>` \
+         | unwrap duration(d) [9s]))",
         "{} 40:120",
     );
     check("avg_over_time({} | unwrap missing [1m])", "");

@@ -21,7 +21,7 @@ const SPELLINGS: [&[&str]; 7] = [
     &["critical", "crit"],
     &["fatal"],
 ];
-/// The words that indicate a level in unstructured text, where "trace" usually means something else.
+/// The words that indicate a level in plain text, where "trace" usually has another meaning.
 const KEYWORDS: [&str; 7] = [
     "debug", "info", "warn", "warning", "error", "critical", "fatal",
 ];
