@@ -26,6 +26,7 @@ use crate::http::{Api, ApiOptions, connections};
 use crate::past::ExportOptions;
 use crate::service::Service;
 use crate::state::machine::Machine;
+use crate::statements::streams::WRITE_IDLE_TIMEOUT;
 
 /// sqld's default port.
 const PORT: u16 = 8080;
@@ -70,6 +71,10 @@ struct ServeOptions {
     /// Route requests for the host NAME.DOMAIN to the database NAME
     #[arg(long, help_heading = "Client API")]
     domain: Option<String>,
+    /// Roll back a write transaction that is idle for this long, because it blocks other writers
+    #[arg(long, value_name = "DURATION", help_heading = "Client API")]
+    #[arg(default_value_t = WRITE_IDLE_TIMEOUT.into())]
+    write_idle_timeout: humantime::Duration,
 }
 
 fn main() -> ExitCode {
@@ -115,7 +120,12 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
             .iter()
             .flat_map(|name| [name.clone(), format!("*.{name}")]),
     );
-    let api = Api::new(service, ApiOptions { token, domain });
+    let api_options = ApiOptions {
+        token,
+        domain,
+        write_idle_timeout: options.write_idle_timeout.into(),
+    };
+    let api = Api::new(service, api_options);
     api.start_peer_tasks(address.port());
     connections::serve(port, web.guard(api.pages(), address, has_auth)).await
 }

@@ -50,9 +50,17 @@ impl Frames {
     /// # Errors
     /// Returns an error if the index cannot be read.
     pub fn uncommitted(&self) -> io::Result<Vec<u32>> {
+        self.after(self.committed()?)
+    }
+
+    /// Returns the number of committed frames in the WAL.
+    ///
+    /// # Errors
+    /// Returns an error if the index cannot be read.
+    pub fn committed(&self) -> io::Result<u32> {
         let mut committed = [0; 4];
         self.index.read_exact_at(&mut committed, COMMITTED)?;
-        self.after(number(&committed))
+        Ok(number(&committed))
     }
 
     fn after(&self, frames: u32) -> io::Result<Vec<u32>> {

@@ -106,13 +106,16 @@ impl OpenFile {
         self.schema_version.load(Ordering::SeqCst)
     }
 
-    /// Returns whether the WAL has room for another write. If the WAL is full, this method first
-    /// tries to truncate it. Without this attempt, a failed truncation would be retried only after
-    /// the next change, which the full WAL prevents.
+    /// Checkpoints the WAL if that is due, and returns whether it has room for another write. If
+    /// the WAL is full, this method first tries to truncate it. Without this attempt, a failed
+    /// truncation would be retried only after the next change, which the full WAL prevents.
     ///
     /// # Errors
     /// Returns an error if the size of the WAL cannot be read.
     pub fn make_room_in_wal(&self) -> io::Result<bool> {
+        if self.frames.committed()? >= wal::WRITER_CHECKPOINT_FRAMES {
+            wal::checkpoint(&lock(&self.own).connection);
+        }
         let (path, count) = (&self.stored.path, lock(&self.stored.hashes).len() as u32);
         if !wal::is_overfull(path, count)? {
             return Ok(true);
@@ -251,6 +254,10 @@ impl OpenFile {
             // not delete the WAL.
             own.connection = connect(&self.stored.path)?;
         }
+        if count < old_count {
+            // The main file shrinks only at a checkpoint.
+            wal::checkpoint(&own.connection);
+        }
         // Drop the page cache, because SQLite does not detect that the cached pages are outdated.
         Ok(own.connection.release_memory()?)
     }
@@ -301,5 +308,6 @@ fn connect(path: &Path) -> Result<Connection, PagesError> {
     // A power loss may undo the last SQLite commits, but never only part of a commit. The lost
     // commits are replayed from the Raft log.
     connection.execute_batch("PRAGMA synchronous = NORMAL")?;
+    connection.pragma_update(None, "wal_autocheckpoint", wal::AUTO_CHECKPOINT_FRAMES)?;
     Ok(connection)
 }

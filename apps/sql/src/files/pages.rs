@@ -280,7 +280,7 @@ pub fn write(
     stamp: Stamp,
 ) -> Result<(Schema, Schema), PagesError> {
     let mut first = read(connection, 1)?.ok_or_else(|| PagesError::corrupt("the file is empty"))?;
-    let before = Schema::of(&first);
+    let (before, old_count) = (Schema::of(&first), Field::Count.get(&first));
     let write = "INSERT INTO main.sqlite_dbpage (pgno, data) VALUES (?, ?)";
     let mut write = connection.prepare_cached(write)?;
     for page in pages {
@@ -294,19 +294,28 @@ pub fn write(
     }
     first[STAMP].copy_from_slice(&stamp.to_bytes());
     // Write page 1 last, because writing it makes SQLite reload the schema from the other pages.
-    write.execute(params![1, first])?;
+    let count = Field::Count.get(&first);
+    if count < old_count {
+        // Inserting `NULL` removes that page and all later pages, unless another write follows.
+        let truncate = "INSERT INTO main.sqlite_dbpage (pgno, data) VALUES (1, ?), (?, NULL)";
+        connection.execute(truncate, params![first, count + 1])?;
+    } else {
+        write.execute(params![1, first])?;
+    }
     Ok((before, Schema::of(&first)))
 }
 
-/// Checks that this binary's SQLite supports page access.
+/// Checks that this binary's SQLite supports page access and math functions.
 ///
 /// # Errors
-/// Returns an error if SQLite was built without `sqlite_dbpage`.
+/// Returns an error if SQLite was built without one of them.
 pub fn check_build() -> io::Result<()> {
     let connection = Connection::open_in_memory().map_err(io::Error::other)?;
     let text = "SQLite was built without the flags in `apps/.cargo/config.toml`; build this binary \
          from the `apps` directory";
-    let prepared = connection.prepare("SELECT * FROM sqlite_dbpage").map(drop);
+    let prepared = connection
+        .prepare("SELECT sqrt(pgno) FROM sqlite_dbpage")
+        .map(drop);
     prepared.map_err(|_| io::Error::other(text))
 }
 

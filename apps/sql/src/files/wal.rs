@@ -10,14 +10,20 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use apps_group::LogThrottle;
+use rusqlite::Connection;
 
 use crate::files::directory::aux_path;
 use crate::files::pages::{self, PAGE_BYTES, PagesError};
 
+/// The number of frames at which the next writer checkpoints the WAL before it begins.
+pub const WRITER_CHECKPOINT_FRAMES: u32 = 1_000;
+/// The number of frames at which the state machine checkpoints the WAL. On the leader, a writer
+/// normally does so first, because reads of all databases wait while the state machine syncs.
+pub const AUTO_CHECKPOINT_FRAMES: u32 = 1_800;
 /// The WAL may grow to this size or to the size of its database, whichever is larger.
 const LIMIT_BYTES: u64 = 32 << 20;
 /// [`shrink`] does not truncate a WAL up to this size. With SQLite's automatic checkpoints, a WAL
-/// normally grows to about half of this size.
+/// normally stays below this size.
 const RETAINED_BYTES: u64 = 8 << 20;
 /// Readers whose snapshot is younger than this are given time to finish.
 const READER_GRACE: Duration = Duration::from_millis(50);
@@ -26,6 +32,15 @@ const READER_GRACE: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_millis(250);
 
 static FAILURES: LogThrottle = LogThrottle::every(Duration::from_secs(60));
+
+/// Copies the WAL to the main file as far as the readers allow, without waiting for them. Errors
+/// are only logged, because a failed checkpoint leaves all changes in the WAL.
+pub fn checkpoint(connection: &Connection) {
+    if let Err(error) = connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |_| Ok(())) {
+        let path = connection.path().unwrap_or_default();
+        FAILURES.emit(format_args!("cannot checkpoint the WAL of {path}: {error}"));
+    }
+}
 
 /// Truncates the WAL if it exceeds its limit. `abort_readers` must abort the readers whose snapshot
 /// is older than the duration passed to it. If truncation fails, it is retried at the next change.

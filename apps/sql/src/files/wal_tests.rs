@@ -170,3 +170,20 @@ fn writes_are_rejected_while_an_uninterruptible_reader_pins_an_overfull_wal() {
     assert_eq!(database.rows(), [1, 1]);
     assert!(wal_bytes(&database) < 1 << 20);
 }
+
+/// Reads of all databases would wait for a checkpoint on the apply thread.
+#[test]
+fn writer_checkpoints_instead_of_the_state_machine() {
+    let database = Database::new();
+    let mut session = database.session();
+    let insert = "INSERT INTO t VALUES (zeroblob(5000000))";
+    assert_eq!(code(&mut session, insert), None);
+    assert!(database.file_bytes() < 100_000);
+    assert_eq!(code(&mut session, "BEGIN IMMEDIATE"), None);
+    assert!(database.file_bytes() > 5_000_000);
+    assert_eq!(
+        session.execute_all("INSERT INTO t VALUES (1); COMMIT"),
+        Ok(())
+    );
+    assert!(database.file().frames.committed().unwrap() < 10);
+}

@@ -30,6 +30,7 @@ mod upload_tests;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
@@ -57,13 +58,25 @@ const STREAMS_MAX: usize = 4_000;
 const READS: HeaderName = HeaderName::from_static("x-little-raft-reads");
 
 /// The settings of the HTTP API.
-#[derive(Default)]
 pub struct ApiOptions {
     /// The operator token, which grants access to all databases and to the management API. If no
     /// token is set, no authentication is required.
     pub token: Option<String>,
     /// The domain whose subdomains select databases.
     pub domain: Option<String>,
+    /// The time after which an idle write transaction is rolled back.
+    pub write_idle_timeout: Duration,
+}
+
+#[cfg(test)]
+impl Default for ApiOptions {
+    fn default() -> Self {
+        Self {
+            token: None,
+            domain: None,
+            write_idle_timeout: crate::statements::streams::WRITE_IDLE_TIMEOUT,
+        }
+    }
 }
 
 /// The state that all requests share.
@@ -85,7 +98,7 @@ impl Api {
     /// Creates the shared state.
     pub fn new(service: Arc<Service>, options: ApiOptions) -> Arc<Self> {
         let streams = Arc::new(Streams::new(STREAMS_MAX));
-        tokio::spawn(Arc::clone(&streams).watch());
+        tokio::spawn(Arc::clone(&streams).watch(options.write_idle_timeout));
         Arc::new(Self {
             peers: Peers::new(Arc::clone(&service), options.token.as_deref()),
             id: service.replica.id(),

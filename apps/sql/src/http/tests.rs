@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::net::TcpStream;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
@@ -18,7 +18,7 @@ use crate::failure::Failure;
 use crate::http::ApiOptions;
 use crate::statements::client::Caller;
 use crate::statements::session_tests::{Database, code, pipeline};
-use crate::statements::streams::Streams;
+use crate::statements::streams::{Streams, WRITE_IDLE_TIMEOUT};
 
 #[test]
 fn infinite_statement_stops_when_the_client_disconnects() {
@@ -134,6 +134,27 @@ fn transaction_expires_when_the_stream_limit_is_reached() {
     });
     let codes = batons.map(|baton| streams.take(&baton, 0).err().map(|failure| failure.code));
     assert_eq!(codes, [None, Some("STREAM_EXPIRED")]);
+}
+
+#[test]
+fn write_transaction_expires_after_the_configured_idle_time() {
+    let (database, streams) = (Database::new(), Streams::new(2));
+    let minute = Duration::from_secs(60);
+    for (write_timeout, idle_seconds, survives) in [
+        (WRITE_IDLE_TIMEOUT, 4, true),
+        (WRITE_IDLE_TIMEOUT, 6, false),
+        (minute, 59, true),
+        (minute, 61, false),
+    ] {
+        let mut session = database.session();
+        assert_eq!(code(&mut session, "BEGIN IMMEDIATE"), None);
+        let (before, baton, after) = (Instant::now(), streams.put(session), Instant::now());
+        let since = if survives { before } else { after };
+        streams.expire(since + Duration::from_secs(idle_seconds), write_timeout);
+        let session = streams.take(&baton.unwrap(), 0);
+        let commits = session.is_ok_and(|mut session| code(&mut session, "COMMIT").is_none());
+        assert_eq!(commits, survives, "{idle_seconds} s");
+    }
 }
 
 #[test]

@@ -7,17 +7,19 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization, TransactionOperation};
 use rusqlite::limits::Limit;
-use rusqlite::{Batch, CachedStatement, Connection, MAIN_DB, Statement, TransactionState};
+use rusqlite::{CachedStatement, Connection, MAIN_DB, Statement, TransactionState};
 
 use crate::failure::Failure;
 use crate::files::write_queue::lock;
+use crate::statements::alter_column::AlterColumn;
 use crate::statements::change::roll_back;
 use crate::statements::counters::Counters;
 use crate::statements::keywords::{Verb, is_read_only_begin};
 use crate::statements::sandbox::{self, is_rejected_call, rejection};
+use crate::statements::script::{Parsed, Script};
+use crate::statements::vacuum::is_vacuum;
 
 /// The maximum size of a string, blob or row. A larger value would not fit in a request or
 /// response.
@@ -54,6 +56,8 @@ pub enum Kind {
     RollBack,
     /// `SAVEPOINT`, `RELEASE` or `ROLLBACK TO`.
     Savepoint,
+    /// `VACUUM`, which is its own transaction.
+    Vacuum,
 }
 
 /// The properties of a statement, as reported by SQLite's authorizer during preparation.
@@ -72,6 +76,8 @@ pub struct StatementInfo {
     /// Whether the statement changes a connection setting or reads the connection's change
     /// counters.
     pub needs_own_connection: bool,
+    /// The schema change to run instead of the statement, which is then only a placeholder.
+    pub alter_column: Option<AlterColumn>,
     /// Whether the statement drops a table or view, which SQLite also reports as a deletion of
     /// rows.
     drops: bool,
@@ -209,11 +215,11 @@ impl Client {
             schema_version,
             is_modified: false,
         })));
-        let (authorizer, clock) = (Arc::clone(&watched), Arc::clone(&watched));
+        let authorizer = Arc::clone(&watched);
         connection.authorizer(Some(move |context: AuthContext<'_>| {
             lock(&authorizer.0).authorize(context)
         }))?;
-        connection.progress_handler(STEPS, Some(move || lock(&clock.0).should_interrupt()))?;
+        connection.progress_handler(STEPS, Some(watched.interrupt_check()))?;
         Ok(Self {
             counters: Counters::install(&connection)?,
             connection: Arc::new(Mutex::new(connection)),
@@ -243,6 +249,12 @@ impl HookState {
     pub fn set_interrupt(&self, caller: Option<Caller>, statement_max: Duration) {
         let mut watch = lock(&self.0);
         (watch.caller, watch.statement_max) = (caller, statement_max);
+    }
+
+    /// Returns a progress handler that interrupts the client's statements.
+    pub fn interrupt_check(self: &Arc<Self>) -> impl Fn() -> bool + Send + use<> {
+        let state = Arc::clone(self);
+        move || lock(&state.0).should_interrupt()
     }
 
     /// Records that the next statement takes a new snapshot.
@@ -357,11 +369,11 @@ impl HookState {
         &self,
         connection: &'a Connection,
         sql: &str,
-    ) -> rusqlite::Result<Option<Statement<'a>>> {
-        let mut statements = Batch::new(connection, sql);
-        let first = statements.next()?.ok_or(rusqlite::Error::Empty)?;
+    ) -> rusqlite::Result<Option<Parsed<'a>>> {
+        let mut statements = Script::new(connection, sql);
+        let first = statements.prepare_next()?.ok_or(rusqlite::Error::Empty)?;
         lock(&self.0).rejects_all = true;
-        let second = statements.next();
+        let second = statements.prepare_next();
         lock(&self.0).rejects_all = false;
         match second {
             Ok(None) => Ok(Some(first)),
@@ -376,7 +388,7 @@ impl HookState {
     pub fn prepare_next<'a>(
         &self,
         connection: &'a Connection,
-        next: impl FnOnce() -> rusqlite::Result<Option<Statement<'a>>>,
+        next: impl FnOnce() -> rusqlite::Result<Option<Parsed<'a>>>,
     ) -> Result<Option<Prepared<'a>>, Failure> {
         lock(&self.0).is_modified = true;
         self.observe(connection, next)
@@ -385,7 +397,7 @@ impl HookState {
     fn observe<'a>(
         &self,
         connection: &'a Connection,
-        prepare: impl FnOnce() -> rusqlite::Result<Option<Statement<'a>>>,
+        prepare: impl FnOnce() -> rusqlite::Result<Option<Parsed<'a>>>,
     ) -> Result<Option<Prepared<'a>>, Failure> {
         lock(&self.0).seen = StatementInfo::default();
         let statement = self.for_client(prepare);
@@ -393,7 +405,7 @@ impl HookState {
         if let Some(rejection) = seen.rejection {
             return Err(Failure::new("SQLITE_AUTH", rejection));
         }
-        let Some(statement) = statement? else {
+        let Some((statement, alter_column)) = statement? else {
             return Ok(None);
         };
         if statement.is_explain() != 0 {
@@ -402,6 +414,15 @@ impl HookState {
             seen = StatementInfo::default();
         } else {
             seen.writes |= !statement.readonly();
+        }
+        if alter_column.is_some() {
+            (seen.writes, seen.needs_own_connection) = (true, true);
+            seen.alter_column = alter_column;
+        } else if seen.writes
+            && !seen.changes
+            && is_vacuum(&statement.expanded_sql().unwrap_or_default())?
+        {
+            seen.kind = Kind::Vacuum;
         }
         // A virtual table prepares its own write statements on first use, even for a read.
         seen.changes &= !seen.drops && seen.writes;

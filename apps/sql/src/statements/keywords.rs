@@ -77,7 +77,8 @@ fn is_one_of(word: &str, names: &[&str]) -> bool {
     names.iter().any(|name| name.eq_ignore_ascii_case(word))
 }
 
-fn without_leading_comments(mut sql: &str) -> &str {
+/// Removes leading whitespace and comments.
+pub fn without_leading_comments(mut sql: &str) -> &str {
     loop {
         sql = sql.trim_ascii_start();
         let end = match sql.get(..2) {

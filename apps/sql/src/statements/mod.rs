@@ -4,6 +4,9 @@
 //! batches many requests into one SQLite transaction. Any other request runs in its own
 //! [`session`].
 
+mod alter_column;
+#[cfg(test)]
+mod alter_column_tests;
 pub mod call;
 pub mod change;
 pub mod client;
@@ -11,18 +14,28 @@ mod counters;
 #[cfg(test)]
 mod counters_tests;
 mod ffi;
+#[cfg(test)]
+mod functions_tests;
 pub mod hrana;
 mod keywords;
 pub mod pool;
+mod regexp;
+pub mod replacement;
 pub mod sandbox;
 #[cfg(test)]
 mod sandbox_tests;
+mod script;
+mod series;
 pub mod session;
 #[cfg(test)]
 pub mod session_tests;
 mod shared;
 pub mod statistics;
 pub mod streams;
+mod tokens;
+mod vacuum;
+#[cfg(test)]
+mod vacuum_tests;
 pub mod value;
 #[cfg(test)]
 mod value_tests;

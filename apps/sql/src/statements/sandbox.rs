@@ -5,14 +5,16 @@ use std::path::Path;
 
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
-use rusqlite::hooks::{AuthAction, AuthContext};
+use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
 
 use crate::files::pages;
+use crate::statements::client::STEPS;
+use crate::statements::{regexp, series};
 
-/// The maximum length of a `LIKE` or `GLOB` pattern in bytes. SQLite recurses for each wildcard,
-/// and its default limit can overflow the stack.
-const PATTERN_BYTES_MAX: i32 = 5_000;
+/// The maximum length of a `LIKE`, `GLOB` or `REGEXP` pattern in bytes. SQLite recurses for each
+/// wildcard, and its default limit can overflow the stack.
+pub const PATTERN_BYTES_MAX: i32 = 5_000;
 /// The denied functions. SQLite itself rejects `load_extension`, with the same error as sqld.
 const FORBIDDEN_FUNCTIONS: &[&str] = &[
     // This function reads and sets function pointers. If its arguments are bound parameters, no
@@ -86,6 +88,29 @@ pub fn open(path: &Path) -> rusqlite::Result<Connection> {
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FTS3_TOKENIZER, false)?;
     connection.set_limit(Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, PATTERN_BYTES_MAX)?;
+    regexp::register(&connection)?;
+    series::register(&connection)?;
+    Ok(connection)
+}
+
+/// Opens a connection for the replica's own statements on an untrusted schema. Denied functions
+/// are rejected, and a statement is interrupted once `should_interrupt` returns `true`.
+///
+/// # Errors
+/// Returns an error if a SQLite operation fails.
+pub fn open_internal(
+    path: &Path,
+    should_interrupt: impl FnMut() -> bool + Send + 'static,
+) -> rusqlite::Result<Connection> {
+    let mut connection = open(path)?;
+    connection.authorizer(Some(|context: AuthContext<'_>| {
+        if is_rejected_call(&context) {
+            Authorization::Deny
+        } else {
+            Authorization::Allow
+        }
+    }))?;
+    connection.progress_handler(STEPS, Some(should_interrupt))?;
     Ok(connection)
 }
 
@@ -141,9 +166,8 @@ pub fn rejection(context: &AuthContext<'_>) -> Option<String> {
         | AuthAction::Select
         | AuthAction::Transaction { .. }
         | AuthAction::Update { .. } => return None,
-        // `ATTACH` is reported as an unknown action if its file name is not a literal. `VACUUM`
-        // also attaches a file.
-        _ => "ATTACH, VACUUM and temporary objects".to_owned(),
+        // `ATTACH` is reported as an unknown action if its file name is not a literal.
+        _ => "ATTACH and temporary objects".to_owned(),
     };
     Some(format!("{what} cannot be used on a replicated database"))
 }

@@ -65,7 +65,7 @@ fn statements_cannot_open_other_files() {
     for sql in ["ATTACH ? AS other", "ATTACH ? || '' AS other", "DETACH ?"] {
         assert_eq!(database.code_with(sql, &file), "SQLITE_AUTH", "{sql}");
     }
-    assert!(database.code_with("VACUUM INTO ?", &file).is_string());
+    assert_eq!(database.code_with("VACUUM INTO ?", &file), "SQLITE_AUTH");
     assert_eq!(
         dir.path()
             .read_dir()
@@ -127,8 +127,7 @@ fn full_text_search_works_in_views_and_triggers() {
              INSERT INTO t VALUES ('a word'); ANALYZE; REINDEX; ALTER TABLE t RENAME x TO x"
         ));
         assert_eq!(made, Ok(()), "{module}");
-        let (_, backup) = database.send("GET", "/file", ());
-        assert_eq!(database.send("PUT", "/file", backup).0, 204);
+        database.reimport();
         assert_eq!(ask(&mut client, "SELECT id FROM v"), Ok(vec![1]));
         let dropped = client.execute_all("DROP VIEW v; DROP TRIGGER g; DROP TABLE f");
         assert_eq!(dropped, Ok(()));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rusqlite::{Batch, Connection, Statement};
+use rusqlite::{Connection, Statement};
 
 use crate::failure::Failure;
 use crate::files::database::Database;
@@ -15,6 +15,8 @@ use crate::statements::client::{Caller, Client, Kind, Prepared, has_snapshot, se
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::keywords::is_deletion;
 use crate::statements::pool::Role;
+use crate::statements::script::Script;
+use crate::statements::vacuum;
 
 /// A client's connection and transaction state.
 pub struct Session {
@@ -225,6 +227,14 @@ impl Session {
         let is_lost = self.is_lost(connection);
         let client = self.client.clone();
         let mut run = || {
+            if let Some(alter) = &prepared.seen.alter_column {
+                let alter = || {
+                    alter
+                        .run(connection, &client.watched)
+                        .map(|()| T::default())
+                };
+                return client.counters.preserve(connection, alter);
+            }
             let result = client.watched.for_client(|| run(&mut prepared));
             if prepared.seen.changes {
                 client.counters.reset();
@@ -275,6 +285,11 @@ impl Session {
             Kind::Savepoint if self.transaction.is_none() => {
                 let text = "SAVEPOINT requires an open transaction";
                 Err(Failure::new("SQLITE_UNKNOWN", text))
+            }
+            // Inside a transaction, SQLite rejects the statement.
+            Kind::Vacuum if self.transaction.is_none() => {
+                self.check_writable()?;
+                vacuum::run(&self.service, &self.database, &client.watched).map(|()| T::default())
             }
             _ => self.read_or_write(connection, writes, &mut run),
         }
@@ -342,12 +357,17 @@ impl Session {
         }
     }
 
-    fn begin_write(&mut self, connection: &Connection) -> Result<Writes, Failure> {
+    fn check_writable(&self) -> Result<(), Failure> {
         if self.freshness == Freshness::Stale {
             let text =
                 "cannot write in a request for stale reads; omit the x-little-raft-reads header";
             return Err(Failure::new("SQLITE_READONLY", text));
         }
+        Ok(())
+    }
+
+    fn begin_write(&mut self, connection: &Connection) -> Result<Writes, Failure> {
+        self.check_writable()?;
         let turn = self.service.acquire_write_permit(&self.file)?;
         let settings = self.service.record(&self.database)?.settings;
         if !has_snapshot(connection) {
@@ -386,11 +406,14 @@ impl Statements for Session {
     }
 
     fn execute_all(&mut self, sql: &str) -> Result<(), Failure> {
-        use rusqlite::fallible_iterator::FallibleIterator;
         let client = self.client.clone();
         let connection = lock(&client.connection);
-        let mut batch = Batch::new(&connection, sql);
-        let mut next = || client.watched.prepare_next(&connection, || batch.next());
+        let mut script = Script::new(&connection, sql);
+        let mut next = || {
+            client
+                .watched
+                .prepare_next(&connection, || script.prepare_next())
+        };
         while let Some(prepared) = self.prepare(&connection, &mut next)? {
             self.run(prepared, &mut |prepared| {
                 let mut rows = prepared.statement.raw_query();

@@ -79,7 +79,7 @@ impl Database {
         self.session_with(Freshness::Unknown)
     }
 
-    fn session_with(&self, freshness: Freshness) -> Session {
+    pub fn session_with(&self, freshness: Freshness) -> Session {
         Session::new(Arc::clone(&self.service), self.default(), freshness)
             .expect("session should open")
     }
@@ -95,6 +95,17 @@ impl Database {
         self.default()
             .open_verified()
             .expect("database should be intact")
+    }
+
+    /// Returns the size of the main file, without the WAL.
+    pub fn file_bytes(&self) -> u64 {
+        self.file().stored.path.metadata().unwrap().len()
+    }
+
+    /// Exports the database and imports it again.
+    pub fn reimport(&self) {
+        let (_, backup) = self.send("GET", "/file", ());
+        assert_eq!(self.send("PUT", "/file", backup), (204, Bytes::new()));
     }
 
     pub fn client(&self) -> Client {

@@ -10,10 +10,10 @@ use crate::failure::Failure;
 use crate::files::write_queue::lock;
 use crate::statements::session::Session;
 
-/// The idle timeout for a write transaction. It is short because the transaction blocks other
-/// writers.
-const TURN: Duration = Duration::from_secs(2);
-/// The idle timeout for a session.
+/// The default idle timeout for a write transaction. It is short because the transaction blocks
+/// other writers.
+pub const WRITE_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The idle timeout for a session without a write transaction.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between timeout checks.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -48,17 +48,23 @@ impl Streams {
     }
 
     /// Enforces the idle timeouts. Never returns.
-    pub async fn watch(self: Arc<Self>) {
+    pub async fn watch(self: Arc<Self>, write_timeout: Duration) {
         let mut ticks = interval(INTERVAL);
         loop {
             ticks.tick().await;
-            lock(&self.waiting).retain(|_, stream| {
-                if stream.since.elapsed() > TURN && stream.session.writes() {
-                    stream.session.abort_transaction();
-                }
-                stream.since.elapsed() < TIMEOUT && stream.is_current()
-            });
+            self.expire(Instant::now(), write_timeout);
         }
+    }
+
+    /// Rolls back the write transactions and removes the sessions that have timed out at `now`.
+    pub fn expire(&self, now: Instant, write_timeout: Duration) {
+        lock(&self.waiting).retain(|_, stream| {
+            let idle = now.saturating_duration_since(stream.since);
+            if idle > write_timeout && stream.session.writes() {
+                stream.session.abort_transaction();
+            }
+            (idle < TIMEOUT || stream.session.writes()) && stream.is_current()
+        });
     }
 
     /// Returns the number of idle sessions.

@@ -1,0 +1,153 @@
+//! libSQL's `ALTER TABLE table ALTER COLUMN column TO definition`, which drizzle-kit generates.
+//!
+//! The definition is replaced in the schema, as <https://sqlite.org/lang_altertable.html> describes
+//! for changes that keep the storage layout. Unlike in libSQL, the existing rows are converted and
+//! checked, because a backup that fails SQLite's integrity check could not be imported.
+
+use std::path::Path;
+
+use rusqlite::config::DbConfig::{self, SQLITE_DBCONFIG_DEFENSIVE, SQLITE_DBCONFIG_ENABLE_TRIGGER};
+use rusqlite::fallible_iterator::FallibleIterator;
+use rusqlite::vtab::escape_double_quote;
+use rusqlite::{Batch, Connection, OptionalExtension};
+
+use crate::failure::Failure;
+use crate::statements::change::roll_back;
+use crate::statements::client::HookState;
+use crate::statements::sandbox;
+use crate::statements::tokens::Tokens;
+
+/// Describes how the tables and indexes of a database are stored.
+const LAYOUT: &str = "SELECT json_group_array(json_array(
+        s.name, lower(c.name), c.pk, c.hidden, i.cid, i.desc, upper(i.coll)))
+    FROM sqlite_schema s
+    LEFT JOIN pragma_table_xinfo(s.name) c
+    LEFT JOIN pragma_index_xinfo(s.name) i ON coalesce(c.cid, 0) = 0";
+
+/// A parsed `ALTER COLUMN` statement.
+#[derive(Clone, Debug)]
+pub struct AlterColumn {
+    table: String,
+    column: String,
+    definition: String,
+}
+
+impl AlterColumn {
+    /// Parses the first statement of `sql`. Returns it and the remaining text, or `None` if it is
+    /// not an `ALTER COLUMN`.
+    pub fn parse(sql: &str) -> Option<(Self, &str)> {
+        let mut tokens = Tokens::of_statement(sql);
+        (tokens.accept("ALTER") && tokens.accept("TABLE")).then_some(())?;
+        let mut table = tokens.identifier()?;
+        if table.eq_ignore_ascii_case("main") && tokens.accept(".") {
+            table = tokens.identifier()?;
+        }
+        (tokens.accept("ALTER") && tokens.accept("COLUMN")).then_some(())?;
+        let column = tokens.identifier()?;
+        let definition = tokens.accept("TO").then(|| tokens.list_item().to_owned())?;
+        let statement = Self {
+            table,
+            column,
+            definition,
+        };
+        matches!(tokens.next(), None | Some(";")).then_some((statement, tokens.0))
+    }
+
+    /// Runs the statement atomically in the connection's write transaction.
+    ///
+    /// # Errors
+    /// Returns an error if the definition is invalid, changes the storage layout, or is violated by
+    /// an existing row.
+    pub fn run(&self, connection: &Connection, hooks: &HookState) -> Result<(), Failure> {
+        let schema = self.new_schema(connection)?;
+        connection.execute_batch("SAVEPOINT alter_column")?;
+        let apply = || self.apply(connection, hooks, &schema);
+        let result = without(connection, SQLITE_DBCONFIG_ENABLE_TRIGGER, apply);
+        let ended = connection.execute_batch(match result {
+            Ok(()) => "RELEASE alter_column",
+            Err(_) => "ROLLBACK TO alter_column; RELEASE alter_column",
+        });
+        Ok(result.and(ended.inspect_err(|_| roll_back(connection)))?)
+    }
+
+    /// Returns the table's validated new `CREATE TABLE` statement.
+    fn new_schema(&self, connection: &Connection) -> Result<String, Failure> {
+        let error = |text: String| Failure::new("SQLITE_UNKNOWN", text);
+        let Self { table, column, .. } = self;
+        let find = "SELECT sql FROM sqlite_schema
+            WHERE type = 'table' AND rootpage > 0 AND name = ? COLLATE NOCASE";
+        let old = connection.query_row(find, [table], |row| row.get::<_, String>(0));
+        let old = old
+            .optional()?
+            .ok_or_else(|| error(format!("no such table: {table}")))?;
+        let new = self.replace_definition(&old);
+        let new = new.ok_or_else(|| error(format!("no such column: {column}")))?;
+        if layout(&old)? != layout(&new)? {
+            return Err(error(format!(
+                "cannot change the name, PRIMARY KEY, UNIQUE or GENERATED clause of column \
+                 {column}; copy the rows to a new table instead"
+            )));
+        }
+        Ok(new)
+    }
+
+    fn replace_definition(&self, schema: &str) -> Option<String> {
+        let mut tokens = Tokens(schema);
+        tokens.find(|token| *token == "(")?;
+        loop {
+            let old = tokens.list_item();
+            if Tokens(old).identifier()?.eq_ignore_ascii_case(&self.column) {
+                let before = schema.strip_suffix(tokens.0)?.strip_suffix(old)?;
+                return Some([before, &self.definition, tokens.0].concat());
+            }
+            tokens.accept(",").then_some(())?;
+        }
+    }
+
+    fn apply(
+        &self,
+        connection: &Connection,
+        hooks: &HookState,
+        schema: &str,
+    ) -> rusqlite::Result<()> {
+        let [table, column] = [&self.table, &self.column].map(|name| escape_double_quote(name));
+        let rewrite = format!(r#"UPDATE OR ABORT "{table}" SET "{column}" = "{column}""#);
+        let run_as_client = |sql: &str| hooks.for_client(|| connection.execute_batch(sql));
+        // Rows that predate an `ADD COLUMN` store no value, so they would take on the new default.
+        run_as_client(&rewrite)?;
+        let write = || self.write_schema(connection, schema);
+        without(connection, SQLITE_DBCONFIG_DEFENSIVE, write)?;
+        // Indexes depend on the column's type and collation.
+        run_as_client(&format!(r#"REINDEX main."{table}"; {rewrite}"#))
+    }
+
+    fn write_schema(&self, connection: &Connection, schema: &str) -> rusqlite::Result<()> {
+        let version: i32 = connection.query_row("PRAGMA schema_version", [], |row| row.get(0))?;
+        connection.pragma_update(None, "schema_version", version.wrapping_add(1))?;
+        connection.execute_batch("PRAGMA writable_schema = ON")?;
+        let update =
+            "UPDATE sqlite_schema SET sql = ? WHERE type = 'table' AND name = ? COLLATE NOCASE";
+        let updated = connection.execute(update, [schema, &self.table]);
+        updated.and(connection.execute_batch("PRAGMA writable_schema = RESET"))
+    }
+}
+
+/// Creates a table in a scratch database, which validates the statement, and returns its layout.
+fn layout(schema: &str) -> rusqlite::Result<String> {
+    let scratch = sandbox::open_internal(Path::new(":memory:"), || false)?;
+    // The schema of an uploaded file may contain further statements, which must not be prepared.
+    let create = Batch::new(&scratch, schema).next()?;
+    create.ok_or(rusqlite::Error::Empty)?.execute([])?;
+    scratch.query_row(LAYOUT, [], |row| row.get(0))
+}
+
+/// Disables a connection setting while `work` runs.
+fn without(
+    connection: &Connection,
+    setting: DbConfig,
+    work: impl FnOnce() -> rusqlite::Result<()>,
+) -> rusqlite::Result<()> {
+    connection.set_db_config(setting, false)?;
+    let result = work();
+    connection.set_db_config(setting, true).and(result)
+}

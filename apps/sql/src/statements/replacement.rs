@@ -1,0 +1,137 @@
+//! Replaces all pages of a database with those of a plain SQLite file.
+
+use std::iter::once;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rusqlite::Connection;
+use tempfile::NamedTempFile;
+
+use crate::failure::Failure;
+use crate::files::database::Database;
+use crate::files::directory::create_temp_file;
+use crate::files::header::{self, Field};
+use crate::files::open::OpenFile;
+use crate::files::pages::{PAGE_BYTES, Page, count, numbers};
+use crate::files::view::View;
+use crate::files::write_queue::WritePermit;
+use crate::service::Service;
+use crate::statements::sandbox;
+
+/// The timeout for the replicas to write a new database.
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The state that a [`Replacement`] replaces. Other writers wait until it is dropped.
+pub struct Base {
+    index: u64,
+    schema_cookie: u32,
+    _permit: WritePermit,
+}
+
+impl Base {
+    /// Acquires the database's write permit, and reads its latest state.
+    ///
+    /// # Errors
+    /// Returns an error if the wait times out, or the cluster is unavailable.
+    pub fn acquire(service: &Service, file: &Arc<OpenFile>) -> Result<Self, Failure> {
+        let permit = service.acquire_write_permit(file)?;
+        service.catch_up()?;
+        let view = View::open(Arc::clone(file))?;
+        Ok(Self {
+            index: view.stamp.index,
+            schema_cookie: Field::SchemaCookie.get(&view.page(1)?.content),
+            _permit: permit,
+        })
+    }
+}
+
+/// The new content of a database.
+pub struct Replacement {
+    file: NamedTempFile,
+    /// The number of pages.
+    pub count: u32,
+    /// Page 1, adapted for use by replicas.
+    pub first: Vec<u8>,
+    /// The checksum of the other pages.
+    checksum: u64,
+}
+
+impl Replacement {
+    /// Reads a file that has `count` pages of the size that replicas use.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read.
+    pub fn new(file: NamedTempFile, count: u32) -> Result<Self, Failure> {
+        let mut first = read(&file, 1)?.content.to_vec();
+        header::for_replicas(&mut first, count);
+        let mut checksum = 0_u64;
+        for number in numbers(2..=count) {
+            checksum = checksum.wrapping_add(read(&file, number)?.hash());
+        }
+        Ok(Self {
+            file,
+            count,
+            first,
+            checksum,
+        })
+    }
+
+    /// Writes a compact copy of `source` to `directory`, with the page size that replicas use.
+    ///
+    /// # Errors
+    /// Returns an error if an I/O or SQLite operation fails.
+    pub fn compact(source: &Connection, directory: &Path) -> Result<Self, Failure> {
+        let copy = create_temp_file(directory)?;
+        source.execute_batch(&format!("PRAGMA page_size = {PAGE_BYTES}"))?;
+        // Unlike plain `VACUUM`, `VACUUM INTO` preserves all row IDs.
+        source.execute("VACUUM INTO ?", [copy.path().to_string_lossy()])?;
+        let count = count(&sandbox::open(copy.path())?)?;
+        Self::new(copy, count)
+    }
+
+    /// Replaces the database on all replicas.
+    ///
+    /// # Errors
+    /// Returns an error if the database has changed since `base`, or the commit fails.
+    pub fn commit(
+        mut self,
+        service: &Service,
+        database: &Database,
+        base: Base,
+    ) -> Result<(), Failure> {
+        // Change the schema cookie, because the file may happen to have the same cookie as the
+        // database. If the cookie stayed the same, open connections would read the new pages with
+        // the old schema.
+        Field::SchemaCookie.set(&mut self.first, base.schema_cookie.wrapping_add(1));
+        let first = Page::new(1, self.first);
+        let checksum = self.checksum.wrapping_add(first.hash());
+        let others = numbers(2..=self.count).map(|number| read(&self.file, number));
+        let pages = once(Ok(first)).chain(others);
+        match service.replace(database, (base.index, checksum), pages, None, Vec::new()) {
+            Err(failure) if failure.code == "OUTCOME_UNKNOWN" => {
+                was_applied(service, database, checksum)
+                    .then_some(())
+                    .ok_or(failure)
+            }
+            result => result,
+        }
+    }
+}
+
+/// Waits for this replica to catch up, because it may still be writing the new database, and
+/// returns whether the database then has the given checksum.
+fn was_applied(service: &Service, database: &Database, checksum: u64) -> bool {
+    let begun = Instant::now();
+    while service.catch_up().is_err() && begun.elapsed() < TIMEOUT {}
+    let record = service.record(database);
+    record.is_ok_and(|current| current.stamp.checksum == checksum)
+}
+
+fn read(file: &NamedTempFile, number: u32) -> Result<Page, Failure> {
+    let mut content = vec![0; PAGE_BYTES];
+    let offset = u64::from(number - 1) * PAGE_BYTES as u64;
+    file.as_file().read_exact_at(&mut content, offset)?;
+    Ok(Page::new(number, content))
+}
