@@ -7,6 +7,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use rusqlite::ffi::{SQLITE_IOERR_CORRUPTFS, SQLITE_IOERR_SHMSIZE};
+use rusqlite::types::Null;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, params};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -294,15 +295,18 @@ pub fn write(
     }
     first[STAMP].copy_from_slice(&stamp.to_bytes());
     // Write page 1 last, because writing it makes SQLite reload the schema from the other pages.
-    let count = Field::Count.get(&first);
+    let (after, count) = (Schema::of(&first), Field::Count.get(&first));
     if count < old_count {
-        // Inserting `NULL` removes that page and all later pages, unless another write follows.
-        let truncate = "INSERT INTO main.sqlite_dbpage (pgno, data) VALUES (1, ?), (?, NULL)";
-        connection.execute(truncate, params![first, count + 1])?;
+        // Inserting `NULL` removes that page and all later pages, but only if it is the last
+        // insert. The old cookie postpones the reload until then.
+        Field::SchemaCookie.set(&mut first, before.cookie);
+        write.execute(params![1, first])?;
+        write.execute(params![count + 1, Null])?;
+        connection.pragma_update(None, "schema_version", after.cookie.cast_signed())?;
     } else {
         write.execute(params![1, first])?;
     }
-    Ok((before, Schema::of(&first)))
+    Ok((before, after))
 }
 
 /// Checks that this binary's SQLite supports page access and math functions.

@@ -56,7 +56,7 @@ fn with_login() -> Database {
     let token = Some(OPERATOR.to_owned());
     let database = Database::with(ApiOptions {
         token,
-        domain: None,
+        ..ApiOptions::default()
     });
     assert_eq!(database.manage("ada/create", json!({ "token": ADA })), 200);
     assert_eq!(database.manage("bob/create", json!({})), 200);
@@ -67,8 +67,8 @@ fn with_login() -> Database {
 fn name_comes_from_path_header_or_host() {
     let domain = Some("db.test".to_owned());
     let database = Database::with(ApiOptions {
-        token: None,
         domain,
+        ..ApiOptions::default()
     });
     assert_eq!(database.manage("ada/create", json!({})), 200);
     database.call_at("/dev/ada", &["CREATE TABLE of_ada (x)"]);

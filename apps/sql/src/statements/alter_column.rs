@@ -22,7 +22,7 @@ const LAYOUT: &str = "SELECT json_group_array(json_array(
         s.name, lower(c.name), c.pk, c.hidden, i.cid, i.desc, upper(i.coll)))
     FROM sqlite_schema s
     LEFT JOIN pragma_table_xinfo(s.name) c
-    LEFT JOIN pragma_index_xinfo(s.name) i ON coalesce(c.cid, 0) = 0";
+    LEFT JOIN pragma_index_xinfo(s.name) i ON i.key AND coalesce(c.cid, 0) = 0";
 
 /// A parsed `ALTER COLUMN` statement.
 #[derive(Clone, Debug)]
@@ -63,16 +63,22 @@ impl AlterColumn {
         connection.execute_batch("SAVEPOINT alter_column")?;
         let apply = || self.apply(connection, hooks, &schema);
         let result = without(connection, SQLITE_DBCONFIG_ENABLE_TRIGGER, apply);
+        let result = result
+            .map_err(Failure::from)
+            .and_then(|()| hooks.for_client(|| self.verify(connection)));
         let ended = connection.execute_batch(match result {
             Ok(()) => "RELEASE alter_column",
             Err(_) => "ROLLBACK TO alter_column; RELEASE alter_column",
         });
-        Ok(result.and(ended.inspect_err(|_| roll_back(connection)))?)
+        result.and(
+            ended
+                .inspect_err(|_| roll_back(connection))
+                .map_err(Failure::from),
+        )
     }
 
     /// Returns the table's validated new `CREATE TABLE` statement.
     fn new_schema(&self, connection: &Connection) -> Result<String, Failure> {
-        let error = |text: String| Failure::new("SQLITE_UNKNOWN", text);
         let Self { table, column, .. } = self;
         let find = "SELECT sql FROM sqlite_schema
             WHERE type = 'table' AND rootpage > 0 AND name = ? COLLATE NOCASE";
@@ -121,6 +127,21 @@ impl AlterColumn {
         run_as_client(&format!(r#"REINDEX main."{table}"; {rewrite}"#))
     }
 
+    /// Finds values that the update did not convert, such as the keys of a `WITHOUT ROWID` table.
+    fn verify(&self, connection: &Connection) -> Result<(), Failure> {
+        let check = format!(
+            r#"PRAGMA integrity_check("{}")"#,
+            escape_double_quote(&self.table)
+        );
+        match connection
+            .query_row(&check, [], |row| row.get::<_, String>(0))?
+            .as_str()
+        {
+            "ok" => Ok(()),
+            finding => Err(error(format!("cannot convert the rows: {finding}"))),
+        }
+    }
+
     fn write_schema(&self, connection: &Connection, schema: &str) -> rusqlite::Result<()> {
         let version: i32 = connection.query_row("PRAGMA schema_version", [], |row| row.get(0))?;
         connection.pragma_update(None, "schema_version", version.wrapping_add(1))?;
@@ -130,6 +151,10 @@ impl AlterColumn {
         let updated = connection.execute(update, [schema, &self.table]);
         updated.and(connection.execute_batch("PRAGMA writable_schema = RESET"))
     }
+}
+
+fn error(message: String) -> Failure {
+    Failure::new("SQLITE_UNKNOWN", message)
 }
 
 /// Creates a table in a scratch database, which validates the statement, and returns its layout.

@@ -67,7 +67,7 @@ fn indexes_follow_the_new_type_and_collation() {
              CREATE INDEX i ON t (x); CREATE INDEX j ON t (typeof(x)) WHERE x > 5;
              CREATE TABLE u (x, y, PRIMARY KEY (y)) WITHOUT ROWID; INSERT INTO u SELECT x, x FROM t;
              ALTER TABLE t ALTER COLUMN x TO x {definition};
-             ALTER TABLE u ALTER COLUMN y TO y TEXT"
+             ALTER TABLE u ALTER COLUMN x TO x {definition}"
         ));
     }
 }
@@ -95,6 +95,7 @@ fn rollback_restores_the_definition() {
 fn rejected_change_has_no_effect() {
     let database = database_with(
         "CREATE TABLE u (id INTEGER PRIMARY KEY, a UNIQUE); INSERT INTO t VALUES (NULL), (1);
+         CREATE TABLE w (k, PRIMARY KEY (k)) WITHOUT ROWID; INSERT INTO w VALUES (1);
          CREATE VIRTUAL TABLE f USING fts5(x); ANALYZE",
     );
     let (mut client, before) = (database.session(), database.file().stamp());
@@ -119,6 +120,7 @@ fn rejected_change_has_no_effect() {
             "id TO id INTEGER PRIMARY KEY AUTOINCREMENT",
             "cannot change",
         ),
+        ("w", "k TO k TEXT", "cannot convert"),
         ("f", "x TO x", "no such table"),
         ("f_data", "block TO block", "may not be modified"),
         ("sqlite_stat1", "stat TO stat", "internal use"),

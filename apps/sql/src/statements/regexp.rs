@@ -37,7 +37,7 @@ pub fn register(connection: &Connection) -> rusqlite::Result<()> {
     connection.create_scalar_function("regexp", 2, flags, is_match)
 }
 
-fn is_match(context: &Context<'_>) -> rusqlite::Result<Option<bool>> {
+fn is_match(context: &mut Context<'_>) -> rusqlite::Result<Option<bool>> {
     let [Some(pattern), Some(text)] = [0, 1].map(|at| to_text(context.get_raw(at))) else {
         return Ok(None);
     };
