@@ -1,10 +1,13 @@
 """Tests one database per customer at scale. With the default of 10,000, creation time, memory
-and restart time must meet their targets. Usage: many.py [COUNT]
+use, restart time and read latency must meet their targets. Usage: many.py [COUNT [restart|latency]]
+
+`restart` and `latency` run only that measurement, directly after creating the databases.
 """
 
 import concurrent.futures
 import pathlib
 import re
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -17,6 +20,7 @@ from figures import show
 from three import PROFILE, address, serve
 
 COUNT = int(sys.argv[1]) if len(sys.argv) > 1 else 10_000
+ONLY = sys.argv[2] if len(sys.argv) > 2 else None
 PORT = 11660
 NAMES = [f"customer-{number}" for number in range(COUNT)]
 SCHEMA = ["CREATE TABLE events (id INTEGER PRIMARY KEY, value, text)", "CREATE INDEX by_value ON events (value)", "CREATE TABLE owner (name)"]
@@ -75,19 +79,23 @@ def open_idle(port):
 
 
 def read_beside_a_writer(port, clients):
-    read = lambda: figures(start_load(port, SELECT, [NAMES[-1]], seconds=COUNT / 5000, pause="1ms"))["p99_ms"] * 1000
+    seconds = 2 if ONLY else COUNT / 5000
+    read = lambda: figures(start_load(port, SELECT, [NAMES[-1]], seconds=seconds, pause="1ms"))["p99_ms"] * 1000
     rounds = []
     for _ in range(5):
         before = read()
-        writer = start_load(port, INSERT, [NAMES[0]], clients=clients, seconds=COUNT / 5000 + 0.2)
+        writer = start_load(port, INSERT, [NAMES[0]], clients=clients, seconds=seconds + 0.2)
         rounds.append((read(), before))
         figures(writer)
     show(f"p99 read latency of another database in microseconds, {clients} writers", "with writers", "before", rounds)
+    if statistics.median(busy / quiet for busy, quiet in rounds) > 3:
+        missed.append(f"p99 read latency with {clients} writers")
 
 
 def restart(directory, replicas):
     for process in replicas.values():
         process.kill()
+    for process in replicas.values():
         process.wait()
     begun = time.monotonic()
     replicas.update({replica: serve("sql", PORT, directory, replica, [1, 2, 3]) for replica in replicas})
@@ -95,7 +103,7 @@ def restart(directory, replicas):
         until(lambda: Connection(PORT + replica).execute(NAMES[COUNT // 2], "INSERT INTO events (value) VALUES (0)"))
         until(lambda: Connection(PORT + replica).send("GET", f"/dev/{NAMES[0]}/file"))
     seconds = time.monotonic() - begun
-    report(f"all three replicas were killed and recovered within {seconds:.1f} s", seconds <= 10)
+    report(f"all three replicas were killed and recovered within {seconds:.1f} s", seconds < 5)
 
 
 def return_after_long(directory, replicas, leader):
@@ -145,18 +153,22 @@ def main():
         leader = lambda: leader_among([PORT + replica for replica in replicas])
         try:
             create(leader())
-            open_idle(leader())
-            keep_busy(leader(), replicas)
-            for clients in [1, 64]:
-                read_beside_a_writer(leader(), clients)
-            restart(directory, replicas)
-            return_after_long(directory, replicas, leader())
-            add_member(directory, replicas)
+            if ONLY == "latency":
+                read_beside_a_writer(leader(), 64)
+            else:
+                restart(directory, replicas)
+            if not ONLY:
+                open_idle(leader())
+                keep_busy(leader(), replicas)
+                for clients in [1, 64]:
+                    read_beside_a_writer(leader(), clients)
+                return_after_long(directory, replicas, leader())
+                add_member(directory, replicas)
         finally:
             for process in replicas.values():
                 process.kill()
                 process.wait()
-    assert COUNT < 10_000 or not missed, missed
+    assert (COUNT < 10_000 and not ONLY) or not missed, missed
 
 
 main()

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::files::copy::RunningCopy;
 use crate::files::databases::Env;
 use crate::files::new_file::NewFile;
-use crate::files::open::OpenFile;
+use crate::files::open::{OpenFile, open_plain};
 use crate::files::pages::{Page, PagesError, Stamp};
 use crate::files::stored::{FileName, StoredFile};
 use crate::files::view::View;
@@ -161,11 +161,26 @@ impl Database {
         Ok(file)
     }
 
+    /// Opens the database for the state machine, and counts it in [`Env::activations`].
+    ///
+    /// # Errors
+    /// Returns an error if the database is corrupt, or an I/O operation fails.
+    pub fn open_to_apply(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
+        self.was_used.store(true, Ordering::Relaxed);
+        let file = self.open()?;
+        if !file.is_activated.swap(true, Ordering::Relaxed) {
+            self.common.activations.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(file)
+    }
+
     fn open_file(&self, stored: &Arc<StoredFile>, expected: Stamp) -> Result<OpenFile, PagesError> {
-        // The file is created on first use.
-        if expected.index == 0 && !stored.path.try_exists()? {
+        // The file is created on first use. It needs no sync, because if a power loss destroys it
+        // before the catalog records a change, it is created again here and the log is replayed.
+        if expected.index == 0 && open_plain(&stored.path).is_err_and(|error| error.is_corruption())
+        {
             stored.remove();
-            NewFile::create(&self.common.directory)?.finish(&stored.path)?;
+            NewFile::create(&self.common.directory)?.finish_unsynced(&stored.path)?;
         }
         let file = OpenFile::open(Arc::clone(stored))?;
         let found = file.stamp();
@@ -248,8 +263,7 @@ impl Database {
         I: Iterator<Item = Result<Page, PagesError>>,
     {
         let mut missed = lock(&self.missed);
-        self.was_used.store(true, Ordering::Relaxed);
-        let opened = self.open();
+        let opened = self.open_to_apply();
         match opened.and_then(|file| file.stored.watch(file.change(&pages, stamp))) {
             Err(PagesError::Corrupt(_)) => record_missed(&mut missed, pages())?,
             changed => changed?,

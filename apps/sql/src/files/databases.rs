@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -47,6 +48,8 @@ pub struct Env {
     pub directory: PathBuf,
     /// Guards access to the files.
     pub gate: Arc<Gate>,
+    /// The number of times that the state machine has started to use a newly opened file.
+    pub activations: AtomicU64,
     on_corruption: Arc<Notify>,
     open: Mutex<VecDeque<Weak<Database>>>,
     open_max: usize,
@@ -62,6 +65,7 @@ impl Databases {
         let common = Arc::new(Env {
             directory: directory.to_owned(),
             gate: Arc::default(),
+            activations: AtomicU64::default(),
             on_corruption: Arc::default(),
             open: Mutex::default(),
             open_max: OPEN_MAX.min(files_max / FILES_EACH) as usize,
@@ -147,6 +151,11 @@ impl Databases {
             drop(database);
             thread::sleep(begun.elapsed() * PAUSE_FACTOR);
         }
+    }
+
+    /// Returns [`Env::activations`].
+    pub fn activations(&self) -> u64 {
+        self.common.activations.load(Ordering::Relaxed)
     }
 
     /// Returns the replica's directory.

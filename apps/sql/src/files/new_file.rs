@@ -108,12 +108,26 @@ impl NewFile {
     /// # Errors
     /// Returns an error if an I/O operation fails.
     pub fn finish(self, path: &Path) -> io::Result<()> {
+        self.complete()?.sync_all()?;
+        self.file.persist(path)?;
+        path.parent().map_or(Ok(()), sync_dir)
+    }
+
+    /// Like [`finish`](Self::finish), but a power loss may leave the file missing or incomplete.
+    ///
+    /// # Errors
+    /// Returns an error if an I/O operation fails.
+    pub fn finish_unsynced(self, path: &Path) -> io::Result<()> {
+        self.complete()?;
+        self.file.persist(path)?;
+        Ok(())
+    }
+
+    fn complete(&self) -> io::Result<&File> {
         let file = self.file.as_file();
         file.set_len(u64::from(self.count) * PAGE_BYTES as u64)?;
         file.write_all_at(&self.stamp.to_bytes(), STAMP.start as u64)?;
-        file.sync_all()?;
-        self.file.persist(path)?;
-        path.parent().map_or(Ok(()), sync_dir)
+        Ok(file)
     }
 }
 

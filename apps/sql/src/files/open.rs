@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
@@ -56,6 +56,8 @@ pub struct OpenFile {
     /// The main database file, without its WAL.
     pub plain: Mutex<File>,
     schema_version: AtomicU64,
+    /// Whether the state machine has used the file since it was opened.
+    pub(super) is_activated: AtomicBool,
     /// The file's path, page hashes and corruption status, which are kept after the file is closed.
     pub stored: Arc<StoredFile>,
     _permit: Permit,
@@ -91,6 +93,7 @@ impl OpenFile {
             views: Mutex::default(),
             plain: Mutex::new(plain),
             schema_version: AtomicU64::default(),
+            is_activated: AtomicBool::default(),
             stored,
             _permit: permit,
         })
@@ -291,7 +294,7 @@ impl OpenFile {
 
 /// Opens the main database file and checks its header. The check is needed because SQLite treats
 /// files with certain invalid headers as read-only, which would look like a disk fault.
-fn open_plain(path: &Path) -> Result<File, PagesError> {
+pub(super) fn open_plain(path: &Path) -> Result<File, PagesError> {
     let mut first = [0; HEADER_BYTES];
     let opened = File::open(path).and_then(|mut file| file.read_exact(&mut first).map(|()| file));
     let file = opened.map_err(|error| match error.kind() {

@@ -12,6 +12,7 @@ use crate::files::pages::PAGE_BYTES;
 use crate::files::view::View;
 use crate::state::catalog::{DEFAULT, NewSettings};
 use crate::state::command::{Action, Command};
+use crate::state::machine::FLUSH_EVERY_ACTIVATIONS;
 use crate::state::receipts::{Receipt, ReceiptStatus};
 use crate::state::snapshot::{Inventory, inventory};
 use crate::state::tests::{Replica, small, staged};
@@ -311,4 +312,34 @@ fn receipt_is_recorded_only_if_its_change_applies() {
     )
     .expect("transfer should succeed");
     assert_eq!(calls[2].found(), ReceiptStatus::NoAnswer);
+}
+
+#[test]
+fn file_is_created_with_its_database() {
+    let mut replica = Replica::new();
+    assert!(replica.apply(&create("a")));
+    assert!(replica.path("a").exists());
+}
+
+#[test]
+fn unsynced_new_file_is_rebuilt_from_the_log() {
+    let leader = Leader::with(&["a"]);
+    for length in [0, PAGE_BYTES] {
+        let replica = leader.feed(Replica::new());
+        let path = replica.path("a");
+        let replica = replica.restart(|_| fs::write(path, vec![0; length]).unwrap());
+        assert_eq!(leader.feed(replica).dump_of("a"), leader.0.dump_of("a"));
+    }
+}
+
+#[test]
+fn restart_replays_the_entries_of_few_databases() {
+    let mut leader = Leader::with(&["a"]);
+    // Further changes to an open database do not count.
+    leader.write("a", &insert(1));
+    for number in 0..FLUSH_EVERY_ACTIVATIONS {
+        leader.apply(create(&number.to_string()));
+    }
+    let last = leader.0.index;
+    assert_eq!(leader.0.restart(|_| {}).index, last - 1);
 }

@@ -29,6 +29,9 @@ use crate::state::staged::{Progress, StagedPages};
 
 /// The number of entries, or of payload bytes, after which the state is synced.
 const FLUSH_EVERY: (u64, usize) = (5_000, 64 << 20);
+/// The number of newly opened files after which the state is synced. A restart opens each database
+/// that the unsynced entries refer to, which takes much longer than replaying an entry.
+pub const FLUSH_EVERY_ACTIVATIONS: u64 = 128;
 /// Staged pages are discarded if no further pages of the same change arrive for this long (ten
 /// minutes, in nanoseconds).
 const STAGED_FOR: u64 = 600_000_000_000;
@@ -67,6 +70,8 @@ pub struct Machine {
     /// The log index at which the last sync began, and the total size of the commands applied since
     /// then.
     unflushed: (u64, usize),
+    /// The value of [`Databases::activations`] when the last sync began.
+    flushed_activations: u64,
     /// Whether a sync is needed so that obsolete files or a received snapshot can be removed.
     is_flush_due: bool,
 }
@@ -112,6 +117,7 @@ impl Machine {
             flusher: Flusher::start(Arc::clone(&databases), &flushed)?,
             _gate: CloseOnDrop(databases.gate()),
             unflushed: (flushed.position.0, 0),
+            flushed_activations: 0,
             is_flush_due: false,
             shared: Arc::new(Shared {
                 catalog: Mutex::new(flushed.catalog),
@@ -226,6 +232,11 @@ impl Machine {
         let database = databases.get_or_add(record.id, &name);
         if let Some((id, name)) = source {
             databases.get_or_add(id, name).fork(&database)?;
+        } else {
+            // If files were created only on first use, the leader would create them concurrently
+            // on its request threads, and the followers' apply threads could not keep up. After an
+            // error, the first use tries again.
+            drop(database.open_to_apply());
         }
         record.settings = record.settings.with(settings);
         lock(&self.shared.catalog).databases.insert(name, record);
@@ -352,7 +363,10 @@ impl RawStateMachine for Machine {
 impl DurableStateMachine for Machine {
     fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
         let (since, bytes) = self.unflushed;
-        let is_much = upto.index >= since + FLUSH_EVERY.0 || bytes >= FLUSH_EVERY.1;
+        let activations = self.shared.databases.activations();
+        let is_much = upto.index >= since + FLUSH_EVERY.0
+            || bytes >= FLUSH_EVERY.1
+            || activations >= self.flushed_activations + FLUSH_EVERY_ACTIVATIONS;
         if is_much || self.is_flush_due {
             let state = Checkpoint {
                 position: (upto.index, upto.term),
@@ -362,6 +376,7 @@ impl DurableStateMachine for Machine {
             };
             self.flusher.flush(state, self.staged.earlier_files()?);
             (self.unflushed, self.is_flush_due) = ((upto.index, 0), false);
+            self.flushed_activations = activations;
         }
         self.flusher.check()
     }
