@@ -68,6 +68,7 @@ pub struct ClientQueues {
     pub writes: writer::Queue,
     /// One permit per concurrent reader.
     pub readers: Semaphore,
+    responding: Semaphore,
     threads: Arc<Semaphore>,
     backups: Arc<Semaphore>,
     operator_backups: Arc<Semaphore>,
@@ -82,6 +83,7 @@ impl Default for ClientQueues {
         Self {
             writes: writer::Queue::default(),
             readers: Semaphore::new(READERS),
+            responding: Semaphore::new(1),
             threads: Arc::new(Semaphore::new(THREADS)),
             backups: Arc::new(Semaphore::new(BACKUPS)),
             operator_backups: Arc::new(Semaphore::new(BACKUPS)),
@@ -96,6 +98,15 @@ impl ClientQueues {
     pub async fn wait_for_thread(&self) -> OwnedSemaphorePermit {
         let permit = Arc::clone(&self.threads).acquire_owned().await;
         permit.expect("semaphore should never be closed")
+    }
+
+    /// Lets the runtime's other tasks run between two responses of this database's writer.
+    ///
+    /// A group commit completes many requests at once. Without pacing, their responses and the
+    /// clients' next requests would fill the run queue, and delay the requests of other databases.
+    pub async fn pace_response(&self) {
+        let _permit = self.responding.acquire().await;
+        tokio::task::yield_now().await;
     }
 
     /// Returns a permit that the backup keeps until it ends.

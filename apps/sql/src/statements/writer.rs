@@ -74,7 +74,9 @@ pub async fn write(service: &Arc<Service>, database: &Arc<Database>, call: Arc<C
         };
         spawn_blocking(move || writer.run());
     }
-    answered.await.map_err(Failure::unknown)?
+    let outcome = answered.await;
+    database.traffic.pace_response().await;
+    outcome.map_err(Failure::unknown)?
 }
 
 impl Queue {

@@ -1,10 +1,12 @@
 //! Tests that clients are isolated from each other when their requests share one transaction.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
 
 use serde_json::{Value, json};
 
+use crate::statements::ClientQueues;
 use crate::statements::session_tests::{Database, ask};
 
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
@@ -253,4 +255,19 @@ fn no_op_write_sees_the_latest_state() {
             1
         );
     });
+}
+
+#[tokio::test]
+async fn burst_of_responses_does_not_delay_other_tasks() {
+    let queues = Arc::new(ClientQueues::default());
+    let responses = [(); 64].map(|()| {
+        let queues = Arc::clone(&queues);
+        tokio::spawn(async move { queues.pace_response().await })
+    });
+    // Like a read, this task passes through the run queue several times.
+    for _ in 0..4 {
+        tokio::task::yield_now().await;
+    }
+    let sent = responses.iter().filter(|task| task.is_finished()).count();
+    assert!(sent <= 8, "{sent} responses were sent first");
 }
