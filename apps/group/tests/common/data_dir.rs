@@ -115,7 +115,8 @@ pub fn check_quorum_loss_is_recovered(
     let survivor = cluster.serve_one(1, &[]);
     eventually(|| write(&survivor, 2));
     await_items(&survivor, 2);
-    await_items(&cluster.join(3, free_address(), &[]), 2);
+    let joined = cluster.join(3, free_address(), &[]);
+    await_items(&joined, 2);
     cluster.moment();
 }
 

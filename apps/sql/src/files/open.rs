@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
@@ -56,6 +56,8 @@ pub struct OpenFile {
     /// The main database file, without its WAL.
     pub plain: Mutex<File>,
     schema_version: AtomicU64,
+    /// Whether the state machine has used the file since it was opened.
+    pub(super) is_activated: AtomicBool,
     /// The file's path, page hashes and corruption status, which are kept after the file is closed.
     pub stored: Arc<StoredFile>,
     _permit: Permit,
@@ -91,6 +93,7 @@ impl OpenFile {
             views: Mutex::default(),
             plain: Mutex::new(plain),
             schema_version: AtomicU64::default(),
+            is_activated: AtomicBool::default(),
             stored,
             _permit: permit,
         })
@@ -106,13 +109,16 @@ impl OpenFile {
         self.schema_version.load(Ordering::SeqCst)
     }
 
-    /// Returns whether the WAL has room for another write. If the WAL is full, this method first
-    /// tries to truncate it. Without this attempt, a failed truncation would be retried only after
-    /// the next change, which the full WAL prevents.
+    /// Checkpoints the WAL if that is due, and returns whether it has room for another write. If
+    /// the WAL is full, this method first tries to truncate it. Without this attempt, a failed
+    /// truncation would be retried only after the next change, which the full WAL prevents.
     ///
     /// # Errors
     /// Returns an error if the size of the WAL cannot be read.
     pub fn make_room_in_wal(&self) -> io::Result<bool> {
+        if self.frames.committed()? >= wal::WRITER_CHECKPOINT_FRAMES {
+            wal::checkpoint(&lock(&self.own).connection);
+        }
         let (path, count) = (&self.stored.path, lock(&self.stored.hashes).len() as u32);
         if !wal::is_overfull(path, count)? {
             return Ok(true);
@@ -251,6 +257,10 @@ impl OpenFile {
             // not delete the WAL.
             own.connection = connect(&self.stored.path)?;
         }
+        if count < old_count {
+            // The main file shrinks only at a checkpoint.
+            wal::checkpoint(&own.connection);
+        }
         // Drop the page cache, because SQLite does not detect that the cached pages are outdated.
         Ok(own.connection.release_memory()?)
     }
@@ -284,7 +294,7 @@ impl OpenFile {
 
 /// Opens the main database file and checks its header. The check is needed because SQLite treats
 /// files with certain invalid headers as read-only, which would look like a disk fault.
-fn open_plain(path: &Path) -> Result<File, PagesError> {
+pub(super) fn open_plain(path: &Path) -> Result<File, PagesError> {
     let mut first = [0; HEADER_BYTES];
     let opened = File::open(path).and_then(|mut file| file.read_exact(&mut first).map(|()| file));
     let file = opened.map_err(|error| match error.kind() {
@@ -301,5 +311,6 @@ fn connect(path: &Path) -> Result<Connection, PagesError> {
     // A power loss may undo the last SQLite commits, but never only part of a commit. The lost
     // commits are replayed from the Raft log.
     connection.execute_batch("PRAGMA synchronous = NORMAL")?;
+    connection.pragma_update(None, "wal_autocheckpoint", wal::AUTO_CHECKPOINT_FRAMES)?;
     Ok(connection)
 }

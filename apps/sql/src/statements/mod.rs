@@ -4,6 +4,9 @@
 //! batches many requests into one SQLite transaction. Any other request runs in its own
 //! [`session`].
 
+mod alter_column;
+#[cfg(test)]
+mod alter_column_tests;
 pub mod call;
 pub mod change;
 pub mod client;
@@ -11,18 +14,28 @@ mod counters;
 #[cfg(test)]
 mod counters_tests;
 mod ffi;
+#[cfg(test)]
+mod functions_tests;
 pub mod hrana;
 mod keywords;
 pub mod pool;
+mod regexp;
+pub mod replacement;
 pub mod sandbox;
 #[cfg(test)]
 mod sandbox_tests;
+mod script;
+mod series;
 pub mod session;
 #[cfg(test)]
 pub mod session_tests;
 mod shared;
 pub mod statistics;
 pub mod streams;
+mod tokens;
+mod vacuum;
+#[cfg(test)]
+mod vacuum_tests;
 pub mod value;
 #[cfg(test)]
 mod value_tests;
@@ -55,6 +68,7 @@ pub struct ClientQueues {
     pub writes: writer::Queue,
     /// One permit per concurrent reader.
     pub readers: Semaphore,
+    responding: Semaphore,
     threads: Arc<Semaphore>,
     backups: Arc<Semaphore>,
     operator_backups: Arc<Semaphore>,
@@ -69,6 +83,7 @@ impl Default for ClientQueues {
         Self {
             writes: writer::Queue::default(),
             readers: Semaphore::new(READERS),
+            responding: Semaphore::new(1),
             threads: Arc::new(Semaphore::new(THREADS)),
             backups: Arc::new(Semaphore::new(BACKUPS)),
             operator_backups: Arc::new(Semaphore::new(BACKUPS)),
@@ -83,6 +98,15 @@ impl ClientQueues {
     pub async fn wait_for_thread(&self) -> OwnedSemaphorePermit {
         let permit = Arc::clone(&self.threads).acquire_owned().await;
         permit.expect("semaphore should never be closed")
+    }
+
+    /// Lets the runtime's other tasks run between two responses of this database's writer.
+    ///
+    /// A group commit completes many requests at once. Without pacing, their responses and the
+    /// clients' next requests would fill the run queue, and delay the requests of other databases.
+    pub async fn pace_response(&self) {
+        let _permit = self.responding.acquire().await;
+        tokio::task::yield_now().await;
     }
 
     /// Returns a permit that the backup keeps until it ends.
