@@ -12,10 +12,12 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use crate::empty_start::agreement::Agreement;
 use crate::error::{ArchiveError, MISSING, Result};
 use crate::platform::private_dirs;
 use crate::request::{Attempt, Timeouts};
 use crate::seal::{Key, seal, unseal};
+use crate::write::merge::MergePolicy;
 
 /// The minimum interval between two warnings about retries.
 const WARNING_INTERVAL: Duration = Duration::from_secs(20);
@@ -34,6 +36,9 @@ pub(crate) struct Bucket {
     pub is_dry_run: bool,
     /// Whether restores must work without creating a timeline.
     pub is_read_only: bool,
+    /// The only restore that may create a timeline, if the members have agreed on one.
+    pub agreement: Option<Agreement>,
+    pub merge_policy: MergePolicy,
     warned_at: Arc<Mutex<Option<Instant>>>,
     store: Arc<dyn ObjectStore>,
     directory: Option<PathBuf>,
@@ -59,6 +64,8 @@ impl Bucket {
             timeouts: Timeouts::OTHER,
             is_dry_run: false,
             is_read_only: false,
+            agreement: None,
+            merge_policy: MergePolicy::DEFAULT,
             warned_at: Arc::default(),
             store,
             directory,
@@ -129,6 +136,11 @@ impl Bucket {
         made.map_err(|error| self.failed(&error.to_string()))
     }
 
+    /// Returns whether the store is a directory that does not exist. Such a store appears empty.
+    pub fn is_directory_missing(&self) -> bool {
+        self.directory.as_ref().is_some_and(|path| !path.is_dir())
+    }
+
     /// Reads an object, and fails if it is missing.
     pub fn get(&self, name: &str) -> Result<Bytes> {
         self.get_all(&[name.into()])?.remove(0)
@@ -161,13 +173,9 @@ impl Bucket {
 
     /// Lists the objects in a directory, recursively.
     pub fn list(&self, dir: &str) -> Result<Vec<ObjectMeta>> {
-        Ok(self.list_all(&[dir.into()])?.remove(0))
-    }
-
-    /// Lists several directories concurrently.
-    pub fn list_all(&self, dirs: &[String]) -> Result<Vec<Vec<ObjectMeta>>> {
-        let paths: Vec<Path> = dirs.iter().map(|dir| dir.as_str().into()).collect();
-        self.call_all(paths, |store, path| store.list(Some(&path)).try_collect())
+        self.call(Path::from(dir), |store, path| {
+            store.list(Some(&path)).try_collect()
+        })
     }
 
     /// Returns the objects in a directory whose names sort after `name`.

@@ -1,11 +1,14 @@
 //! Lists the objects of a timeline. Objects with unrecognized names are ignored.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
 use object_store::ObjectMeta;
 
 use crate::bucket::Bucket;
 use crate::clock::{ClockSample, WallClock};
 use crate::error::{ArchiveError, Result};
-use crate::names::{SegmentName, SnapshotName, TimelineId};
+use crate::names::{LogObject, SegmentName, SnapshotName, TimelineId};
 use crate::segment::{ChainEnd, Segment};
 
 impl Bucket {
@@ -24,46 +27,86 @@ impl Bucket {
         Ok(WallClock::new(self.samples(end.timeline.id)?, end.clock))
     }
 
-    /// Returns the hourly segment directories, oldest first, starting with the one that contains
-    /// `first`.
-    pub fn hours(&self, timeline: TimelineId, first: SegmentName) -> Result<Vec<String>> {
-        let (first, mut hours) = (first.dir(timeline), Vec::new());
-        for day in self.dirs(&timeline.log())? {
-            if day >= first || first.starts_with(&day) {
-                hours.extend(self.dirs(&day)?);
-            }
+    /// Returns the [hours](SegmentName::hour) for which `dir` has a subdirectory, oldest first.
+    pub fn hours(&self, dir: &str) -> Result<Vec<String>> {
+        let mut hours = Vec::new();
+        for day in self.children(dir)? {
+            let of_day = self.children(&format!("{dir}/{day}"))?;
+            hours.extend(of_day.iter().map(|hour| format!("{day}/{hour}")));
         }
-        hours.retain(|hour| *hour >= first);
         Ok(hours)
     }
 
-    /// Returns the segments of an hour, oldest first.
-    pub fn segments(&self, hour: &str) -> Result<Vec<SegmentName>> {
-        self.names(hour, SegmentName::parse)
+    /// Returns the relative names of the subdirectories of `dir`.
+    fn children(&self, dir: &str) -> Result<BTreeSet<String>> {
+        let dirs = self.dirs(dir)?;
+        let names = dirs.iter().filter_map(|path| path.rsplit('/').next());
+        Ok(names.map(Into::into).collect())
+    }
+
+    /// Returns the original and merged segments of an hour, oldest first.
+    ///
+    /// The originals are listed first, so that a concurrent merge cannot hide a segment: if the
+    /// original is already deleted, its merged copy exists before the second listing starts.
+    pub fn log_of_hour(&self, timeline: TimelineId, hour: &str) -> Result<Vec<LogObject>> {
+        let dir = format!("{}/{hour}", timeline.log());
+        let mut objects = self.names(&dir, LogObject::parse_original)?;
+        objects.extend(self.merged_of_hour(timeline, hour)?);
+        objects.sort();
+        Ok(objects)
+    }
+
+    pub fn merged_of_hour(&self, timeline: TimelineId, hour: &str) -> Result<Vec<LogObject>> {
+        self.names(
+            &format!("{}/{hour}", timeline.merged()),
+            LogObject::parse_merged,
+        )
+    }
+
+    /// Returns all original and merged segments, and their total size. As in
+    /// [`log_of_hour`](Self::log_of_hour), the originals are listed first.
+    pub fn log(&self, timeline: TimelineId) -> Result<(Vec<LogObject>, u64)> {
+        let (mut objects, mut bytes) = (Vec::new(), 0);
+        let mut add = |listed: Vec<ObjectMeta>, parse: fn(&str) -> Option<LogObject>| {
+            bytes += listed.iter().map(|object| object.size).sum::<u64>();
+            objects.extend(parsed(&listed, parse));
+        };
+        for hour in self.hours(&timeline.log())? {
+            let dir = format!("{}/{hour}", timeline.log());
+            add(self.list(&dir)?, LogObject::parse_original);
+        }
+        add(self.list(&timeline.merged())?, LogObject::parse_merged);
+        Ok((objects, bytes))
     }
 
     /// Returns the end of a timeline, or `None` if the timeline has no segments. Corrupt segments
     /// are skipped, so that a single corrupt segment cannot block all restores.
     pub fn end(&self, timeline: TimelineId) -> Result<Option<ChainEnd>> {
-        let first_intact = |segments: Vec<SegmentName>| {
-            let mut ends = segments
+        let last_intact = |objects: Vec<LogObject>| {
+            let mut ends = objects
                 .into_iter()
-                .rev()
-                .map(|segment| self.end_of(timeline, segment));
-            ends.find(|end| !matches!(end, Err(ArchiveError::Corrupt { .. })))
+                .map(|object| self.end_of(timeline, object));
+            ends.rfind(|end| !matches!(end, Err(ArchiveError::Corrupt { .. })))
         };
-        for day in self.dirs(&timeline.log())?.iter().rev() {
-            for hour in self.dirs(day)?.iter().rev() {
-                if let Some(end) = first_intact(self.segments(hour)?) {
+        let newest_first = |suffix: &str| -> Result<_> {
+            let mut names = self.children(&(timeline.log() + suffix))?;
+            names.extend(self.children(&(timeline.merged() + suffix))?);
+            Ok(names.into_iter().rev())
+        };
+        for day in newest_first("")? {
+            for hour in newest_first(&format!("/{day}"))? {
+                if let Some(end) =
+                    last_intact(self.log_of_hour(timeline, &format!("{day}/{hour}"))?)
+                {
                     return end.map(Some);
                 }
             }
         }
-        first_intact(vec![SegmentName::BEGIN]).transpose()
+        last_intact(vec![SegmentName::BEGIN.into()]).transpose()
     }
 
-    pub fn end_of(&self, timeline: TimelineId, segment: SegmentName) -> Result<ChainEnd> {
-        Ok(self.read::<Segment>(&segment.path(timeline))?.end)
+    pub fn end_of(&self, timeline: TimelineId, object: impl Into<LogObject>) -> Result<ChainEnd> {
+        Ok(self.read::<Segment>(&object.into().path(timeline))?.end)
     }
 
     pub fn names<N: Ord>(&self, dir: &str, parse: fn(&str) -> Option<N>) -> Result<Vec<N>> {
@@ -79,4 +122,18 @@ pub(crate) fn parsed<N: Ord>(objects: &[ObjectMeta], parse: fn(&str) -> Option<N
     let mut names: Vec<N> = names.collect();
     names.sort();
     names
+}
+
+/// Sorts objects, and omits those whose segments are all contained in a merged segment.
+pub(crate) fn without_duplicates(mut objects: Vec<LogObject>) -> Vec<LogObject> {
+    objects.sort_by_key(|object| (object.first.number, Reverse(*object)));
+    objects.dedup_by(|object, previous| object.last <= previous.last);
+    objects
+}
+
+/// Groups objects into non-empty runs of consecutively numbered segments, oldest first.
+pub(crate) fn runs(objects: Vec<LogObject>) -> Vec<Vec<LogObject>> {
+    let objects = without_duplicates(objects);
+    let runs = objects.chunk_by(|a, b| b.first.number <= a.last.saturating_add(1));
+    runs.map(Vec::from).collect()
 }

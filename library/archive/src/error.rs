@@ -61,6 +61,22 @@ pub enum ArchiveError {
         /// A description of the problem.
         what: String,
     },
+    /// The object store has lost segments.
+    #[error("segments {first} to {last} of timeline {timeline} are missing")]
+    MissingSegments {
+        /// The id of the timeline.
+        timeline: TimelineId,
+        /// The number of the first missing segment.
+        first: u64,
+        /// The number of the last missing segment.
+        last: u64,
+    },
+    /// [Verification](crate::Archive::verify) has found these problems.
+    #[error(
+        "the archive has missing or corrupt objects:\n  {}",
+        Vec::from_iter(.0.iter().map(ToString::to_string)).join("\n  ")
+    )]
+    Verification(Vec<Self>),
     /// An object has a valid checksum, but this version cannot decode it.
     #[error(
         "archive object {object} is intact but cannot be decoded: {reason}; it may have been \
@@ -196,6 +212,10 @@ impl ArchiveError {
     pub(crate) fn corrupt(object: &str, what: impl Into<String>) -> Self {
         let (object, what) = (object.into(), what.into());
         Self::Corrupt { object, what }
+    }
+
+    pub(crate) fn is_missing(&self) -> bool {
+        matches!(self, Self::Corrupt { what, .. } if what == MISSING)
     }
 
     pub(crate) fn unreadable(object: &str, reason: impl ToString) -> Self {

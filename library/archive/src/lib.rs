@@ -7,7 +7,9 @@
 //! - [`Archive::write`] archives a running cluster.
 //! - [`Archive::replay`] replays a new state machine up to a [`RecoveryTarget`], and
 //!   [`PastState::restore`] creates a new cluster from the result.
-//! - [`Archive::contents`] lists the time ranges that can be restored.
+//! - [`Archive::contents`] lists the time ranges that can be restored, and [`Archive::verify`]
+//!   checks that their objects are intact.
+//! - [`Archive::restore_if_empty`] restores a cluster at startup if it has lost all of its disks.
 //!
 //! Each cluster writes its own *timeline*, and a restored cluster starts a new one. See
 //! `library/examples/archive.rs` for a complete program.
@@ -22,7 +24,9 @@
 pub mod args;
 mod bucket;
 mod catalog;
+mod chain;
 mod clock;
+mod empty_start;
 mod error;
 mod http;
 mod names;
@@ -37,6 +41,7 @@ mod tests;
 pub mod time;
 mod timeline;
 mod url;
+mod verify;
 #[cfg(feature = "clap")]
 mod work_dir;
 mod write;

@@ -5,7 +5,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use chrono::NaiveDateTime;
-use little_raft_core::codec_struct;
+use little_raft_core::{Codec, codec_struct};
+use ring::digest::{SHA256, digest};
 
 use crate::clock::ClockSample;
 use crate::time::calendar;
@@ -28,6 +29,16 @@ pub(crate) struct SegmentName {
     pub from: u64,
 }
 
+/// The name of an object that holds one original segment, or consecutive segments of one hour that
+/// have been merged. Objects are ordered by their last segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LogObject {
+    /// The number of the last segment.
+    pub last: u64,
+    pub is_merged: bool,
+    pub first: SegmentName,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SnapshotName {
     /// The earliest time that can be restored from the snapshot.
@@ -45,8 +56,23 @@ codec_struct! {
 }
 
 impl TimelineId {
+    /// Returns an id that all members compute from the same `inputs`.
+    pub(crate) fn derive(inputs: &[u64]) -> Self {
+        let mut id = [0; 8];
+        id.copy_from_slice(&digest(&SHA256, &inputs.to_vec().to_bytes()).as_ref()[..8]);
+        Self(u64::from_le_bytes(id))
+    }
+
     pub(crate) fn log(self) -> String {
         format!("{self}/log")
+    }
+
+    pub(crate) fn merged(self) -> String {
+        format!("{self}/merged")
+    }
+
+    pub(crate) fn claims(self) -> String {
+        format!("{self}/claims")
     }
 
     pub(crate) fn snapshots(self) -> String {
@@ -88,9 +114,14 @@ impl SegmentName {
     /// The first segment of a timeline, which has no predecessor and therefore no start time.
     pub const BEGIN: Self = Self { number: 0, from: 0 };
 
+    /// Returns the day and hour in which the segment starts, as a relative path.
+    pub fn hour(self) -> String {
+        calendar(self.from).format("%F/%H").to_string()
+    }
+
     /// Returns the directory for the segment's hour.
     pub fn dir(self, timeline: TimelineId) -> String {
-        format!("{}/{}", timeline.log(), calendar(self.from).format("%F/%H"))
+        format!("{}/{}", timeline.log(), self.hour())
     }
 
     pub fn path(self, timeline: TimelineId) -> String {
@@ -105,6 +136,45 @@ impl SegmentName {
         let (from, number) = file.split_once('_')?;
         let (from, number) = (time(from)?, number.parse().ok()?);
         Some(Self { number, from })
+    }
+}
+
+impl LogObject {
+    pub fn path(self, timeline: TimelineId) -> String {
+        let Self { first, last, .. } = self;
+        if !self.is_merged {
+            return first.path(timeline);
+        }
+        let (dir, from) = (timeline.merged(), calendar(first.from).format(TIME));
+        format!("{dir}/{}/{from}_{}_{last}", first.hour(), first.number)
+    }
+
+    pub fn parse_original(file: &str) -> Option<Self> {
+        SegmentName::parse(file).map(Self::from)
+    }
+
+    pub fn parse_merged(file: &str) -> Option<Self> {
+        let (first, last) = file.rsplit_once('_')?;
+        let (first, last) = (SegmentName::parse(first)?, last.parse().ok()?);
+        (first.number <= last).then_some(Self {
+            last,
+            is_merged: true,
+            first,
+        })
+    }
+
+    pub fn contains(self, segment: SegmentName) -> bool {
+        self.first == segment || (self.first.number < segment.number && segment.number <= self.last)
+    }
+}
+
+impl From<SegmentName> for LogObject {
+    fn from(first: SegmentName) -> Self {
+        Self {
+            last: first.number,
+            is_merged: false,
+            first,
+        }
     }
 }
 

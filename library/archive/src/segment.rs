@@ -1,5 +1,5 @@
 //! Segments. The log of a timeline is a chain of segments, each with about half a second of
-//! entries.
+//! entries. A merged segment has the entries of several segments, and the end of the last one.
 
 use little_raft::raw::Position;
 use little_raft::storage::Entry;
@@ -48,6 +48,27 @@ pub(crate) struct ChainEnd {
 codec_struct! {
     Segment { end, entries }
     ChainEnd { name, run, until, last, directories, revision, retention, idle_interval, clock, timeline }
+}
+
+impl Segment {
+    /// Returns whether this segment, which starts at `first`, directly follows `previous`.
+    pub fn follows(&self, first: SegmentName, previous: &ChainEnd) -> bool {
+        let index = previous.last.0.index.saturating_add(1);
+        let entry = self.entries.first();
+        first == previous.next() && entry.is_none_or(|entry| entry.position.index == index)
+    }
+
+    /// Returns whether this merged segment makes `other` redundant.
+    pub fn includes(&self, other: &Self) -> bool {
+        let first = other
+            .entries
+            .first()
+            .map_or(0, |entry| entry.position.index);
+        let start = self
+            .entries
+            .partition_point(|entry| entry.position.index < first);
+        other.end.until <= self.end.until && self.entries[start..].starts_with(&other.entries)
+    }
 }
 
 impl ChainEnd {

@@ -29,6 +29,17 @@ pub(crate) struct Manifest {
 
 codec_struct! { Manifest { position, first, begun, parts } }
 
+impl Manifest {
+    pub fn part_names(self, timeline: TimelineId) -> impl Iterator<Item = String> {
+        let dir = timeline.parts_of(self.begun);
+        (1..=self.parts).map(move |number| part_name(&dir, number))
+    }
+}
+
+fn part_name(dir: &str, number: u64) -> String {
+    format!("{dir}/{number:06}")
+}
+
 /// The parts of one snapshot as a stream.
 pub(crate) struct Parts {
     bucket: Bucket,
@@ -71,7 +82,7 @@ impl Parts {
 
     fn next_name(&mut self) -> String {
         self.next += 1;
-        format!("{}/{:06}", self.dir, self.next)
+        part_name(&self.dir, self.next)
     }
 }
 

@@ -139,7 +139,14 @@ impl Bucket {
         // other caller retries, and then takes the new timeline's revision into account.
         loop {
             let (timelines, mut highest) = (self.timelines()?, revision);
-            if let Some(origin) = &origin {
+            let mut new = Timeline::after(&timelines)?;
+            if let (Some(origin), Some(agreement)) = (&origin, self.agreement) {
+                agreement.check(self, origin)?;
+                if let Some(created) = timelines.iter().find(|other| other.id == agreement.id) {
+                    return Ok(created.branch());
+                }
+                (new.id, new.cluster) = (agreement.id, agreement.id.0);
+            } else if let Some(origin) = &origin {
                 self.check_first(origin, &timelines)?;
             }
             for other in &timelines {
@@ -152,7 +159,7 @@ impl Bucket {
             let timeline = Timeline {
                 revision: highest.saturating_add(headroom),
                 origin: origin.clone(),
-                ..Timeline::after(&timelines)?
+                ..new
             };
             if self.create(&timeline.path(), &timeline)? {
                 return Ok(timeline.branch());

@@ -9,6 +9,7 @@ pub use little_raft_engine::identity::cluster_id;
 pub use little_raft_engine::startup_decision::{PeerReply, is_token_of};
 pub use little_raft_engine::stopwatch::Stopwatch;
 
+pub use crate::builder::initial_member::InitialMember;
 pub use crate::builtin::WalStorage;
 #[cfg(feature = "net")]
 pub use crate::builtin::{TcpCluster, identify_peer};

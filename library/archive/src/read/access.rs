@@ -1,8 +1,6 @@
 //! Restores that leave the archive unchanged: dry runs, and restores from a read-only store.
 
-use little_raft::cluster::Codec;
 use object_store::PutMode;
-use ring::digest::{SHA256, digest};
 
 use crate::Archive;
 use crate::bucket::Bucket;
@@ -61,10 +59,7 @@ impl Bucket {
             .into_iter()
             .map(|timeline| timeline.revision);
         let revision = starts.fold(revision, u64::max).saturating_add(headroom);
-        let state = vec![origin.timeline.0, origin.index, origin.members, revision];
-        let mut id = [0; 8];
-        id.copy_from_slice(&digest(&SHA256, &state.to_bytes()).as_ref()[..8]);
-        let id = TimelineId(u64::from_le_bytes(id));
+        let id = TimelineId::derive(&[origin.timeline.0, origin.index, origin.members, revision]);
         Ok(Branch { id, revision })
     }
 }

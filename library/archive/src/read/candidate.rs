@@ -15,7 +15,7 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// A timeline that has at least one segment.
 #[derive(Clone)]
-pub(super) struct Candidate {
+pub(crate) struct Candidate {
     pub id: TimelineId,
     /// The snapshots, oldest first.
     pub snapshots: Vec<SnapshotName>,
@@ -24,7 +24,7 @@ pub(super) struct Candidate {
 }
 
 /// The start of a replay.
-pub(super) struct Choice {
+pub(crate) struct Choice {
     pub from: Candidate,
     pub snapshot: SnapshotName,
     /// The timeline whose starting point was requested.

@@ -5,14 +5,12 @@ use std::ops::RangeInclusive;
 use std::time::SystemTime;
 
 use crate::Archive;
+use crate::catalog::runs;
 use crate::clock::{ClockSample, WallClock};
 use crate::error::{ArchiveError, Result};
-use crate::names::{SegmentName, SnapshotName, TimelineId};
+use crate::names::{LogObject, SnapshotName, TimelineId};
 use crate::time::{Utc, system_time};
 use crate::timeline::Timeline;
-
-/// The number of hourly directories that are listed concurrently. A busy hour has 7,200 objects.
-const LISTED_MAX: usize = 16;
 
 /// All timelines of an archive, oldest first. Its `Display` output is a human-readable listing.
 #[derive(Clone, Debug)]
@@ -51,8 +49,8 @@ pub struct Span {
 }
 
 impl Archive {
-    /// Lists the timelines in the archive. The listing is based on object names, so only a
-    /// [replay](Self::replay) proves that the objects are intact.
+    /// Lists the timelines in the archive. The listing is based on object names, so use
+    /// [`verify`](Self::verify) to check that the objects are intact.
     ///
     /// # Errors
     /// Returns an error if a request to the store fails, the key is wrong, or the archive is empty.
@@ -74,14 +72,14 @@ impl Archive {
 
     fn overview(&self, timeline: &Timeline) -> Result<TimelineSummary> {
         let (id, snapshots) = (timeline.id, self.bucket.snapshots(timeline.id)?);
-        let (runs, log_bytes) = self.runs(id)?;
+        let (log, log_bytes) = self.bucket.log(id)?;
         let latest = self
             .bucket
             .end(id)?
             .map_or_else(ClockSample::default, |end| end.clock);
         let clock = WallClock::new(self.bucket.samples(id)?, latest);
         let (mut spans, mut ends_with_gap) = (Vec::new(), false);
-        for run in runs {
+        for run in runs(log) {
             let span = self.span(id, &run, &snapshots, &clock)?;
             ends_with_gap = span.as_ref().is_none_or(|(_, is_cut)| *is_cut);
             spans.extend(span.map(|(span, _)| span));
@@ -102,34 +100,19 @@ impl Archive {
         })
     }
 
-    /// Returns the runs of consecutively numbered segments, and the total size of all segments.
-    fn runs(&self, timeline: TimelineId) -> Result<(Vec<RangeInclusive<SegmentName>>, u64)> {
-        let (mut runs, mut bytes) = (Vec::<RangeInclusive<SegmentName>>::new(), 0);
-        for hours in self
-            .bucket
-            .hours(timeline, SegmentName::BEGIN)?
-            .chunks(LISTED_MAX)
-        {
-            let objects = self.bucket.list_all(hours)?.concat();
-            bytes += objects.iter().map(|object| object.size).sum::<u64>();
-            for name in crate::catalog::parsed(&objects, SegmentName::parse) {
-                let before = runs.pop_if(|run| run.end().number + 1 == name.number);
-                runs.push(before.map_or(name, |run| *run.start())..=name);
-            }
-        }
-        Ok((runs, bytes))
-    }
-
     /// Returns the restorable range of a run of consecutive segments that has a snapshot. Also
     /// returns whether the run's last segment is unusable.
     fn span(
         &self,
         timeline: TimelineId,
-        run: &RangeInclusive<SegmentName>,
+        run: &[LogObject],
         snapshots: &[SnapshotName],
         clock: &WallClock,
     ) -> Result<Option<(Span, bool)>> {
-        let numbers = run.start().number..=run.end().number;
+        let Some((&last, earlier)) = run.split_last() else {
+            return Ok(None);
+        };
+        let numbers = run[0].first.number..=last.last;
         let Some(first) = snapshots
             .iter()
             .find(|snapshot| numbers.contains(&snapshot.segment))
@@ -140,41 +123,15 @@ impl Archive {
             Err(ArchiveError::Corrupt { .. }) => Ok(None),
             end => end.map(|end| Some(end).filter(|last| !last.is_gap())),
         };
-        let (end, is_cut) = match whole(*run.end())? {
-            Some(end) => (Some(end), false),
-            None => (
-                self.before(timeline, *run.end())?
-                    .map(whole)
-                    .transpose()?
-                    .flatten(),
-                true,
-            ),
+        let (end, is_cut) = match (whole(last)?, earlier.last()) {
+            (None, Some(previous)) => (whole(*previous)?, true),
+            (end, _) => (end, false),
         };
         let span = end.filter(|end| end.until >= first.time).map(|end| Span {
             time_range: clock.at(first.time)..=clock.at(end.until),
             revisions: first.revision..=end.revision,
         });
         Ok(span.map(|span| (span, is_cut)))
-    }
-
-    /// Returns the segment that precedes `segment`.
-    fn before(&self, timeline: TimelineId, segment: SegmentName) -> Result<Option<SegmentName>> {
-        let hours = self.bucket.hours(timeline, SegmentName::BEGIN)?;
-        for hour in hours
-            .iter()
-            .rev()
-            .filter(|dir| **dir <= segment.dir(timeline))
-        {
-            if let Some(before) = self
-                .bucket
-                .segments(hour)?
-                .into_iter()
-                .rfind(|name| *name < segment)
-            {
-                return Ok(Some(before));
-            }
-        }
-        Ok(None)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Loads a snapshot, and applies the segments after it up to a recovery target. A missing entry is
 //! an error, and is never skipped.
 
-use std::collections::VecDeque;
 use std::io;
 
 use little_raft::raw::RawStateMachine;
@@ -11,14 +10,12 @@ use little_raft_tools::replay::Replay;
 use super::choose::{Candidate, Choice};
 use super::{PastState, RecoveryTarget};
 use crate::Archive;
-use crate::bucket::{Bucket, decode};
+use crate::chain::Chain;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SegmentName, TimelineId};
 use crate::segment::{ChainEnd, Segment};
 use crate::time::system_time;
 
-/// The number of segments that are fetched concurrently.
-const FETCHED_MAX: usize = 32;
 /// How far a replay reads past its target time, in nanoseconds. This margin is needed because an
 /// entry that is committed long after its timestamp appears in a later segment.
 const UNCOMMITTED_MAX: u64 = 10_000_000_000;
@@ -67,7 +64,7 @@ impl Archive {
         let mut pass = |goal: &Goal<M>| -> Result<_> {
             let (mut replay, first, snapshot) =
                 self.bucket.load_intact(&mut new, &from, snapshot)?;
-            let segments = Segments::from(&self.bucket, from.id, first)?;
+            let segments = Chain::new(&self.bucket, from.id, first);
             let until = follow(&mut replay, segments, goal, &from)?;
             Ok((replay, snapshot, until))
         };
@@ -108,7 +105,7 @@ impl Archive {
 /// Applies segments up to the goal, and returns the time at which the last of them ends.
 fn follow<M: RawStateMachine>(
     replay: &mut Replay<M>,
-    mut segments: Segments<'_>,
+    mut segments: Chain<'_>,
     goal: &Goal<M>,
     timeline: &Candidate,
 ) -> Result<u64> {
@@ -211,57 +208,5 @@ impl<M: RawStateMachine> Goal<M> {
             Self::Index(index) => replay.position().index >= index,
             Self::ChainEnd | Self::Time(_) => false,
         }
-    }
-}
-
-/// The segments of a timeline in order, up to the first gap.
-struct Segments<'a> {
-    bucket: &'a Bucket,
-    timeline: TimelineId,
-    expected: SegmentName,
-    /// The hourly directories that have not been listed yet. `listed` holds the segments that have
-    /// not been fetched yet, and `fetched` holds the segments that have not been consumed yet.
-    hours: VecDeque<String>,
-    listed: VecDeque<SegmentName>,
-    fetched: VecDeque<Result<Segment>>,
-}
-
-impl<'a> Segments<'a> {
-    fn from(bucket: &'a Bucket, timeline: TimelineId, first: SegmentName) -> Result<Self> {
-        Ok(Self {
-            bucket,
-            timeline,
-            expected: first,
-            hours: bucket.hours(timeline, first)?.into(),
-            listed: VecDeque::new(),
-            fetched: VecDeque::new(),
-        })
-    }
-
-    fn next(&mut self) -> Result<Option<Segment>> {
-        if self.fetched.is_empty() {
-            self.fetch()?;
-        }
-        let segment = self.fetched.pop_front().transpose()?;
-        let segment =
-            segment.filter(|found| found.end.name == self.expected && !found.end.is_gap());
-        Ok(segment.inspect(|found| self.expected = found.end.next()))
-    }
-
-    fn fetch(&mut self) -> Result<()> {
-        while self.listed.is_empty() {
-            let Some(hour) = self.hours.pop_front() else {
-                return Ok(());
-            };
-            self.listed = self.bucket.segments(&hour)?.into();
-            self.listed.retain(|name| *name >= self.expected);
-        }
-        let some = self.listed.drain(..self.listed.len().min(FETCHED_MAX));
-        let names: Vec<String> = some.map(|name| name.path(self.timeline)).collect();
-        let contents = names.iter().zip(self.bucket.get_all(&names)?);
-        self.fetched = contents
-            .map(|(name, content)| decode(name, content?))
-            .collect();
-        Ok(())
     }
 }

@@ -3,14 +3,18 @@
 mod archiver;
 mod choice;
 mod clocks;
+mod compaction;
+mod empty_start;
 mod failures;
 mod http;
 mod point_in_time;
 mod restores;
 mod retention;
+mod simulated;
 mod skips;
 mod store;
 mod timelines;
+mod verification;
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -91,7 +95,7 @@ struct Member {
 }
 
 /// Returns a builder for a single-replica cluster, without a storage.
-fn alone() -> Builder<List> {
+fn alone<M: RawStateMachine>() -> Builder<M> {
     let builder = Replica::builder(1)
         .members([(1, "")])
         .options(|options| options.timeout = TIMEOUT);
@@ -179,11 +183,16 @@ fn spans(archive: &Archive) -> Vec<Vec<Span>> {
 
 /// Returns the names of the segments, oldest first.
 fn segments(archive: &Archive) -> Vec<String> {
+    objects_with(archive, "/log/2")
+}
+
+/// Returns the sorted names of the objects that contain `pattern`.
+fn objects_with(archive: &Archive, pattern: &str) -> Vec<String> {
     let objects = archive.bucket.list("").expect("listing should succeed");
     let names = objects
         .into_iter()
         .map(|object| String::from(object.location));
-    names.filter(|name| name.contains("/log/2")).collect()
+    names.filter(|name| name.contains(pattern)).collect()
 }
 
 /// Compacts all current entries out of a replica's log.

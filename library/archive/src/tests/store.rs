@@ -1,7 +1,7 @@
 //! An in-memory object store with fault injection.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
@@ -30,6 +30,8 @@ pub enum Fault {
     PartsUnavailable,
     /// Objects are listed, but reading them returns "not found".
     NotFound,
+    /// Writes succeed, but store garbage.
+    CorruptWrites,
 }
 
 #[derive(Debug, Default)]
@@ -37,6 +39,8 @@ pub struct FaultyStore {
     objects: InMemory,
     fault: Mutex<Fault>,
     writes: AtomicU64,
+    /// The number of operations until a simulated crash.
+    budget: Arc<Mutex<Option<u64>>>,
     /// The times of the writes that [`Fault::Full`] rejected.
     pub rejected: Mutex<Vec<Instant>>,
 }
@@ -46,11 +50,21 @@ impl FaultyStore {
         *self.fault.lock().expect("lock should not be poisoned") = fault;
     }
 
+    /// Runs `work` as if its process were killed after this many operations: no later operation
+    /// reaches the store. Each object of a bulk deletion counts as one operation.
+    pub fn crash_after<T>(&self, operations: u64, work: impl FnOnce() -> T) -> T {
+        *self.budget.lock().unwrap() = Some(operations);
+        let outcome = work();
+        *self.budget.lock().unwrap() = None;
+        outcome
+    }
+
     fn fault(&self) -> Fault {
         *self.fault.lock().expect("lock should not be poisoned")
     }
 
     fn check(&self) -> Result<()> {
+        spend(&self.budget)?;
         let path = String::new();
         Err(match self.fault() {
             Fault::Offline => generic(io::ErrorKind::ConnectionRefused),
@@ -65,6 +79,15 @@ impl FaultyStore {
             _ => return Ok(()),
         })
     }
+}
+
+fn spend(budget: &Mutex<Option<u64>>) -> Result<()> {
+    if let Some(left) = &mut *budget.lock().unwrap() {
+        *left = left
+            .checked_sub(1)
+            .ok_or_else(|| generic(io::ErrorKind::Interrupted))?;
+    }
+    Ok(())
 }
 
 fn generic(kind: io::ErrorKind) -> Error {
@@ -112,6 +135,10 @@ impl ObjectStore for FaultyStore {
             Fault::Unconditional => PutOptions::default(),
             _ => options,
         };
+        let payload = match self.fault() {
+            Fault::CorruptWrites => "garbage".into(),
+            _ => payload,
+        };
         let written = self.objects.put_opts(path, payload, options).await;
         match self.fault() {
             Fault::LostAnswers => Err(generic(io::ErrorKind::TimedOut)),
@@ -142,7 +169,9 @@ impl ObjectStore for FaultyStore {
         &self,
         paths: BoxStream<'static, Result<Path>>,
     ) -> BoxStream<'static, Result<Path>> {
-        self.objects.delete_stream(paths)
+        let budget = self.budget.clone();
+        let paths = paths.map(move |path| spend(&budget).and(path));
+        self.objects.delete_stream(paths.boxed())
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {

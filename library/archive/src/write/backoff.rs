@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub(super) struct Backoff {
+pub(crate) struct Backoff {
     min: Duration,
     max: Duration,
     next: Duration,

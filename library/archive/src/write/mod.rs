@@ -3,13 +3,16 @@
 
 mod backoff;
 mod drain;
+mod maintenance;
+pub(crate) mod merge;
 mod monitor;
-mod prune;
+pub(crate) mod prune;
 mod segments;
 mod snapshots;
 mod status;
 mod takeover;
 mod task;
+mod thin;
 mod writer;
 
 use std::sync::Arc;
@@ -21,7 +24,7 @@ use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use tokio_util::sync::CancellationToken;
 
-use self::backoff::Backoff;
+pub(crate) use self::backoff::Backoff;
 use self::monitor::Monitor;
 use self::status::Progress;
 pub use self::status::Status;
@@ -51,7 +54,8 @@ pub struct Settings {
     /// cluster writes two objects to the store per `max_lag` interval.
     pub max_lag: Duration,
     /// The interval between snapshots, which bounds the number of entries that a restore replays.
-    /// Defaults to 1 hour.
+    /// Defaults to 1 hour. An idle cluster takes only every 24th snapshot, and snapshots from
+    /// before yesterday are thinned out to one per day.
     pub snapshot_interval: Duration,
     /// How far back point-in-time recovery is possible. Defaults to 14 days.
     pub retention: Duration,

@@ -1,15 +1,16 @@
 //! Deletes objects that are outside the retention period. Manifests are deleted first, so that a
 //! crash never leaves a snapshot without its parts or segments.
 
+use super::thin::{newest_stable, thin};
 use crate::bucket::Bucket;
 use crate::error::Result;
 use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::snapshot::Manifest;
 use crate::timeline::Timeline;
 
-/// Prunes all timelines. `newest` is the newest snapshot of `own`, and `retention` is in
-/// nanoseconds.
-pub(super) fn prune(
+/// Prunes all timelines, and thins out the snapshots of `own`. `newest` is the newest snapshot of
+/// `own`, and `retention` is in nanoseconds.
+pub(crate) fn prune(
     bucket: &Bucket,
     own: &Timeline,
     newest: SnapshotName,
@@ -24,7 +25,12 @@ pub(super) fn prune(
     let now = newest
         .time
         .min(stored_at.map_or(0, |nanos| nanos.max(0) as u64));
-    keep_from(bucket, own.id, now.saturating_sub(retention))?;
+    let pruned = prune_own(bucket, own.id, now, retention);
+    pruned.and(thin(bucket, own.id, now))?;
+    prune_others(bucket, own, newest, now)
+}
+
+fn prune_others(bucket: &Bucket, own: &Timeline, newest: SnapshotName, now: u64) -> Result<()> {
     for other in bucket
         .timelines()?
         .iter()
@@ -37,12 +43,12 @@ pub(super) fn prune(
         // Otherwise, an empty cluster that was started by mistake could delete the only backup of a
         // cluster that stopped long ago.
         if end.until.max(own.opened) < now.saturating_sub(end.retention) {
-            bucket.delete(
-                bucket
-                    .snapshots(other.id)?
-                    .iter()
-                    .map(|snapshot| snapshot.path(other.id)),
-            )?;
+            let snapshots = bucket.snapshots(other.id)?;
+            if !snapshots.is_empty() {
+                bucket.verify_snapshot(own.id, newest)?;
+            }
+            bucket.delete(snapshots.iter().map(|snapshot| snapshot.path(other.id)))?;
+            bucket.delete_dir(&other.id.claims())?;
             // Keep the last segment, because it records the highest revision.
             remove_before(bucket, other.id, u64::MAX, end.name)?;
         }
@@ -50,15 +56,20 @@ pub(super) fn prune(
     Ok(())
 }
 
-/// Finds the newest snapshot from which the time `oldest` can be restored, and deletes all objects
-/// that are older than that snapshot.
-fn keep_from(bucket: &Bucket, timeline: TimelineId, oldest: u64) -> Result<()> {
+/// Finds a snapshot from which the whole retention period can be restored. If it is intact, deletes
+/// all objects that are older than that snapshot.
+fn prune_own(bucket: &Bucket, timeline: TimelineId, now: u64, retention: u64) -> Result<()> {
     let mut old = bucket.snapshots(timeline)?;
-    old.retain(|snapshot| snapshot.time <= oldest);
-    let Some(kept) = old.pop() else {
+    old.retain(|snapshot| snapshot.time <= now.saturating_sub(retention));
+    let Some(kept) = newest_stable(&old, now) else {
         return Ok(());
     };
-    let kept: Manifest = bucket.read(&kept.path(timeline))?;
+    old.retain(|snapshot| *snapshot < kept);
+    let kept: Manifest = if old.is_empty() {
+        bucket.read(&kept.path(timeline))?
+    } else {
+        bucket.verify_snapshot(timeline, kept)?
+    };
     bucket.delete(old.iter().map(|snapshot| snapshot.path(timeline)))?;
     remove_before(bucket, timeline, kept.begun, kept.first)
 }
@@ -81,13 +92,7 @@ fn remove_before(
     samples.retain(|sample| sample.cluster <= first.from);
     samples.pop();
     bucket.delete(samples.iter().map(|sample| sample.path(timeline)))?;
-    let hours = bucket.hours(timeline, SegmentName::BEGIN)?;
-    for hour in hours.iter().filter(|name| **name <= first.dir(timeline)) {
-        let old = bucket
-            .segments(hour)?
-            .into_iter()
-            .filter(|segment| *segment < first);
-        bucket.delete(old.map(|segment| segment.path(timeline)))?;
-    }
-    Ok(())
+    let (mut old, _) = bucket.log(timeline)?;
+    old.retain(|object| object.last < first.number);
+    bucket.delete(old.iter().map(|object| object.path(timeline)))
 }

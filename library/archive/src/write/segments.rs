@@ -12,7 +12,7 @@ use crate::error::{ArchiveError, Result};
 use crate::names::SegmentName;
 use crate::segment::{ChainEnd, Segment};
 use crate::time::cluster_time;
-use crate::time::duration_nanos;
+use crate::time::{duration_nanos, nanos};
 use crate::timeline::Timeline;
 
 /// The idle interval is `IDLE` times `max_lag`, capped at `IDLE_MAX`. It is never shorter than
@@ -77,7 +77,7 @@ impl<M: RawStateMachine> Job<M> {
             clock,
         )?;
         let entries = Vec::new();
-        self.create(timeline, Segment { end, entries })
+        self.create(Segment { end, entries })
     }
 
     pub(super) fn end(
@@ -103,11 +103,10 @@ impl<M: RawStateMachine> Job<M> {
         })
     }
 
-    pub(super) fn create(&self, timeline: &Timeline, segment: Segment) -> Result<ChainEnd> {
-        if self
-            .bucket
-            .create(&segment.end.name.path(timeline.id), &segment)?
-        {
+    pub(super) fn create(&self, segment: Segment) -> Result<ChainEnd> {
+        // Only the wall clock includes the time for which the host was suspended.
+        let now = || cluster_time(&self.replica).max(nanos((self.wall)()));
+        if self.bucket.append(&segment, now)? {
             Ok(segment.end)
         } else {
             Err(ArchiveError::Interrupted(

@@ -8,6 +8,7 @@ use little_raft::raw::RawStateMachine;
 
 use super::Job;
 use super::prune::prune;
+use super::status::Check;
 use super::task::Task;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SegmentName, SnapshotName, TimelineId};
@@ -16,16 +17,24 @@ use crate::snapshot::{Manifest, Parts};
 use crate::time::cluster_time;
 use crate::time::duration_nanos;
 use crate::timeline::Timeline;
+use crate::verify::Findings;
 
 /// The initial and maximum backoff after a failed snapshot, as multiples of `max_lag`. Each failure
 /// doubles the backoff.
 const RETRY: u32 = 10;
 const RETRY_MAX: u32 = 300;
+/// The number of snapshot intervals after which even an unchanged state is archived again, because
+/// older objects can expire only once a newer snapshot exists.
+const UNCHANGED_MAX: u32 = 24;
 
 #[derive(Default)]
 pub(super) struct Snapshots {
     /// The newest snapshot. Nothing can be restored from the segments until a snapshot exists.
     pub newest: Option<SnapshotName>,
+    /// The last snapshot that this writer has archived, and the index of its last entry.
+    published: Option<(SnapshotName, u64)>,
+    /// A snapshot from which the newest state cannot be restored.
+    unusable: Option<SnapshotName>,
     next: Next,
     /// The time of the last failure, and the backoff after it.
     failed: Option<(Instant, Duration)>,
@@ -77,11 +86,21 @@ impl Snapshots {
         });
     }
 
+    /// Schedules a snapshot if the newest state can no longer be restored from the newest snapshot.
+    pub fn replace_if_affected(&mut self, findings: &Findings) {
+        self.unusable = self.newest.filter(|newest| findings.affect(*newest));
+    }
+
     fn is_due<M: RawStateMachine>(&self, job: &Job<M>) -> bool {
-        let age = |snapshot: SnapshotName| cluster_time(&job.replica).saturating_sub(snapshot.time);
-        let is_old = self
-            .newest
-            .is_none_or(|snapshot| age(snapshot) >= duration_nanos(job.settings.snapshot_interval));
+        let usable = self.newest.filter(|newest| Some(*newest) != self.unusable);
+        let is_old = usable.is_none_or(|newest| {
+            let mut interval = job.settings.snapshot_interval;
+            if self.published == Some((newest, job.replica.status().applied)) {
+                interval = (job.settings.retention)
+                    .clamp(interval, interval.saturating_mul(UNCHANGED_MAX));
+            }
+            cluster_time(&job.replica).saturating_sub(newest.time) >= duration_nanos(interval)
+        });
         is_old && self.failed.is_none_or(|(at, pause)| at.elapsed() >= pause)
     }
 
@@ -100,6 +119,7 @@ impl Snapshots {
             name.time = name.time.max(end.last.1);
             // If the object already exists, an earlier attempt has succeeded.
             job.bucket.create(&name.path(timeline), &manifest)?;
+            self.published = Some((name, manifest.position.index));
             (self.newest, self.next, self.failed) = (Some(name), Next::NotStarted, None);
         }
         Ok(())
@@ -116,8 +136,14 @@ impl Snapshots {
             return Ok(());
         };
         let (timeline, retention) = (timeline.clone(), duration_nanos(job.settings.retention));
+        let progress = job.progress.clone();
         let prune = move |bucket| match prune(&bucket, &timeline, newest, retention) {
-            Ok(()) | Err(ArchiveError::Interrupted(_)) => {}
+            Ok(()) => progress.checked(Check::Pruning, None),
+            Err(ArchiveError::Interrupted(_)) => {}
+            // Missing objects are left to the periodic check, which tolerates concurrent pruning.
+            Err(error @ ArchiveError::Corrupt { .. }) if !error.is_missing() => {
+                progress.checked(Check::Pruning, Some(error.to_string()));
+            }
             Err(error) => {
                 tracing::warn!(
                     "cannot delete expired objects from the archive, retrying after the next \

@@ -28,8 +28,19 @@ pub struct Status {
     /// The last error that occurred since the archive was last up to date. The message may contain
     /// the store's address.
     pub error: Option<String>,
+    /// A description of a missing or corrupt object in the cluster's timeline. Only the leader
+    /// reports it, until the object is restored or expires. [`verify`](crate::Archive::verify)
+    /// lists all such objects.
+    pub corruption: Option<String>,
     /// The difference between this replica's wall clock and cluster time, in either direction.
     pub clock_offset: Duration,
+}
+
+/// A background task that can find corruption.
+#[derive(Clone, Copy)]
+pub(super) enum Check {
+    Periodic,
+    Pruning,
 }
 
 /// The progress that the writer shares with other threads.
@@ -57,6 +68,8 @@ struct ProgressState {
     missing_since: Option<u64>,
     last_snapshot: Option<u64>,
     error: Option<String>,
+    /// The latest result of each [`Check`].
+    corruption: [Option<String>; 2],
 }
 
 impl Progress {
@@ -78,6 +91,7 @@ impl Progress {
             behind_since: behind_since.or(known.missing_since).map(system_time),
             last_snapshot: known.last_snapshot.map(system_time),
             error: known.error.clone(),
+            corruption: known.corruption.iter().find_map(Clone::clone),
             clock_offset: Duration::ZERO,
         }
     }
@@ -120,6 +134,14 @@ impl Progress {
     pub fn failed(&self, error: &dyn std::error::Error) {
         tracing::debug!("archiving failed, retrying: {error}");
         self.known().error = Some(error.to_string());
+    }
+
+    /// Records the result of a check, and logs the problem that it has found, if any.
+    pub fn checked(&self, check: Check, problem: Option<String>) {
+        if let Some(problem) = &problem {
+            tracing::warn!("the archive is corrupt: {problem}; run `archive verify` for details");
+        }
+        self.known().corruption[check as usize] = problem;
     }
 
     pub fn want(&self, time: u64) {

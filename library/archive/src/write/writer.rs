@@ -15,7 +15,9 @@ use little_raft::internals::SkipCommand;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Codec, Entry, EntryKind};
 
+use super::maintenance::Maintenance;
 use super::snapshots::Snapshots;
+use super::status::Check;
 use super::{Job, POLL_INTERVAL};
 use crate::clock::{ClockSample, SampleFilter};
 use crate::error::{ArchiveError, Result};
@@ -35,6 +37,7 @@ pub(super) struct Writer<'a, M: RawStateMachine> {
     timeline: Timeline,
     end: ChainEnd,
     snapshots: Snapshots,
+    maintenance: Maintenance,
     clock: SampleFilter,
     checked: Instant,
 }
@@ -73,13 +76,15 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
                 && writer.end.name <= end.name
         };
         let former = former.take().filter(continues);
-        let mut snapshots = former.map(|writer| writer.snapshots).unwrap_or_default();
+        let tasks = former.map(|writer| (writer.snapshots, writer.maintenance));
+        let (mut snapshots, maintenance) = tasks.unwrap_or_default();
         snapshots.newest = newest.filter(|name| name.segment >= end.run && name.time <= end.until);
         let writer = Self {
             job,
             timeline,
             end,
             snapshots,
+            maintenance,
             clock,
             checked: Instant::now(),
         };
@@ -92,6 +97,10 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         let (job, now, begun) = (self.job, cluster_time(&self.job.replica), Instant::now());
         self.record_clock()?;
         self.snapshots.prune(job, &self.timeline)?;
+        if let Some(findings) = self.maintenance.advance(job, &self.end)? {
+            job.progress.checked(Check::Periodic, findings.first());
+            self.snapshots.replace_if_affected(&findings);
+        }
         self.snapshots.advance(job, self.timeline.id, &self.end);
         let has_caught_up = !self.is_segment_due(now) || self.append()?;
         self.snapshots.publish(job, self.timeline.id, &self.end)?;
@@ -175,7 +184,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
             last,
             self.clock.latest,
         )?;
-        self.end = job.create(&self.timeline, Segment { end, entries })?;
+        self.end = job.create(Segment { end, entries })?;
         Ok(has_caught_up)
     }
 

@@ -1,5 +1,6 @@
 //! Starts a member that has lost some or all of its data.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::Builder;
@@ -57,20 +58,24 @@ impl<M: RawStateMachine> Builder<M> {
         if !self.healing_options.enabled || self.has_custom_storage {
             return None;
         }
-        let data_dir = self.chosen_data_dir();
-        let (dir, state) = match &self.layout {
-            Some(layout) => (&layout.dir, layout.state.clone()),
-            None => (&data_dir, vec![self.state_dir()]),
-        };
+        let (dir, state) = self.member_paths();
         let healing = state.into_iter().fold(Healing::new(dir), Healing::state);
         let version = self.release.clone().unwrap_or(M::VERSION.to_string());
         let mut healing = healing
             .replica(self.id)
-            .log_dir(data_dir)
+            .log_dir(self.chosen_data_dir())
             .version(version)
             .options(self.healing_options.clone());
         healing.waits_for_all = self.bootstrap.wait_for_all;
         Some(healing)
+    }
+
+    /// Returns the directory that contains all of the member's data, and the paths of its state.
+    pub(super) fn member_paths(&self) -> (PathBuf, Vec<PathBuf>) {
+        match &self.layout {
+            Some(layout) => (layout.dir.clone(), layout.state.clone()),
+            None => (self.chosen_data_dir(), vec![self.state_dir()]),
+        }
     }
 
     /// Returns a client for the other members, whose requests fail once the replica is stopped.

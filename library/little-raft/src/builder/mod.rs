@@ -7,6 +7,8 @@ mod checks;
 mod cluster;
 mod healing;
 mod identity;
+#[cfg(feature = "internals")]
+pub(crate) mod initial_member;
 mod joining;
 mod relay;
 mod repair;

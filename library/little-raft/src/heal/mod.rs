@@ -42,7 +42,7 @@ pub use self::peers::{Peers, RemotePeers};
 use crate::options::HealingOptions;
 
 /// The subdirectory of the log directory that holds the old data until a repair completes.
-const DAMAGED: &str = "damaged";
+pub(crate) const DAMAGED: &str = "damaged";
 /// A file in the log directory, which records a member of the cluster that this one duplicates.
 const DUPLICATE: &str = "duplicate";
 /// A file in the log directory, which records the index at which the state has diverged.

@@ -1,0 +1,227 @@
+//! Tests that merging segments and thinning out snapshots keep every point in time restorable.
+
+use std::{env, thread};
+
+use little_raft_tools::restore::Restoration;
+
+use super::simulated::*;
+use super::store::Fault;
+use super::*;
+use crate::chain::Chain;
+use crate::segment::Segment;
+use crate::write::merge::MergePolicy;
+
+fn simulate(segment_interval: u64, duration: u64) -> Simulated {
+    let mut simulated = Simulated::new(segment_interval);
+    simulated.run(duration);
+    simulated
+}
+
+/// `.ci/long` sets `ARCHIVE_FULL_RATE` for 10 writes/s. By default, the rate is 120 times lower.
+#[test]
+fn simulated_day_is_compacted_despite_crashes() {
+    let interval = env::var_os("ARCHIVE_FULL_RATE").map_or(MINUTE, |_| SECOND / 2);
+    let (mut day, mut crashes) = (Simulated::new(interval), 0);
+    for hour in 0..24 {
+        day.run(HOUR);
+        // Each segment needs at least a download and a deletion, so the first attempt crashes.
+        for attempt in 0..3 {
+            let operations = hash((hour, attempt)) % (HOUR / interval);
+            crashes += usize::from(day.store.crash_after(operations, || day.merge()).is_err());
+        }
+        day.assert_restores(day.end.until);
+        assert_eq!(day.merge().unwrap().first(), None);
+    }
+    let (objects, writes) = (day.objects("").len(), day.end.last.0.index - 1);
+    println!("{writes} writes, {crashes} crashes, {objects} objects");
+    assert!(crashes >= 24 && objects < 1_500);
+    assert_eq!(day.objects("/log/2").len() as u64, 5 * MINUTE / interval);
+    for point in 0..20 {
+        day.assert_restores(START + hash((day.id, point)) % DAY);
+    }
+    day.archive.verify().unwrap();
+}
+
+#[test]
+fn crash_at_any_step_of_a_merge_loses_nothing() {
+    for operations in 0.. {
+        let log = simulate(MINUTE, 15 * MINUTE);
+        let outcome = log.store.crash_after(operations, || log.merge());
+        log.assert_restores(log.end.until);
+        log.archive.verify().unwrap();
+        log.merge().unwrap();
+        log.assert_restores(log.end.until);
+        assert_eq!(
+            ["/merged/", "/log/2"].map(|dir| log.objects(dir).len()),
+            [2, 5]
+        );
+        if outcome.is_ok() {
+            break;
+        }
+    }
+}
+
+#[test]
+fn originals_of_a_corrupt_merged_segment_are_kept_and_used() {
+    let log = simulate(MINUTE, 15 * MINUTE);
+    log.store.fail(Fault::CorruptWrites);
+    for _ in 0..2 {
+        assert!(log.merge().unwrap().first().unwrap().contains("/merged/"));
+        log.assert_restores(log.end.until);
+    }
+}
+
+#[test]
+fn reader_continues_when_listed_segments_are_merged() {
+    let log = simulate(5 * SECOND, 15 * MINUTE);
+    let first = log.archive.bucket.log(log.id).unwrap().0[0].first;
+    let mut chain = Chain::new(&log.archive.bucket, log.id, first);
+    chain.next().unwrap();
+    log.merge().unwrap();
+    while chain.next().unwrap().is_some() {}
+    assert_eq!(chain.expected, log.end.next());
+}
+
+#[test]
+fn concurrent_merges_do_not_disturb_readers() {
+    let log = simulate(10 * SECOND, HOUR);
+    thread::scope(|scope| {
+        for _ in 0..2 {
+            scope.spawn(|| assert_eq!(log.merge().unwrap().first(), None));
+        }
+        scope.spawn(|| log.archive.verify().unwrap());
+        log.assert_restores(log.end.until);
+    });
+    log.assert_restores(log.end.until);
+    log.archive.verify().unwrap();
+}
+
+#[test]
+fn paused_writer_cannot_reuse_the_name_of_a_merged_segment() {
+    let log = simulate(MINUTE, 15 * MINUTE);
+    let (bucket, name) = (&log.archive.bucket, &log.objects("/log/2")[2]);
+    let mut forked: Segment = bucket.read(name).unwrap();
+    forked.entries[0].payload = "from a copy of the cluster".into();
+    log.merge().unwrap();
+    assert!(!bucket.append(&forked, || log.end.until).unwrap());
+    log.assert_restores(log.end.until);
+    // The merged segment is not a copy of this object.
+    log.merge().unwrap();
+    assert!(bucket.find(name).unwrap().is_some());
+}
+
+#[test]
+fn merging_preserves_gaps_and_lost_segments() {
+    let mut log = simulate(MINUTE, 2 * MINUTE);
+    log.gap();
+    log.run(15 * MINUTE);
+    log.archive
+        .bucket
+        .delete([log.objects("/log/2").remove(7)])
+        .unwrap();
+    let before = format!("{:?}", spans(&log.archive));
+    log.merge().unwrap();
+    assert_eq!(format!("{:?}", spans(&log.archive)), before);
+    log.assert_restores(START + 2 * MINUTE);
+    log.assert_restores(START + 7 * MINUTE);
+}
+
+#[test]
+fn old_snapshots_are_thinned_except_after_gaps_and_at_origins() {
+    let mut log = simulate(HOUR, 5 * HOUR);
+    Simulated::branch(&log.archive, &Restoration::new(1, [(1, "")], "")).unwrap();
+    log.run(5 * HOUR);
+    log.gap();
+    log.run(62 * HOUR);
+    log.merge().unwrap();
+    for operations in (0..).step_by(7) {
+        if log
+            .store
+            .crash_after(operations, || log.prune(14 * DAY))
+            .is_ok()
+        {
+            break;
+        }
+    }
+    assert_eq!(log.snapshot_hours()[..6], [0, 4, 11, 24, 48, 49]);
+    log.archive.verify().unwrap();
+    for hour in [3, 9, 23, 47, 72] {
+        log.assert_restores(START + hour * HOUR + 30 * MINUTE);
+    }
+}
+
+#[test]
+fn snapshot_is_not_thinned_if_its_replacement_is_corrupt() {
+    for dir in ["/parts/", "/log/2"] {
+        let log = simulate(HOUR, 49 * HOUR);
+        log.corrupt(&log.objects(dir)[0]);
+        assert!(matches!(
+            log.prune(14 * DAY),
+            Err(ArchiveError::Corrupt { .. })
+        ));
+        log.assert_restores(START + 90 * MINUTE);
+    }
+}
+
+#[test]
+fn nothing_is_pruned_in_favor_of_a_corrupt_snapshot() {
+    let log = simulate(HOUR, 4 * HOUR);
+    log.corrupt(&log.objects("/parts/")[2]);
+    assert!(log.prune(HOUR).is_err());
+    log.assert_restores(START + 150 * MINUTE);
+}
+
+#[test]
+fn pruning_does_not_rely_on_a_snapshot_that_thinning_may_delete() {
+    let log = simulate(HOUR, 55 * HOUR);
+    log.merge().unwrap();
+    log.prune(DAY).unwrap();
+    assert_eq!(log.snapshot_hours()[0], 24);
+    assert_eq!(log.archive.bucket.log(log.id).unwrap().0.len(), 55 - 24);
+}
+
+#[test]
+fn restarted_archivers_merge_segments() {
+    let (_, mut archive) = archive();
+    archive.bucket.merge_policy = MergePolicy {
+        window: SECOND / 10,
+        delay: SECOND / 10,
+    };
+    let (mut member, mut times) = (Member::alone(&archive), Vec::new());
+    for round in 1..=4 {
+        until("a merge", || {
+            times.push(member.archive("write"));
+            objects_with(&archive, "/merged/").len() > 2 * round
+        });
+        drop(member.archiver);
+        member = Member::of(member.replica, &archive, QUICK);
+    }
+    let all = member.list();
+    for time in times {
+        assert_eq!(
+            replay(&archive, RecoveryTarget::At(time)).unwrap(),
+            all.at(time)
+        );
+    }
+}
+
+#[test]
+fn snapshots_of_an_unchanged_state_are_skipped() {
+    let (_, archive) = archive();
+    let snapshot_interval = Duration::from_millis(30);
+    let settings = Settings {
+        snapshot_interval,
+        ..QUICK
+    };
+    let member = Member::start(alone().storage(MemoryStorage::new()), &archive, settings).flushed();
+    let timeline = archive.contents().unwrap().0[0].id;
+    let snapshots = || archive.bucket.snapshots(timeline).unwrap();
+    member.archive("last");
+    // The snapshot that is being uploaded may lack the last write, but the next one has it.
+    let complete = snapshots().len() + 1;
+    until("a snapshot of the same state", || {
+        snapshots().len() > complete + 1
+    });
+    let pause = snapshots()[complete + 1].time - snapshots()[complete].time;
+    assert!(Duration::from_nanos(pause) >= 24 * snapshot_interval);
+}

@@ -1,0 +1,66 @@
+//! The writer's periodic background work: merging segments, and checking for missing objects.
+
+use little_raft::raw::RawStateMachine;
+
+use super::Job;
+use super::merge::merge;
+use super::task::Task;
+use crate::bucket::Bucket;
+use crate::error::{ArchiveError, Result};
+use crate::segment::ChainEnd;
+use crate::time::duration_nanos;
+use crate::verify::Findings;
+
+/// The interval between two rounds, as a multiple of `max_lag`. It is at most one merge window.
+const INTERVAL: u32 = 300;
+
+#[derive(Default)]
+pub(super) struct Maintenance {
+    /// The number of the interval in which the latest round started, and the round's task.
+    round: Option<(u64, Task<Option<Findings>>)>,
+}
+
+impl Maintenance {
+    /// Starts a round if one is due. Returns the findings of a round that has just finished.
+    pub fn advance<M: RawStateMachine>(
+        &mut self,
+        job: &Job<M>,
+        end: &ChainEnd,
+    ) -> Result<Option<Findings>> {
+        let policy = job.bucket.merge_policy;
+        let interval = duration_nanos(job.lag_multiple(INTERVAL)).clamp(1, policy.window);
+        let current = end.name.from.saturating_sub(policy.delay) / interval;
+        if let Some((started, task)) = &mut self.round {
+            if !task.is_finished() {
+                return Ok(None);
+            }
+            let findings = task.result().flatten();
+            if findings.is_some() || *started == current {
+                return Ok(findings);
+            }
+        }
+        let end = end.clone();
+        let task = Task::start("archive-merge", &job.bucket, move |bucket| {
+            run(&bucket, &end)
+        })?;
+        self.round = Some((current, task));
+        Ok(None)
+    }
+}
+
+fn run(bucket: &Bucket, end: &ChainEnd) -> Option<Findings> {
+    let (timeline, mut findings) = (end.timeline.id, Findings::default());
+    let warn = |failure, error| {
+        if !matches!(error, ArchiveError::Interrupted(_)) {
+            tracing::warn!("{failure}, retrying later: {error}");
+        }
+    };
+    if let Err(error) = merge(bucket, timeline, end.name, &mut findings) {
+        warn("cannot compact the archive", error);
+    }
+    let checked = bucket.find_missing(timeline, end.name, &mut findings);
+    checked
+        .map_err(|error| warn("cannot check the archive", error))
+        .ok()?;
+    Some(findings)
+}

@@ -1,0 +1,89 @@
+//! Inspects an initial member before it starts, so that the archive can decide whether to restore
+//! its data.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use little_raft_core::{Member, ReplicaId};
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::startup_decision::is_token_of;
+use little_raft_engine::storage::Storage;
+
+use super::Builder;
+use crate::builtin::WalStorage;
+use crate::heal::{DAMAGED, Discovery};
+
+/// A replica that is configured to bootstrap a cluster, and has not started yet.
+pub struct InitialMember {
+    /// The replica's id.
+    pub id: ReplicaId,
+    /// All initial members.
+    pub members: Vec<Member>,
+    /// The cluster token.
+    pub token: String,
+    log_dir: PathBuf,
+    state: Vec<PathBuf>,
+    discovery: Discovery,
+}
+
+impl<M: RawStateMachine> Builder<M> {
+    /// Returns the directory that contains the replica's log and state.
+    pub fn member_dir(&self) -> PathBuf {
+        self.member_paths().0
+    }
+
+    /// Describes this replica as an initial member. Returns `None` if it is joining or has a custom
+    /// storage, or if its member list or member file will prevent it from starting.
+    pub fn initial_member(&self) -> Option<InitialMember> {
+        let is_listed = self.members.iter().any(|member| member.id == self.id);
+        if self.joins || self.bootstrap.wait_to_be_added || self.has_custom_storage || !is_listed {
+            return None;
+        }
+        let file = self.plan_healing().map(|healing| healing.member_file());
+        let file = file.transpose().ok()?.flatten();
+        Some(InitialMember {
+            id: self.id,
+            members: self.members.clone(),
+            token: self.bootstrap.token.clone(),
+            log_dir: self.chosen_data_dir(),
+            state: self.member_paths().1,
+            discovery: self.discovery(file.as_ref()),
+        })
+    }
+}
+
+impl InitialMember {
+    /// Returns whether the member has no log, no state, and no data that a repair has moved aside.
+    /// Unreadable files count as data.
+    pub fn is_empty(&self) -> bool {
+        matches!(WalStorage::new(&self.log_dir).identity(), Ok(None))
+            && !has_log_segments(&self.log_dir)
+            && is_missing_or_empty(&self.log_dir.join(DAMAGED))
+            && self.state.iter().all(|path| is_missing_or_empty(path))
+    }
+
+    /// Returns whether a reachable peer with the same token has, or has had, a leader.
+    pub fn finds_cluster(&self) -> bool {
+        let peers = self.discovery.probe();
+        let mut started = peers
+            .iter()
+            .filter(|peer| peer.has_leader || peer.instance.is_some());
+        started.any(|peer| is_token_of(peer.cluster, &self.token, &peers))
+    }
+}
+
+/// Detects a log that has lost its identity file.
+fn has_log_segments(dir: &Path) -> bool {
+    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let files = fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut names = files.filter_map(|file| file.file_name().into_string().ok());
+    names.any(|name| name.strip_suffix(".log").is_some_and(is_number))
+}
+
+fn is_missing_or_empty(path: &Path) -> bool {
+    match fs::read_dir(path) {
+        Ok(mut files) => files.next().is_none(),
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
+}
