@@ -134,6 +134,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanize }} days"
+      - alert: LittleRaftArchiveCorrupt
+        expr: max by (job) (little_raft_archive_is_corrupt) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive has missing or corrupt objects; run `little-raft archive verify`"
       - alert: LittleRaftArchiveLag
         expr: max by (job) (little_raft_archive_lagging_since_timestamp_seconds) > 0
         for: 2m

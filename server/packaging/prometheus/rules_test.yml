@@ -94,6 +94,21 @@ tests:
             exp_annotations:
               summary: "A certificate in a.pem on a expires in 29 days"
 
+  - name: the archive loses an object in the fifth minute
+    interval: 1m
+    input_series:
+      - series: little_raft_archive_is_corrupt{job="little-raft", instance="a"}
+        values: 0x4 1x5
+    alert_rule_test:
+      - alertname: LittleRaftArchiveCorrupt
+        eval_time: 4m
+      - alertname: LittleRaftArchiveCorrupt
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: little-raft}
+            exp_annotations:
+              summary: "The archive has missing or corrupt objects; run `little-raft archive verify`"
+
   - name: the archive lags from the fifth minute
     interval: 1m
     input_series:

@@ -50,7 +50,7 @@ enum Command {
     /// Save, verify and restore backups of the store.
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
-    /// Inspect an archive: list its restorable time ranges, or read keys at a point in time.
+    /// Inspect an archive: list or verify its contents, or read keys at a point in time.
     #[command(subcommand)]
     Archive(ArchiveCommand),
     Completion(CompletionArgs),
@@ -131,6 +131,8 @@ fn without_connection(command: clap::Command) -> clap::Command {
     let command = apart.into_iter().fold(command, hide);
     let command = command.mut_subcommand("snapshot", |snapshot| hide(snapshot, "restore"));
     command.mut_subcommand("archive", |archive| {
-        ["list", "deletions"].into_iter().fold(archive, hide)
+        ["list", "verify", "deletions"]
+            .into_iter()
+            .fold(archive, hide)
     })
 }

@@ -42,7 +42,12 @@ impl Maintenance for Api {
         }
         // Unprivileged clients can read the status, so details about the object store and its error
         // appear only in the server log.
-        if let Some(since) = self.archive_status().behind_since {
+        let archive = self.archive_status();
+        if archive.corruption.is_some() {
+            let error = "the archive has missing or corrupt objects; run `archive verify`";
+            common_status.errors.push(error.into());
+        }
+        if let Some(since) = archive.behind_since {
             common_status.errors.push(format!(
                 "the archive has been lagging since {}; see this member's log for the cause",
                 Utc(since)

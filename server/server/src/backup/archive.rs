@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
 use little_raft_archive::args::KeyArgs;
-use little_raft_archive::{Archive, TimelineId, time};
+use little_raft_archive::{Archive, ArchiveError, Contents, TimelineId, time};
 use little_raft_cli::client::{ClientError, Connection, GetArgs, print_range};
 
 use super::command::{print, show_warnings};
@@ -16,17 +16,9 @@ use crate::status::rejected;
 #[derive(Clone, Debug, Subcommand)]
 pub enum ArchiveCommand {
     /// List an archive's timelines and restorable time ranges.
-    List {
-        /// Archive URL, as passed to `serve`.
-        #[arg(required_unless_present = "archive_url")]
-        url: Option<String>,
-        /// Archive URL, as an alternative to the positional argument.
-        #[arg(long, env = "LITTLE_RAFT_ARCHIVE_URL")]
-        archive_url: Option<String>,
-        /// The archive's encryption key.
-        #[command(flatten)]
-        key: KeyArgs,
-    },
+    List(LocationArgs),
+    /// Download a whole archive, and check that no object is missing or corrupt.
+    Verify(LocationArgs),
     /// List the largest recent deletions and the revision that precedes each deletion. Deletions in
     /// quick succession are listed together.
     Deletions {
@@ -57,6 +49,31 @@ pub enum ArchiveCommand {
     },
 }
 
+/// The arguments of a subcommand that reads a whole archive.
+#[derive(Args, Clone, Debug)]
+pub struct LocationArgs {
+    /// Archive URL, as passed to `serve`.
+    #[arg(required_unless_present = "archive_url")]
+    url: Option<String>,
+    /// Archive URL, as an alternative to the positional argument.
+    #[arg(long, env = "LITTLE_RAFT_ARCHIVE_URL")]
+    archive_url: Option<String>,
+    /// The archive's encryption key.
+    #[command(flatten)]
+    key: KeyArgs,
+}
+
+impl LocationArgs {
+    fn read(
+        self,
+        read: fn(&Archive) -> Result<Contents, ArchiveError>,
+    ) -> Result<Contents, PointInTimeError> {
+        let url = self.url.or(self.archive_url);
+        let url = url.expect("clap should require one of the two arguments");
+        Ok(read(&self.key.open(&url)?)?)
+    }
+}
+
 /// The `--archive-url` flag.
 #[derive(Args, Clone, Debug)]
 pub struct UrlArgs {
@@ -73,16 +90,10 @@ pub struct UrlArgs {
 pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), SnapshotError> {
     show_warnings();
     match command {
-        ArchiveCommand::List {
-            url,
-            archive_url,
-            key,
-        } => {
-            let url = url
-                .or(archive_url)
-                .expect("clap should require one of the two arguments");
-            let contents = key.open(&url).and_then(|archive| archive.contents());
-            print(&contents.map_err(PointInTimeError::from)?.to_string())
+        ArchiveCommand::List(location) => print(&location.read(Archive::contents)?.to_string()),
+        ArchiveCommand::Verify(location) => {
+            let contents = location.read(Archive::verify)?;
+            print(&format!("{contents}no object is missing or corrupt\n"))
         }
         ArchiveCommand::Deletions {
             since,

@@ -42,10 +42,10 @@ pub enum PointInTimeError {
     Store(#[from] StoreError),
 }
 
-/// The store as it was at a point in time. The store's file is removed when this value is dropped.
+/// The store as it was at a point in time. Its temporary directory, if any, is removed on drop.
 pub(super) struct PointInTimeStore {
     pub past: PastState<Store>,
-    _dir: WorkDir,
+    _dir: Option<WorkDir>,
 }
 
 impl PointInTimeArgs {
@@ -68,14 +68,17 @@ impl PointInTimeArgs {
         };
         let dir = WorkDir::temporary(parent).map_err(PointInTimeError::Directory)?;
         let _sign = progress::busy("replaying");
-        let past = archive.replay(|| empty_store(&dir), moment)?;
-        Ok(PointInTimeStore { past, _dir: dir })
+        let past = archive.replay(|| empty_store(dir.path()), moment)?;
+        Ok(PointInTimeStore {
+            past,
+            _dir: Some(dir),
+        })
     }
 }
 
 /// Creates the store for one replay attempt, removing the files of the previous attempt.
-pub(super) fn empty_store(dir: &WorkDir) -> io::Result<Store> {
-    let attempt = dir.path().join("store");
+pub(super) fn empty_store(dir: &Path) -> io::Result<Store> {
+    let attempt = dir.join("store");
     if attempt.exists() {
         fs::remove_dir_all(&attempt)?;
     }
@@ -84,6 +87,13 @@ pub(super) fn empty_store(dir: &WorkDir) -> io::Result<Store> {
 }
 
 impl PointInTimeStore {
+    /// Replays the newest state in `dir`, which the caller must remove. A running server cannot use
+    /// a [`WorkDir`], whose signal handler would prevent a graceful shutdown.
+    pub fn newest(archive: &Archive, dir: &Path) -> Result<Self, PointInTimeError> {
+        let past = archive.replay(|| empty_store(dir), RecoveryTarget::Newest)?;
+        Ok(Self { past, _dir: None })
+    }
+
     pub fn revision(&self) -> u64 {
         self.past.machine().revision()
     }

@@ -21,10 +21,11 @@ use clap::Args;
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::DurableStateMachine;
 use little_raft_archive::args::AccessArgs;
-use little_raft_archive::{Branch, TimelineId, WorkDir};
+use little_raft_archive::{Archive, Branch, TimelineId, WorkDir};
 use little_raft_tools::restore::{Restoration, restore_cluster};
 
 use super::bump::{self, BUMP, BUMP_MAX};
+use super::point_in_time::PointInTimeStore;
 use super::{Backup, BackupArgs, PointInTimeArgs, PointInTimeError};
 use crate::config::{ConfigError, MemberArgs};
 use crate::data_dir::{self, log_dir, store_file};
@@ -81,6 +82,17 @@ impl RestoreArgs {
     fn data_dir(&self) -> PathBuf {
         let default = || self.member.default_data_dir();
         self.data_dir.clone().unwrap_or_else(default)
+    }
+
+    fn of_fill(&self, source: io::Error) -> RestoreError {
+        match source.kind() {
+            io::ErrorKind::InvalidData => self.of_file(source),
+            // Do not attribute errors such as a full disk to the backup.
+            _ => RestoreError::DataDir {
+                path: self.data_dir(),
+                source,
+            },
+        }
     }
 
     fn of_file(&self, source: io::Error) -> RestoreError {
@@ -245,7 +257,12 @@ fn from_file(
     if let Some(by) = bump {
         member = member.first_command(bump::raise(by));
     }
-    let cluster = make(args, dir, &member, |store| backup.restore(store))?;
+    let cluster = make(
+        dir,
+        &member,
+        |store| backup.restore(store),
+        |error| args.of_fill(error),
+    )?;
     let revision = summary.revision.saturating_add_unsigned(bump.unwrap_or(0));
     Ok((
         cluster,
@@ -266,15 +283,14 @@ fn from_archive(
     let archive = archive.map_err(PointInTimeError::from)?;
     let old = args.moment.replay(&archive, args.timeline, dir)?;
     let headroom = args.bump_revision.unwrap_or(BUMP);
-    let branch = old.past.branch(&member, old.revision(), headroom);
-    let Branch {
-        id: timeline,
-        revision,
-    } = branch.map_err(PointInTimeError::from)?;
-    let raise = bump::raise(revision.saturating_sub(old.revision()));
-    let member = member.cluster_id(timeline.0).first_command(raise);
-    let cluster = make(args, dir, &member, |store| old.copy_into(store))?;
-    let (moment, timeline) = (old.describe(), Some(timeline));
+    let (member, Branch { id, revision }) = branch(&old, member, headroom)?;
+    let cluster = make(
+        dir,
+        &member,
+        |store| old.copy_into(store),
+        |error| args.of_fill(error),
+    )?;
+    let (moment, timeline) = (old.describe(), Some(id));
     let timeline = timeline.filter(|_| args.timeline.is_some() || !args.access.read_only);
     Ok((
         cluster,
@@ -284,24 +300,46 @@ fn from_archive(
     ))
 }
 
+/// Creates the data directory `dir` from the newest state, for [`Archive::restore_if_empty`].
+pub(crate) fn restore_newest(
+    archive: &Archive,
+    member: Restoration,
+    dir: &Path,
+) -> Result<(), RestoreError> {
+    let failed = |source| RestoreError::DataDir {
+        path: dir.into(),
+        source,
+    };
+    data_dir::make(dir).map_err(failed)?;
+    let old = PointInTimeStore::newest(archive, &dir.with_file_name("replay"))?;
+    let (member, _) = branch(&old, member, BUMP)?;
+    make(dir, &member, |store| old.copy_into(store), failed)?;
+    tracing::info!("restored {}", old.describe());
+    Ok(())
+}
+
+/// Creates or finds the new cluster's timeline, and gives `member` its ID and first revision.
+fn branch(
+    old: &PointInTimeStore,
+    member: Restoration,
+    headroom: u64,
+) -> Result<(Restoration, Branch), PointInTimeError> {
+    let branch = old.past.branch(&member, old.revision(), headroom)?;
+    let raise = bump::raise(branch.revision.saturating_sub(old.revision()));
+    Ok((member.cluster_id(branch.id.0).first_command(raise), branch))
+}
+
 /// Creates a member's log and store in `dir` and returns the cluster ID.
 fn make(
-    args: &RestoreArgs,
     dir: &Path,
     member: &Restoration,
     fill: impl FnOnce(&mut Store) -> io::Result<()>,
+    explain: impl FnOnce(io::Error) -> RestoreError,
 ) -> Result<u64, RestoreError> {
     let cluster = restore_cluster(log_dir(dir), member)?;
     let (mut store, (position, library)) = (Store::open(&store_file(dir))?, member.machine_at());
     let filled = fill(&mut store).and_then(|()| store.commit(position, &library));
-    filled.map_err(|source| match source.kind() {
-        io::ErrorKind::InvalidData => args.of_file(source),
-        // Do not attribute errors such as a full disk to the backup.
-        _ => RestoreError::DataDir {
-            path: args.data_dir(),
-            source,
-        },
-    })?;
+    filled.map_err(explain)?;
     Ok(cluster)
 }
 

@@ -9,6 +9,7 @@ use super::{Registrar, signed};
 
 pub(super) struct ArchiveMetrics {
     is_writer: IntGauge,
+    is_corrupt: IntGauge,
     behind_since: IntGauge,
     last_snapshot: IntGauge,
     clock_offset: IntGauge,
@@ -20,6 +21,10 @@ impl ArchiveMetrics {
             is_writer: to.gauge(
                 "little_raft_archive_is_writer",
                 "1 if this member writes the archive, otherwise 0.",
+            ),
+            is_corrupt: to.gauge(
+                "little_raft_archive_is_corrupt",
+                "1 if this member has found a missing or corrupt archive object, otherwise 0.",
             ),
             behind_since: to.gauge(
                 "little_raft_archive_lagging_since_timestamp_seconds",
@@ -42,6 +47,7 @@ impl ArchiveMetrics {
             signed(since.unwrap_or_default().as_secs())
         };
         self.is_writer.set(status.is_writer.into());
+        self.is_corrupt.set(status.corruption.is_some().into());
         self.behind_since.set(seconds(status.behind_since));
         self.last_snapshot.set(seconds(status.last_snapshot));
         self.clock_offset.set(signed(status.clock_offset.as_secs()));

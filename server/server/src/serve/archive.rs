@@ -1,13 +1,16 @@
-//! Archive support: log retention and the archiver.
+//! Archive support: log retention, the restore on an empty start, and the archiver.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
+use std::{io, thread};
 
 use little_raft::{Builder, Replica};
 use little_raft_archive::Archiver;
+use tokio::sync::{oneshot, watch};
 
 use super::ServeError;
 use crate::api::Api;
+use crate::backup::restore_newest;
 use crate::config::Config;
 use crate::store::Store;
 
@@ -27,6 +30,39 @@ pub(super) fn keep_log(config: &Config, builder: Builder<Store>) -> Builder<Stor
     }
 }
 
+/// Restores an empty cluster if that is enabled. Returns `None` if a shutdown signal arrives first.
+pub(super) async fn restore_if_empty(
+    config: &Config,
+    builder: Builder<Store>,
+    mut stopping: watch::Receiver<bool>,
+) -> Result<Option<Builder<Store>>, ServeError> {
+    let Some((archive, _)) = config.archive.clone().filter(|_| config.restores_if_empty) else {
+        return Ok(Some(builder));
+    };
+    let failed = |source| ServeError::System {
+        action: "restore from the archive",
+        source,
+    };
+    let (sender, restored) = oneshot::channel();
+    let restore = move || {
+        let restored = archive.restore_if_empty(builder, |archive, member, dir| {
+            Ok(restore_newest(archive, member, dir)?)
+        });
+        drop(sender.send(restored.map_err(io::Error::other)));
+    };
+    // The thread is not joined at shutdown, because a restore can be interrupted at any point.
+    thread::Builder::new()
+        .name("restore".into())
+        .spawn(restore)
+        .map_err(failed)?;
+    tokio::select! {
+        restored = restored => {
+            restored.expect("restore thread should not panic").map(Some).map_err(failed)
+        }
+        _ = stopping.wait_for(|stop| *stop) => Ok(None),
+    }
+}
+
 /// Starts the archiver if an archive is configured.
 pub(super) fn start(
     config: &Config,
@@ -38,7 +74,7 @@ pub(super) fn start(
     let started = archive.write_with_revisions(replica, *settings, Store::revision);
     started.map(Some).map_err(|error| ServeError::System {
         action: "start the archiver",
-        source: std::io::Error::other(error),
+        source: io::Error::other(error),
     })
 }
 

@@ -58,9 +58,13 @@ pub(super) fn serve(
     let (mut early, mut ports) = runtime.block_on(open_ports_early(config))?;
     runtime.block_on(async { super::check_peer_ports(config) })?;
     data_dir::claim(&config.data_dir, false)?;
+    let builder = archive::keep_log(config, replica_builder(config, monitoring));
+    let restoring = archive::restore_if_empty(config, builder, stopping.clone());
+    let Some(builder) = runtime.block_on(restoring)? else {
+        return Ok(None);
+    };
     let mut first_tokens = Some(tokens(config)?);
     let shared = Shared::default();
-    let builder = archive::keep_log(config, replica_builder(config, monitoring));
     let replica = runtime.block_on(start(builder, open, &shared, stopping.clone()))?;
     watcher.start(config, &replica)?;
     let ended = loop {

@@ -115,7 +115,10 @@ fn restore_undoes_accidental_deletion_of_all_keys() {
             .expect("value should be a number")
     };
     let so_far = snapshots();
-    until("a snapshot after the deletion", || snapshots() > so_far + 1);
+    until("a snapshot after the deletion", || {
+        soon(&all, &["put", "key", "later"]);
+        snapshots() > so_far + 1
+    });
 
     let deletions = archive
         .look(&["deletions"])
@@ -486,7 +489,10 @@ fn deletions_fall_back_to_an_older_snapshot() {
         // The file name of an unfinished upload contains a `#`.
         Vec::from_iter(paths.filter(|path| !path.to_string_lossy().contains('#')))
     };
-    until("a second snapshot", || snapshots().len() > 1);
+    until("a second snapshot", || {
+        soon(&server.client_url, &["put", "key", "value"]);
+        snapshots().len() > 1
+    });
     server.stop();
     fs::write(snapshots().iter().max().unwrap(), "garbage").unwrap();
     let deletions = archive
@@ -550,4 +556,81 @@ fn member_without_an_archive_url_warns_and_reports_the_lag() {
         let mut values = metrics.lines().filter_map(|line| line.strip_prefix(name));
         values.any(|value| value != "0")
     });
+}
+
+#[test]
+fn missing_object_is_reported_by_verify_and_by_the_leader() {
+    let archive = Archive::new();
+    let server = Server::ours_with(&[&archive.flags()[..4], &["--archive-max-lag=10ms"]].concat());
+    archive.put(&server.client_url, "value");
+    let report = archive.look(&["verify"]).unwrap();
+    assert!(
+        report.ends_with("no object is missing or corrupt\n"),
+        "{report}"
+    );
+    let metrics = || http(server.address(), "/metrics");
+    assert!(metrics().contains("\nlittle_raft_archive_is_corrupt 0\n"));
+
+    let timeline = &after(&report, "timeline ")[..16];
+    fs::remove_dir_all(format!("{}/{timeline}/parts", archive.url)).unwrap();
+    let error = archive.look(&["verify"]).unwrap_err();
+    assert!(error.contains("000001 is missing"), "{error}");
+    until("the metric", || {
+        metrics().contains("\nlittle_raft_archive_is_corrupt 1\n")
+    });
+    let status = soon(&server.client_url, &["endpoint", "status"]);
+    assert!(status.contains("archive verify"), "{status}");
+}
+
+const RESTORE_IF_EMPTY: [&str; 1] = ["--archive-restore-if-empty"];
+
+#[test]
+fn cluster_is_restored_only_if_all_members_are_empty() {
+    let archive = Archive::new();
+    fs::create_dir_all(&archive.url).unwrap();
+    let mut three = Server::three_with(&[&archive.flags()[..], &RESTORE_IF_EMPTY].concat());
+    let all = endpoints(&three);
+    archive.put(&all, "old");
+    let highest = revision(&all);
+    three.iter_mut().for_each(Server::kill);
+    three.iter().for_each(remove_data);
+    three.iter_mut().for_each(Server::restart);
+    for server in &three {
+        assert_eq!(soon(&server.client_url, &["get", "key"]), "key\nold\n");
+        assert_eq!(revision(&server.client_url), highest + BUMP);
+    }
+    archive.put(&all, "new");
+
+    // A wiped member cannot distinguish stopped peers from a partition.
+    three.iter_mut().for_each(Server::kill);
+    remove_data(&three[0]);
+    let waits = |server: &Server| server.logged().matches("not all members").count();
+    let before = waits(&three[0]);
+    three[0].restart();
+    until("the member to wait", || waits(&three[0]) > before);
+    three[1..].iter_mut().for_each(Server::restart);
+    assert_eq!(soon(&three[0].client_url, &["get", "key"]), "key\nnew\n");
+    assert_eq!(revision(&three[0].client_url), highest + BUMP + 1);
+}
+
+#[test]
+fn empty_member_waits_for_an_unavailable_archive() {
+    let archive = Archive::new();
+    fs::create_dir_all(&archive.url).unwrap();
+    let mut server = Server::ours_with(&[&archive.flags()[..], &RESTORE_IF_EMPTY].concat());
+    archive.put(&server.client_url, "value");
+    server.kill();
+    remove_data(&server);
+    let unmounted = format!("{}-unmounted", archive.url);
+    fs::rename(&archive.url, &unmounted).unwrap();
+    server.restart();
+    until("a warning", || {
+        server.logged().contains("does not exist; mount it")
+    });
+    assert!(server.stop().success());
+
+    server.restart();
+    fs::rename(&unmounted, &archive.url).unwrap();
+    assert_eq!(soon(&server.client_url, &["get", "key"]), "key\nvalue\n");
+    assert!(server.stop().success());
 }

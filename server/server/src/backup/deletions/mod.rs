@@ -40,7 +40,7 @@ pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, PointI
     let clock = archive.wall_clock()?;
     let new = || {
         Ok(DeletionTracker {
-            store: empty_store(&dir)?,
+            store: empty_store(dir.path())?,
             since,
             clock: clock.clone(),
             bursts: Bursts::default(),
