@@ -74,7 +74,11 @@ fn flags(archive: &WriteArgs) -> Vec<OsString> {
         ("retention", time(archive.archive_retention)),
     ];
     let flag = |(name, value): (_, Option<_>)| Some([format!("--archive-{name}").into(), value?]);
-    values.into_iter().filter_map(flag).flatten().collect()
+    let mut flags = Vec::from_iter(values.into_iter().filter_map(flag).flatten());
+    if archive.archive_restore_if_empty {
+        flags.push("--archive-restore-if-empty".into());
+    }
+    flags
 }
 
 fn keep_running(id: u16, listen: &str, mut replica: Command) -> io::Result<()> {

@@ -9,25 +9,35 @@ use little_raft_archive::args::KeyArgs;
 #[derive(clap::Subcommand, Clone, Debug)]
 pub enum ArchiveCommand {
     /// List the timelines in an archive and the points in time that can be restored
-    List {
-        /// URL of the archive, as passed to `serve`
-        #[arg(long)]
-        archive_url: String,
-        /// Encryption key of the archive
-        #[command(flatten)]
-        key: KeyArgs,
-    },
+    List(Location),
+    /// Download a whole archive, and check that no object is missing or corrupt
+    Verify(Location),
+}
+
+/// The flags that identify an archive.
+#[derive(clap::Args, Clone, Debug)]
+pub struct Location {
+    /// URL of the archive, as passed to `serve`
+    #[arg(long)]
+    archive_url: String,
+    /// Encryption key of the archive
+    #[command(flatten)]
+    key: KeyArgs,
 }
 
 impl ArchiveCommand {
-    /// Prints the contents of the archive.
+    /// Prints the contents of the archive, after verifying them if requested.
     ///
     /// # Errors
-    /// Returns an error if the archive cannot be read.
+    /// Returns an error if the archive cannot be read or fails verification.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
         crate::init_logging();
-        let Self::List { archive_url, key } = self;
-        let contents = key.open(archive_url)?.contents()?;
-        Ok(write!(stdout(), "{contents}")?)
+        let (Self::List(location) | Self::Verify(location)) = self;
+        let archive = location.key.open(&location.archive_url)?;
+        let report = match self {
+            Self::List(_) => archive.contents()?.to_string(),
+            Self::Verify(_) => format!("{}no object is missing or corrupt\n", archive.verify()?),
+        };
+        Ok(write!(stdout(), "{report}")?)
     }
 }

@@ -4,14 +4,15 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use little_raft::error::{StartError, StorageError};
-use little_raft::raw::{DurableStateMachine, RawStateMachine};
+use little_raft::raw::DurableStateMachine;
 use little_raft::{Builder, Replica};
 use little_raft_archive::args::WriteArgs;
 use tokio::net::TcpListener;
 
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
 use crate::process::exit_on_stdin_eof;
-use crate::staging;
+use crate::replay::Restorable;
+use crate::restore::restore_if_empty;
 
 /// The default for `--members`: a single-replica cluster.
 pub const DEFAULT_MEMBERS: &str = "1=127.0.0.1:7000";
@@ -77,12 +78,11 @@ impl ReplicaOptions {
     ///
     /// # Errors
     /// Returns an error if the replica cannot start.
-    pub fn start<M: RawStateMachine>(
+    pub fn start<M: Restorable>(
         &self,
         name: &str,
         start: impl FnOnce(Builder<M>) -> Result<Replica<M>, StartError>,
     ) -> Result<Started<M>, Box<dyn Error>> {
-        staging::reject_incomplete(&self.data_dir)?;
         if self.with_parent {
             exit_on_stdin_eof();
         }
@@ -97,7 +97,7 @@ impl ReplicaOptions {
             .bootstrap(|bootstrap| bootstrap.wait_to_be_added = self.join)
             .healing(|healing| healing.enabled = !self.no_self_healing)
             .release(env!("CARGO_PKG_VERSION"));
-        let replica = start(builder)?;
+        let replica = start(restore_if_empty(&self.archive, builder)?)?;
         let archiving = ArchiveHandle::start(archive, &replica)?;
         crate::log!("replica {} has started", self.id);
         Ok((replica, archiving))
@@ -109,7 +109,7 @@ impl ReplicaOptions {
     /// # Errors
     /// Returns an error if the replica cannot start, or the data directory contains one of
     /// `old_files`, in which earlier versions kept the state.
-    pub fn start_durable<M: DurableStateMachine>(
+    pub fn start_durable<M: DurableStateMachine + Restorable>(
         &self,
         name: &str,
         old_files: &[&str],

@@ -2,16 +2,17 @@
 
 use std::env;
 use std::error::Error;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use little_raft_archive::args::{AccessArgs, RecoveryTargetArgs};
-use little_raft_archive::{RecoveryTarget, TimelineId, WorkDir};
+use little_raft::Builder;
+use little_raft_archive::args::{AccessArgs, RecoveryTargetArgs, WriteArgs};
+use little_raft_archive::{Archive, RecoveryTarget, TimelineId, WorkDir};
 use little_raft_tools::restore::Restoration;
 
-use crate::options::{DEFAULT_MEMBERS, member};
+use crate::options::{DEFAULT_MEMBERS, STATE_DIR, member};
 use crate::replay::{ReplayError, ReplayedState, Restorable};
-use crate::staging::{StagingDir, check_unused};
+use crate::staging::{StagingDir, check_unused, private, reject_incomplete};
 
 /// The options of the `restore` subcommand.
 #[derive(clap::Args, Clone, Debug)]
@@ -139,4 +140,35 @@ impl RestoreOptions {
         }
         println!("Start this replica with `serve` and the same --id, --members and --data-dir.");
     }
+}
+
+/// Restores an empty cluster at startup if that is enabled. Fails if the data directory contains an
+/// incomplete restore that cannot be resumed.
+pub(crate) fn restore_if_empty<M: Restorable>(
+    args: &WriteArgs,
+    mut builder: Builder<M>,
+) -> Result<Builder<M>, Box<dyn Error>> {
+    if args.archive_restore_if_empty
+        && let Some((archive, _)) = args.open()?
+    {
+        builder = archive.restore_if_empty(builder, restore_newest::<M>)?;
+    }
+    reject_incomplete(&builder.member_dir())?;
+    Ok(builder)
+}
+
+fn restore_newest<M: Restorable>(
+    archive: &Archive,
+    member: Restoration,
+    dir: &Path,
+) -> Result<(), Box<dyn Error>> {
+    // The library must create `dir` itself, so the state machine's files are moved there afterward.
+    let (state, scratch) = (dir.with_file_name(STATE_DIR), dir.with_file_name("replay"));
+    private().create(&state)?;
+    private().create(&scratch)?;
+    let replayed = ReplayedState::new(archive, RecoveryTarget::Newest, &scratch, M::check)?;
+    replayed.past.restore(dir, member, &M::create(&state)?)?;
+    fs::rename(state, dir.join(STATE_DIR))?;
+    crate::log!("restored the state of {replayed}");
+    Ok(())
 }

@@ -115,7 +115,7 @@ fn move_up(parts: &[PathBuf], folder: &Path, data_dir: &Path) -> io::Result<()> 
     dir.parent().map_or(Ok(()), sync_dir)
 }
 
-fn private() -> DirBuilder {
+pub fn private() -> DirBuilder {
     let mut builder = DirBuilder::new();
     builder.mode(0o700);
     builder

@@ -4,11 +4,12 @@
 #[path = "common/address.rs"]
 mod address;
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use std::{env, thread};
+use std::{env, io, thread};
 
-use apps_group::ReplicaOptions;
+use apps_group::{ReplicaOptions, Restorable};
 use clap::Parser;
 use little_raft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,14 @@ impl StateMachine for Nothing {
     type Response = ();
 
     fn apply(&mut self, (): (), _: &Context) {}
+}
+
+impl Restorable for Nothing {
+    const CLUSTER_NAME: &str = "test";
+
+    fn create(_: &Path) -> io::Result<Self> {
+        Ok(Self)
+    }
 }
 
 fn stop_a_replica_and_fail(directory: &str) {

@@ -141,3 +141,35 @@ fn failed_restore_leaves_no_usable_data_directory() {
     let served = cluster.run_for(1, &["serve", "--with-parent", "--listen=127.0.0.1:0"]);
     assert!(served.is_err_and(|error| error.contains("is incomplete")));
 }
+
+#[test]
+fn empty_cluster_is_restored_repeatedly_but_a_wiped_replica_rejoins() {
+    let cluster = Archived::new(JOBS, 3);
+    let mut jobs = cluster.start(&[]);
+    for id in 1..=2 {
+        assert_eq!(
+            ask(&jobs[0], "put 0 0 60 1\r\nx"),
+            format!("INSERTED {id}\r\n")
+        );
+        jobs = cluster.lose_all_disks(jobs);
+        for replica in &jobs {
+            assert!(ask(replica, &format!("peek {id}")).starts_with("FOUND"));
+        }
+    }
+    drop(jobs.remove(0));
+    fs::remove_dir_all(cluster.path("1")).unwrap();
+    let wiped = cluster.serve_one(1, &["--archive-restore-if-empty"]);
+    assert!(ask(&wiped, "peek 2").starts_with("FOUND"));
+    assert!(wiped.log().contains("a peer has the data"));
+}
+
+#[test]
+fn verify_fails_if_an_object_is_corrupt() {
+    let cluster = Archived::new(JOBS, 1);
+    drop(cluster.start(&[]));
+    fs::write(cluster.path("archive/histories/000001"), "garbage").unwrap();
+    let error = cluster
+        .run(&["archive", "verify", "--archive-url=archive"])
+        .unwrap_err();
+    assert!(error.contains("histories/000001 is corrupt"), "{error}");
+}

@@ -50,3 +50,13 @@ fn restore_discards_lines_after_the_chosen_time() {
     cluster.restore(&later);
     assert_eq!(lines(&cluster.start(&[])[0]), ["old", "new"]);
 }
+
+#[test]
+fn empty_cluster_is_restored_at_startup() {
+    let cluster = Archived::new(env!("CARGO_BIN_EXE_logs"), 1);
+    let logs = cluster.start(&[]);
+    push(&logs[0], "old");
+    let logs = cluster.lose_all_disks(logs);
+    push(&logs[0], "new");
+    assert_eq!(lines(&logs[0]), ["old", "new"]);
+}

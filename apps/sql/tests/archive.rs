@@ -194,3 +194,15 @@ fn archive_failure_is_reported_and_does_not_block_writes() {
     fs::remove_file(cluster.path("archive")).expect("file should exist");
     wait_for(r#""behind_since":null"#, &|| manage(sql, "GET", "", ""));
 }
+
+#[test]
+fn empty_cluster_is_restored_at_startup() {
+    let cluster = Archived::new(SQL, 3);
+    let sql = cluster.start(&[]);
+    create(&sql[0], "ada");
+    let sql = cluster.lose_all_disks(sql);
+    run(&sql[1], "ada", "INSERT INTO t VALUES ('new')");
+    for replica in &sql {
+        assert_eq!(rows(replica, "ada"), "old,new");
+    }
+}

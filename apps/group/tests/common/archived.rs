@@ -60,12 +60,17 @@ impl Archived {
     /// Starts all replicas and waits until the archive has a restorable point in time.
     pub fn start(&self, flags: &[&str]) -> Vec<Program> {
         let replicas = self.serve(flags);
+        self.await_snapshot();
+        replicas
+    }
+
+    /// Waits until the newest timeline has a restorable point in time.
+    fn await_snapshot(&self) {
         eventually(|| {
             let list = self.run(&["archive", "list", "--archive-url=archive"])?;
             let newest = list.rsplit(" of cluster ").next().unwrap_or_default();
             newest.contains("\n  from ").then_some(()).ok_or(list)
         });
-        replicas
     }
 
     /// Records the current time, waits until that point in time can be restored from the archive,
@@ -94,6 +99,27 @@ impl Archived {
                 ],
             );
         }
+    }
+
+    /// Verifies the archive once it has all writes. Then stops the replicas, deletes their data
+    /// directories, and restarts them with `--archive-restore-if-empty`.
+    pub fn lose_all_disks(&self, replicas: Vec<Program>) -> Vec<Program> {
+        self.moment();
+        self.run(&["archive", "verify", "--archive-url=archive"])
+            .expect("archive should be intact");
+        drop(replicas);
+        for id in 1..=self.size {
+            fs::remove_dir_all(self.path(&id.to_string())).expect("data directory should exist");
+        }
+        let replicas = self.serve(&["--archive-restore-if-empty"]);
+        for replica in &replicas {
+            eventually(|| {
+                let log = replica.log();
+                log.contains("has started").then_some(()).ok_or(log)
+            });
+        }
+        self.await_snapshot();
+        replicas
     }
 
     pub fn restore_one(&self, id: u64, flags: &[&str]) -> Result<String, String> {

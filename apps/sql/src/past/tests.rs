@@ -60,6 +60,14 @@ impl RawStateMachine for PausingMachine {
     }
 }
 
+impl apps_group::Restorable for PausingMachine {
+    const CLUSTER_NAME: &str = "sql";
+
+    fn create(_: &std::path::Path) -> io::Result<Self> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
 /// A single-replica cluster that always has one paused snapshot.
 struct TestCluster {
     hold: Option<mpsc::Sender<()>>,
