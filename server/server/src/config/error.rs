@@ -148,8 +148,8 @@ pub enum ConfigError {
     NoEligibleLeader,
     /// A restored cluster cannot start with a witness.
     #[error(
-        "--archive-restore-if-empty cannot be used with --initial-witnesses; restore a cluster with \
-         a witness manually"
+        "--archive-restore-if-empty cannot be used with --initial-witnesses; restore a cluster \
+         with a witness manually"
     )]
     RestoreWithWitness,
     /// This member is in `--initial-witnesses` but was started without `--witness`.
