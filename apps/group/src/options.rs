@@ -14,7 +14,8 @@ use little_raft_archive::args::WriteArgs;
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
 use crate::metrics::Metrics;
 use crate::process::exit_on_stdin_eof;
-use crate::staging;
+use crate::replay::Restorable;
+use crate::restore::restore_if_empty;
 use crate::tls::{ClientTlsOptions, PeerTlsOptions};
 
 /// The default for `--members`: a single-replica cluster.
@@ -83,12 +84,11 @@ impl ReplicaOptions {
     ///
     /// # Errors
     /// Returns an error if the replica cannot start.
-    pub fn start<M: RawStateMachine>(
+    pub fn start<M: Restorable>(
         &self,
         name: &str,
         start: impl FnOnce(Builder<M>) -> Result<Replica<M>, StartError>,
     ) -> Result<Started<M>, Box<dyn Error>> {
-        staging::reject_incomplete(&self.data_dir)?;
         if self.with_parent {
             exit_on_stdin_eof();
         }
@@ -96,10 +96,8 @@ impl ReplicaOptions {
         let archive = self.archive.open()?;
         let metrics = Metrics::new(&self.data_dir);
         let observer = Arc::clone(&metrics);
-        let replica = start(
-            self.builder(name)?
-                .observer(move |event| observer.on_event(event)),
-        )?;
+        let builder = restore_if_empty(&self.archive, self.builder(name)?)?;
+        let replica = start(builder.observer(move |event| observer.on_event(event)))?;
         let archiving = ArchiveHandle::start(archive, &replica)?;
         crate::log!("replica {} has started", self.id);
         Ok((replica, archiving, metrics))
@@ -111,7 +109,7 @@ impl ReplicaOptions {
     /// # Errors
     /// Returns an error if the replica cannot start, or the data directory contains one of
     /// `old_files`, in which earlier versions kept the state.
-    pub fn start_durable<M: DurableStateMachine>(
+    pub fn start_durable<M: DurableStateMachine + Restorable>(
         &self,
         name: &str,
         old_files: &[&str],

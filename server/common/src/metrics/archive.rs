@@ -22,6 +22,11 @@ pub const ARCHIVE_GAUGES: &[ArchiveGauge] = &[
         value: |status| status.is_writer.into(),
     },
     ArchiveGauge {
+        name: "little_raft_archive_is_corrupt",
+        help: "1 if this member has found a missing or corrupt archive object, otherwise 0.",
+        value: |status| status.corruption.is_some().into(),
+    },
+    ArchiveGauge {
         name: "little_raft_archive_lagging_since_timestamp_seconds",
         help: "Unix time since which the archive has been lagging; 0 if it is up to date.",
         value: |status| unix_seconds(status.behind_since),
