@@ -43,9 +43,9 @@ groups:
       - record: instance:etcd_unapplied:entries
         expr: etcd_server_proposals_committed_total - etcd_server_proposals_applied_total
       - record: instance:etcd_quota_used:ratio
-        expr: etcd_mvcc_db_total_size_in_use_in_bytes / etcd_server_quota_backend_bytes
+        expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes
       - record: instance:etcd_file_unused:ratio
-        expr: 1 - etcd_mvcc_db_total_size_in_use_in_bytes / etcd_mvcc_db_total_size_in_bytes
+        expr: 1 - etcd_mvcc_db_total_size_in_use_in_bytes / little_raft_store_file_size_bytes
       - record: instance:memory_bytes:max1h
         expr: max_over_time(process_resident_memory_bytes{job="little-raft"}[1h])
 
@@ -129,6 +129,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its storage quota; writes are rejected at 100%"
+      # Most repairs finish between two scrapes, so the alert stays active for an hour.
+      - alert: LittleRaftRepair
+        expr: time() - little_raft_last_repair_timestamp_seconds < 3600 or little_raft_is_repairing == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} started a repair of lost or corrupt data; check its log and its disk"
       - alert: LittleRaftCertificateExpiring
         expr: (little_raft_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
         labels: {severity: warning}

@@ -55,7 +55,7 @@ tests:
         values: 0+100x30
       - series: etcd_disk_wal_fsync_duration_seconds_bucket{job="little-raft", instance="a", le="+Inf"}
         values: 0+100x30
-      - series: etcd_mvcc_db_total_size_in_use_in_bytes{job="little-raft", instance="a"}
+      - series: etcd_mvcc_db_total_size_in_bytes{job="little-raft", instance="a"}
         values: 90x30
       - series: etcd_server_quota_backend_bytes{job="little-raft", instance="a"}
         values: 100x30
@@ -78,6 +78,36 @@ tests:
           - exp_labels: {severity: critical, job: little-raft, instance: a}
             exp_annotations:
               summary: "a has used 90% of its storage quota; writes are rejected at 100%"
+
+  - name: after two hours, one repair finishes between scrapes and another never finishes
+    interval: 1m
+    input_series:
+      - series: little_raft_last_repair_timestamp_seconds{job="little-raft", instance="a"}
+        values: 0x119 7200x80
+      - series: little_raft_is_repairing{job="little-raft", instance="a"}
+        values: 0x200
+      - series: little_raft_last_repair_timestamp_seconds{job="little-raft", instance="b"}
+        values: 0x119 7200x80
+      - series: little_raft_is_repairing{job="little-raft", instance="b"}
+        values: 0x119 1x80
+    alert_rule_test:
+      - alertname: LittleRaftRepair
+        eval_time: 119m
+      - alertname: LittleRaftRepair
+        eval_time: 121m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: little-raft, instance: a}
+            exp_annotations:
+              summary: "a started a repair of lost or corrupt data; check its log and its disk"
+          - exp_labels: {severity: warning, job: little-raft, instance: b}
+            exp_annotations:
+              summary: "b started a repair of lost or corrupt data; check its log and its disk"
+      - alertname: LittleRaftRepair
+        eval_time: 181m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: little-raft, instance: b}
+            exp_annotations:
+              summary: "b started a repair of lost or corrupt data; check its log and its disk"
 
   - name: certificates that expire in 29 and 31 days
     interval: 1m

@@ -52,8 +52,12 @@ pub struct Metrics {
 struct StoreMetrics {
     /// `None` during a repair.
     reader: Mutex<Option<Reader>>,
+    /// etcd's alerts compare this gauge with the quota, so it reports the size that the quota
+    /// limits. The file grows by doubling, and would trigger those alerts far too early.
     size: IntGauge,
     size_in_use: IntGauge,
+    file_size: IntGauge,
+    keys: IntGauge,
 }
 
 impl StoreMetrics {
@@ -268,7 +272,7 @@ impl Metrics {
             quota.set(signed(quota_bytes));
             let size = to.gauge(
                 "etcd_mvcc_db_total_size_in_bytes",
-                "Size of the store file in bytes.",
+                "Size of the store in bytes, as limited by the quota.",
             );
             let size_in_use = to.gauge(
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
@@ -278,6 +282,11 @@ impl Metrics {
                 reader: Mutex::default(),
                 size,
                 size_in_use,
+                file_size: to.gauge(
+                    "little_raft_store_file_size_bytes",
+                    "Size of the store file in bytes.",
+                ),
+                keys: to.gauge("etcd_debugging_mvcc_keys_total", "Current number of keys."),
             }
         });
         *store.reader() = Some(reader);
@@ -360,8 +369,11 @@ impl Metrics {
         if let Some(store) = self.store.get()
             && let Some(reader) = &*store.reader()
         {
-            store.size.set(signed(reader.file_bytes()));
-            store.size_in_use.set(signed(reader.used_bytes()));
+            let used_bytes = signed(reader.used_bytes());
+            store.size.set(used_bytes);
+            store.size_in_use.set(used_bytes);
+            store.file_size.set(signed(reader.file_bytes()));
+            store.keys.set(signed(reader.live_keys()));
         }
         for member in status
             .members

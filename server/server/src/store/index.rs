@@ -113,9 +113,15 @@ pub struct Index {
     /// written. A stale entry is harmless, because the compaction finds nothing to remove for that
     /// key.
     obsolete: BTreeSet<(i64, Box<[u8]>)>,
+    live_keys: u64,
 }
 
 impl Index {
+    /// Returns the number of keys whose newest version is not a tombstone.
+    pub fn live_keys(&self) -> u64 {
+        self.live_keys
+    }
+
     /// Adds the newest version of a key.
     pub fn push(&mut self, key: &[u8], version: Version) {
         let versions = match self.keys.get_mut(key) {
@@ -128,7 +134,9 @@ impl Index {
             // Most keys have only one version.
             versions.reserve_exact(1);
         }
+        self.live_keys -= u64::from(is_live(versions));
         add(versions, version, key, &mut self.obsolete);
+        self.live_keys += u64::from(is_live(versions));
     }
 
     /// Adds a tombstone, created by `tombstone`, to each live key in a range.
@@ -136,10 +144,11 @@ impl Index {
         let bounds = range.bounds();
         let found = bounds.map(|bounds| self.keys.range_mut::<[u8], _>(bounds));
         for (key, versions) in found.into_iter().flatten() {
-            if versions.back().is_some_and(|newest| !newest.is_tombstone()) {
+            if is_live(versions) {
                 // Deleted keys are rarely re-created, so do not reserve extra capacity.
                 versions.reserve_exact(1);
                 add(versions, tombstone(key), key, &mut self.obsolete);
+                self.live_keys -= 1;
             }
         }
     }
@@ -147,7 +156,9 @@ impl Index {
     /// Removes the newest version of a key, which must be at `revision`.
     pub fn pop(&mut self, key: &[u8], revision: Revision) -> Version {
         let versions = self.keys.get_mut(key).expect("popped key should exist");
+        self.live_keys -= u64::from(is_live(versions));
         let version = versions.pop_back().expect("key should have a version");
+        self.live_keys += u64::from(is_live(versions));
         assert_eq!(
             version.revision(),
             revision,
@@ -283,6 +294,10 @@ fn add(
     }
 }
 
+fn is_live(versions: &Versions) -> bool {
+    versions.back().is_some_and(|newest| !newest.is_tombstone())
+}
+
 fn version_at(versions: &Versions, revision: i64) -> Option<Version> {
     // Fast path: nearly every read is for the latest version.
     let newest = versions.back()?;
@@ -362,6 +377,24 @@ mod tests {
         assert_eq!(keys(&index, "a", "c", 9).len(), 2);
         assert_eq!(keys(&index, "c", "a", 9), []);
         assert_eq!(keys(&index, "a", "\0", 2), [("a".into(), 2)]);
+    }
+
+    #[test]
+    fn rollback_restores_the_key_count() {
+        // A compacted history can start with a tombstone.
+        let history = [
+            ("b", 1, 0),
+            ("a", 2, 1),
+            ("a", 3, 2),
+            ("a", 4, 0),
+            ("b", 5, 1),
+        ];
+        let mut index = index(&history);
+        for (key, main, number) in history.into_iter().rev() {
+            let expected = keys(&index, "a", "\0", main).len() as u64;
+            assert_eq!(index.live_keys(), expected, "at revision {main}");
+            index.pop(key.as_bytes(), version(main, number).revision());
+        }
     }
 
     #[test]

@@ -543,6 +543,11 @@ impl Reader {
         self.quota_bytes() + TABLES_BYTES
     }
 
+    /// Returns the number of keys, excluding deleted keys.
+    pub fn live_keys(&self) -> u64 {
+        self.shared.read().index.live_keys()
+    }
+
     /// Returns the commit latency histogram.
     pub fn commit_seconds(&self) -> prometheus::Histogram {
         self.shared.disk.health().commit_seconds.clone()

@@ -36,6 +36,7 @@ mod healing;
 #[path = "../hostile/mod.rs"]
 mod hostile;
 mod hostile_clients;
+mod jwt_keys;
 #[path = "../kept/mod.rs"]
 mod kept;
 mod late_boot;

@@ -11,11 +11,13 @@ use std::time::{Duration, Instant};
 use crate::bound;
 use crate::common::skipped::skipped;
 use crate::common::{Server, free_url, http};
+use crate::ctl::soon;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The metrics used by etcd's dashboard and alerts, limited to those that a single member exports.
 const NAMES: &[&str] = &[
+    "etcd_debugging_mvcc_keys_total",
     "etcd_disk_backend_commit_duration_seconds",
     "etcd_disk_wal_fsync_duration_seconds",
     "etcd_mvcc_db_total_size_in_bytes",
@@ -159,6 +161,42 @@ fn write_is_counted_and_each_stage_is_timed() {
         http(address, "/v3/kv/range").starts_with("HTTP/1.1 404"),
         "the metrics port should not serve the API"
     );
+}
+
+/// etcd's standard alert fires when the total size exceeds 95% of the quota.
+#[test]
+fn total_size_tracks_quota_usage() {
+    let server = Server::ours_with(&["--quota-backend-bytes=1000000"]);
+    for key in ["a", "b", "c", "d", "e"] {
+        soon(&server.client_url, &["put", key, &"x".repeat(100_000)]);
+    }
+    let page = page(&server);
+    let size = value(&page, "etcd_mvcc_db_total_size_in_bytes");
+    assert!(Some(500_000.0) < size && size < Some(950_000.0), "{size:?}");
+    assert!(value(&page, "little_raft_store_file_size_bytes") > Some(0.0));
+}
+
+#[test]
+fn key_count_excludes_old_versions_and_deleted_keys() {
+    let mut server = Server::ours();
+    let count_after = |server: &Server, command: &str| {
+        soon(&server.client_url, &command.split(' ').collect::<Vec<_>>());
+        value(&page(server), "etcd_debugging_mvcc_keys_total")
+    };
+    for (command, keys) in [
+        ("get a", 0.0),
+        ("put a 1", 1.0),
+        ("put a 2", 1.0),
+        ("put b 1", 2.0),
+        ("del a", 1.0),
+        ("del a z", 0.0),
+        ("put a 3", 1.0),
+    ] {
+        assert_eq!(count_after(&server, command), Some(keys), "{command}");
+    }
+    server.kill();
+    server.restart();
+    assert_eq!(count_after(&server, "get a"), Some(1.0));
 }
 
 #[test]

@@ -15,9 +15,9 @@ use crate::common::{Server, TestDir};
 use crate::ctl::{ctl, soon, until};
 use crate::transcript::CHEAP_PASSWORDS;
 
-const ROOT: &str = "--user=root:secret";
+pub const ROOT: &str = "--user=root:secret";
 
-fn enable_users(server: &Server) {
+pub fn enable_users(server: &Server) {
     for step in [
         "user add root:secret",
         "user grant-role root root",

@@ -8,6 +8,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, deco
 use rcgen::KeyPair;
 use tonic::Status;
 
+use super::pkcs8::to_pkcs8;
 use super::{Claims, now};
 use crate::config::JwtArgs;
 
@@ -25,8 +26,7 @@ pub enum JwtError {
     },
     /// A file contains no valid key for the signing algorithm.
     #[error(
-        "--auth-token: {} contains no valid {method:?} key ({reason}); use a PEM file, with \
-         private keys in the format of `openssl pkcs8 -topk8 -nodes`",
+        "--auth-token: {} contains no valid {method:?} key ({reason}); use an unencrypted PEM file",
         path.display()
     )]
     Key {
@@ -65,12 +65,19 @@ impl Jwt {
     pub fn new(args: JwtArgs) -> Result<Self, JwtError> {
         let method = args.sign_method;
         let (sign, check) = readers(method);
+        let sign = |file: &[u8]| {
+            if is_by_secret(method) {
+                sign(file)
+            } else {
+                sign(to_pkcs8(file, method)?.as_bytes())
+            }
+        };
         let (private, public) = (args.private.as_deref(), args.public.as_deref());
         let signing = private.map(|path| key(path, method, sign)).transpose()?;
         let checking = match (private, public) {
             (Some(secret), _) if is_by_secret(method) => key(secret, method, check),
             (_, Some(public)) if !is_by_secret(method) => key(public, method, check),
-            (Some(private), _) => key(private, method, |pem| check(&public_part(pem)?)),
+            (Some(private), _) => key(private, method, |pem| check(&public_part(pem, method)?)),
             _ => Err(JwtError::NoKey),
         }?;
         let jwt = Self {
@@ -164,8 +171,8 @@ fn key<T>(
 }
 
 /// Derives the public key from a private key. Both are PEM-encoded.
-fn public_part(private: &[u8]) -> Parsed<Vec<u8>> {
-    let pair = KeyPair::from_pem(&String::from_utf8_lossy(private));
+fn public_part(private: &[u8], method: Algorithm) -> Parsed<Vec<u8>> {
+    let pair = KeyPair::from_pem(&to_pkcs8(private, method)?);
     let pair = pair.map_err(|_| ErrorKind::InvalidKeyFormat)?;
     Ok(pair.public_key_pem().into())
 }

@@ -1,6 +1,7 @@
 //! Auth tokens, which identify users after password authentication.
 
 mod jwt;
+mod pkcs8;
 mod simple;
 
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,0 +1,67 @@
+//! Tests `--auth-token=jwt` with the key formats that OpenSSL writes.
+
+use std::process::Command;
+
+use crate::common::skipped::skipped;
+use crate::common::{Server, TestDir, free_url};
+use crate::ctl::{ctl, soon};
+use crate::tokens::{ROOT, enable_users};
+use crate::transcript::CHEAP_PASSWORDS;
+
+/// Runs `openssl` in `dir`, and returns whether it succeeded.
+fn openssl(dir: &TestDir, args: &str) -> bool {
+    let mut command = Command::new("openssl");
+    let output = command.current_dir(&dir.0).args(args.split(' ')).output();
+    output.is_ok_and(|output| output.status.success())
+}
+
+/// Checks that the key that `generate` writes is accepted for `method`, with and without its public
+/// key, and is rejected for `other_method`.
+fn check_key(generate: &str, method: &str, other_method: &str) {
+    let dir = TestDir::new();
+    if !openssl(&dir, generate) {
+        return skipped("OpenSSL 3 is not installed");
+    }
+    assert!(openssl(&dir, "pkey -in private -pubout -out public"));
+    let dir = dir.0.display();
+    let flag = |method| format!("--auth-token=jwt,sign-method={method},priv-key={dir}/private");
+    for public in [String::new(), format!(",pub-key={dir}/public")] {
+        let valid = flag(method) + &public;
+        let server = Server::ours_with(&[&CHEAP_PASSWORDS[..], &[&valid]].concat());
+        enable_users(&server);
+        soon(&server.client_url, &[ROOT, "put", "key", "value"]);
+
+        let output = ctl(&[
+            "serve",
+            &format!("--data-dir={dir}/data"),
+            &format!("--listen-client-urls={}", free_url()),
+            &format!("--listen-peer-urls={}", free_url()),
+            &(flag(other_method) + &public),
+        ]);
+        let error = String::from_utf8_lossy(&output.stderr);
+        let expected = format!("contains no valid {other_method} key");
+        assert!(error.contains(&expected), "{error}");
+    }
+}
+
+#[test]
+fn pkcs1_key_signs_tokens() {
+    check_key("genrsa -traditional -out private 2048", "RS256", "ES256");
+}
+
+#[test]
+fn sec1_key_signs_tokens() {
+    let generate = "ecparam -genkey -name prime256v1 -noout -out private";
+    check_key(generate, "ES256", "ES384");
+}
+
+#[test]
+fn sec1_key_after_curve_parameters_signs_tokens() {
+    let generate = "ecparam -genkey -name secp384r1 -out private";
+    check_key(generate, "ES384", "RS256");
+}
+
+#[test]
+fn pkcs8_key_signs_tokens() {
+    check_key("genpkey -algorithm ed25519 -out private", "EdDSA", "ES256");
+}
