@@ -19,12 +19,26 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - name: Check that the tag matches the version
-        run: test "v$(cargo pkgid -p littleraft-server | sed 's/.*[@#]//')" = "$GITHUB_REF_NAME"
-      - run: sudo apt-get update && sudo apt-get install -y musl-tools
+        run: |
+          for crate in server/server apps/{sql,jobs,logs}; do
+            test "v$(cd "$crate" && cargo pkgid | sed 's/.*[@#]//')" = "$GITHUB_REF_NAME"
+          done
+      - run: sudo apt-get update && sudo apt-get install -y musl-tools ca-certificates
       - run: rustup target add ${{ matrix.target }}
       - run: cargo build --profile dist --locked --target ${{ matrix.target }}
-      - run: server/packaging/build target/${{ matrix.target }}/dist/little-raft packages
-      - run: sudo testing/system/packages/service packages/*.deb
+      - run: cargo build --profile dist --locked --target ${{ matrix.target }}
+        working-directory: apps
+      - name: Build the packages
+        env:
+          DIST: target/${{ matrix.target }}/dist
+        run: |
+          for binary in "$DIST/little-raft" apps/"$DIST"/{sql,jobs,logs}; do
+            server/packaging/build "$binary" packages
+          done
+      - name: Test the packages
+        run: |
+          for package in packages/*.deb; do sudo testing/system/packages/service "$package"; done
+          for image in packages/*-image.tar; do sudo unshare --net testing/system/packages/image.py "$image"; done
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.target }}
@@ -56,17 +70,19 @@ jobs:
         uses: actions/attest-build-provenance@v2
         with:
           subject-path: packages/*
-      - name: Publish the image for both architectures
+      - name: Publish the images for both architectures
         env:
           TOKEN: ${{ github.token }}
         run: |
           version=${GITHUB_REF_NAME#v}
-          image=ghcr.io/${GITHUB_REPOSITORY,,}
           docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
-          for architecture in amd64 arm64; do
-            skopeo copy "oci-archive:packages/little-raft-$version-linux-$architecture-image.tar" "docker://$image:$version-$architecture"
+          for suffix in "" -sql -jobs -logs; do
+            image=ghcr.io/${GITHUB_REPOSITORY,,}$suffix
+            for architecture in amd64 arm64; do
+              skopeo copy "oci-archive:packages/little-raft$suffix-$version-linux-$architecture-image.tar" "docker://$image:$version-$architecture"
+            done
+            docker buildx imagetools create -t "$image:$version" "$image:$version-amd64" "$image:$version-arm64"
           done
-          docker buildx imagetools create -t "$image:$version" "$image:$version-amd64" "$image:$version-arm64"
       - name: Publish the crates
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
