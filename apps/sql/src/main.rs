@@ -28,6 +28,11 @@ use crate::service::Service;
 use crate::state::machine::Machine;
 use crate::statements::streams::WRITE_IDLE_TIMEOUT;
 
+/// musl's allocator has a global lock, which would serialize concurrent statements.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// sqld's default port.
 const PORT: u16 = 8080;
 /// The size of the blocking thread pool. Each request that is waiting for a write permit occupies a
