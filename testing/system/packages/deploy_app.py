@@ -1,0 +1,210 @@
+#!/usr/bin/env python3
+"""Runs the commands of docs/how-to/deploy-apps.md for one app: `deploy_app.py sql|jobs|logs`.
+
+Three replicas with TLS grow to five, restart and shrink to three while clients write. No
+acknowledged write may be lost. Run by `testing/system/packages/service`.
+
+All hosts share one systemd. Each host has its own IP address and a copy of the package's unit, in
+which only the paths of the configuration and the data differ.
+"""
+
+import concurrent.futures
+import contextlib
+import itertools
+import json
+import os
+import random
+import re
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+import time
+import urllib.parse
+import urllib.request
+from pathlib import Path
+
+from cluster import REQUEST_ERRORS, until
+
+APP = sys.argv[1]
+NAME = f"little-raft-{APP}"
+PORT = {"sql": 8080, "jobs": 11300, "logs": 3100}[APP]
+GUIDE = Path(__file__).with_name("deploy-apps.md").read_text()
+TIMEOUT = 40
+WRITERS = 4
+
+
+def from_guide(text):
+    """Returns the guide's first shell block that contains `text`, adapted to the app."""
+    block = next(block for block in re.findall(r"```sh\n(.*?)```", GUIDE, re.S) if text in block)
+    return block.replace("sudo ", "").replace("little-raft-sql", NAME).replace("8080", str(PORT))
+
+
+def shell(script):
+    return subprocess.check_output(["bash", "-ec", script], text=True)
+
+
+def for_host(host, text):
+    """Adapts commands or settings that the guide shows for the first host."""
+    text = re.sub(rf"(/etc/|/etc/default/|/var/lib/|StateDirectory=|--now ){NAME}", rf"\g<0>-{host}", text)
+    return re.sub(r"(?<!\d=)10\.0\.0\.1", f"10.0.0.{host}", text).replace("_ID=1", f"_ID={host}")
+
+
+def start(host, join=False):
+    settings = for_host(host, from_guide("LITTLE_RAFT_MEMBERS="))
+    if join:
+        settings = re.sub(r"LITTLE_RAFT_MEMBERS=.*\n", "", settings)
+        settings += from_guide("LITTLE_RAFT_JOIN=").replace("10.0.0.4", f"10.0.0.{host}")
+    unit = Path(f"/usr/lib/systemd/system/{NAME}.service").read_text()
+    Path(f"/etc/systemd/system/{NAME}-{host}.service").write_text(for_host(host, unit))
+    Path(f"/etc/default/{NAME}-{host}").write_text(settings)
+    shell(for_host(host, from_guide("install -D") + from_guide("systemctl enable")))
+
+
+def admin(command, host=3):
+    """Returns the output of an administrative command, or None if it fails."""
+    setup = for_host(host, from_guide("set -a").splitlines()[0])
+    with contextlib.suppress(subprocess.CalledProcessError):
+        return shell(f"{setup}; {NAME} {command}")
+
+
+def await_voters(hosts):
+    def are_voters():
+        rows = [row.split() for row in (admin("status") or "").splitlines()[1:]]
+        return [int(row[0]) for row in rows if row[2] != "learner"] == hosts and len(rows) == len(hosts)
+
+    until(f"the voters {hosts}", are_voters)
+
+
+def tls():
+    context = ssl.create_default_context(cafile="ca.pem")
+    # Python 3.13 requires extensions that `openssl req` does not add by default.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
+def https(host, path, body=None):
+    data = body and json.dumps(body).encode()
+    request = urllib.request.Request(f"https://10.0.0.{host}:{PORT}{path}", data, {"Content-Type": "application/json"})
+    with urllib.request.urlopen(request, context=tls()) as response:
+        return json.loads(response.read() or "null")
+
+
+class Sql:
+    def execute(self, host, sql):
+        return https(host, "/v2/pipeline", {"requests": [{"type": "execute", "stmt": {"sql": sql}}, {"type": "close"}]})["results"][0]
+
+    def write(self, host, value):
+        statements = ["CREATE TABLE IF NOT EXISTS t (x)", f"INSERT INTO t VALUES ('{value}')"]
+        return all(self.execute(host, sql)["type"] == "ok" for sql in statements)
+
+    def read(self, host):
+        return [row[0]["value"] for row in self.execute(host, "SELECT x FROM t")["response"]["result"]["rows"]]
+
+
+class Jobs:
+    def exchange(self, host, requests):
+        with tls().wrap_socket(socket.create_connection((f"10.0.0.{host}", PORT)), server_hostname=f"10.0.0.{host}") as stream:
+            stream.sendall(f"{requests}quit\r\n".encode())
+            return stream.makefile().read()
+
+    def write(self, host, value):
+        return self.exchange(host, f"put 0 0 60 {len(value)}\r\n{value}\r\n").startswith("INSERTED")
+
+    def read(self, host):
+        count = int(re.search(r"current-jobs-ready: (\d+)", self.exchange(host, "stats\r\n"))[1])
+        return re.findall(r"FOUND.*\n(.*)", self.exchange(host, "".join(f"peek {job + 1}\r\n" for job in range(count))))
+
+
+class Logs:
+    def write(self, host, value):
+        https(host, "/loki/api/v1/push", {"streams": [{"stream": {"app": "test"}, "values": [[str(time.time_ns()), value]]}]})
+        return True
+
+    def read(self, host):
+        query = urllib.parse.urlencode({"query": '{app="test"}', "limit": 100_000})
+        return [value[1] for stream in https(host, f"/loki/api/v1/query_range?{query}")["data"]["result"] for value in stream["values"]]
+
+
+CLIENT = {"sql": Sql, "jobs": Jobs, "logs": Logs}[APP]()
+
+
+@contextlib.contextmanager
+def load(hosts):
+    """Writes to random hosts in the background. Yields the list of acknowledged values."""
+    acknowledged, numbers, done = [], itertools.count(), threading.Event()
+
+    def write():
+        while not done.wait(0.02):
+            value = f"value-{next(numbers)}"
+            with contextlib.suppress(*REQUEST_ERRORS):
+                if CLIENT.write(random.choice(hosts), value):
+                    acknowledged.append(value)
+
+    with concurrent.futures.ThreadPoolExecutor(WRITERS) as pool:
+        writers = [pool.submit(write) for _ in range(WRITERS)]
+        try:
+            yield acknowledged
+        finally:
+            done.set()
+        for writer in writers:
+            writer.result()
+
+
+def grow_and_shrink():
+    with load([1, 2, 3, 4, 5]) as acknowledged:
+
+        def await_progress(voters):
+            await_voters(voters)
+            before = len(acknowledged)
+            until("more writes", lambda: len(acknowledged) >= before + 50)
+
+        await_progress([1, 2, 3])
+        for host in [4, 5]:
+            start(host, join=True)
+            await_progress(list(range(1, host + 1)))
+        for host in [3, 4]:
+            shell(f"systemctl restart {NAME}-{host}")
+            await_progress([1, 2, 3, 4, 5])
+        until("a leadership transfer", lambda: admin("move-leader 1"))
+        for host in [1, 2]:
+            assert admin(f"member remove {host}")
+            await_progress(list(range(host + 1, 6)))
+            until(f"replica {host} to exit", lambda: shell(f"systemctl show -P ActiveState {NAME}-{host}") == "inactive\n")
+    for host in [3, 4, 5]:
+        lost = set(acknowledged) - set(CLIENT.read(host))
+        assert not lost, f"replica {host} lacks {sorted(lost)}"
+    print(f"ok: {APP} grew to five replicas and shrank to three, and kept all {len(acknowledged)} acknowledged writes")
+
+
+def reject_unauthenticated():
+    shell("openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -addext basicConstraints=CA:FALSE -keyout other.key -out other.pem")
+    untrusted = "--peer-cert-file other.pem --peer-key-file other.key --peer-trusted-ca-file ca.pem"
+    for flags in ["", untrusted]:
+        remove = subprocess.run(f"{NAME} member remove 5 --endpoints 10.0.0.3:7000 {flags}".split(), capture_output=True, text=True)
+        assert remove.returncode == 1 and "cannot reach a replica" in remove.stderr, remove
+        join = f"{NAME} serve --id 9 --data-dir other-{len(flags)} --listen 127.0.0.1:0 --peer-address 10.0.0.9:7000 --join 10.0.0.3:7000"
+        peer = subprocess.run(f"{join} {flags}".split(), capture_output=True, text=True, timeout=TIMEOUT)
+        assert peer.returncode == 1, peer
+    await_voters([3, 4, 5])
+    print("ok: peers and administrative clients without a trusted certificate are rejected")
+
+
+def main():
+    socket.setdefaulttimeout(TIMEOUT)
+    sys.stdout.reconfigure(line_buffering=True)
+    os.chdir("/root")
+    shell("ip link set lo up; ip address add 10.0.0.0/24 dev lo; dpkg -i /little-raft.deb")
+    shell(from_guide("openssl req").replace("10.0.0.3;", "10.0.0.3 10.0.0.4 10.0.0.5;"))
+    try:
+        for host in [1, 2, 3]:
+            start(host)
+        grow_and_shrink()
+        reject_unauthenticated()
+    except BaseException:
+        print(shell(f"journalctl --no-pager -n 100 -u '{NAME}-*'"))
+        raise
+
+
+main()
