@@ -84,6 +84,7 @@ fn invalid_queries_have_descriptive_errors() {
         (r#"rate({app="mail"})"#, "a range such as [5m]"),
         (r#"rate({app="mail"}[soon])"#, "a range such as [5m]"),
         (r#"rate({app="mail"}[0s])"#, "a range such as [5m]"),
+        ("rate({}[5M])", "a range such as [5m]"),
         (r#"sum by (app (rate({app="mail"}[5m])))"#, "a comma or )"),
         ("rate({}[5m]) ^ 2", r#""^ 2" is not supported"#),
         ("rate({}[5m]) or 0", "use vector"),
@@ -103,6 +104,14 @@ fn invalid_queries_have_descriptive_errors() {
         let error = Expr::parse(query).expect_err(query).to_string();
         assert!(error.contains(reason), "{query}: {error}");
     }
+}
+
+#[test]
+fn durations_are_exact_and_saturate() {
+    assert_eq!(duration("1m30s1ms"), Some(90_001_000_000));
+    assert_eq!(duration("1y"), duration("365d"));
+    let too_long = format!("{}s1000ms", u64::MAX);
+    assert_eq!(duration(&too_long), Some(crate::line::TIME_MAX));
 }
 
 #[test]
