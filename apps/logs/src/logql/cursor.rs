@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use super::QueryError;
+use super::number::Conversion;
 use crate::line::{TIME_MAX, Time};
 
 /// The maximum depth of recursion, so that deeply nested input cannot overflow the stack.
@@ -220,8 +221,8 @@ fn skip_blank(mut text: &str) -> &str {
 
 /// Parses a non-zero duration such as `1m30s`.
 pub fn duration(text: &str) -> Option<Time> {
-    let nanoseconds = humantime::parse_duration(text).ok()?.as_nanos();
-    let nanoseconds = nanoseconds.try_into().unwrap_or(TIME_MAX);
+    // The cast saturates at both ends of the range.
+    let nanoseconds = (Conversion::Duration.apply(text.trim())? * 1e9).round() as Time;
     (nanoseconds > 0).then_some(nanoseconds.min(TIME_MAX))
 }
 

@@ -47,8 +47,8 @@ impl Conversion {
     }
 }
 
-/// Parses a duration with Go's units, days and weeks. This does not use `humantime`, which would
-/// accept values that are not durations in LogQL, such as `5M`.
+/// Parses a duration with Go's units, days, weeks and years. This does not use `humantime`, which
+/// panics on some overflows and accepts values that are not durations in LogQL, such as `5M`.
 fn seconds(mut rest: &str) -> Option<f64> {
     if rest == "0" {
         return Some(0.0);
@@ -68,6 +68,7 @@ fn seconds(mut rest: &str) -> Option<f64> {
             "h" => 3_600e9,
             "d" => 86_400e9,
             "w" => 604_800e9,
+            "y" => 31_536_000e9,
             _ => return None,
         };
         // Rounding makes equal durations in different units compare as equal.
