@@ -10,6 +10,8 @@ describe() {
   logs) describe_app logs 3100 "replicated log store for Loki, OpenTelemetry and syslog clients" ;;
   *) echo "unknown program $1; expected little-raft, sql, jobs or logs" >&2 && return 1 ;;
   esac
+  # The member file is on the data volume, so it cannot detect that the volume was lost.
+  image_flags+=(--env LITTLE_RAFT_WAIT_FOR_ALL_INITIAL_MEMBERS=true)
 }
 
 describe_server() {
@@ -20,8 +22,6 @@ describe_server() {
     --env LITTLE_RAFT_LISTEN_CLIENT_URLS=http://0.0.0.0:2379
     --env LITTLE_RAFT_LISTEN_PEER_URLS=http://0.0.0.0:2380
     --env LITTLE_RAFT_INITIAL_ADVERTISE_PEER_URLS=http://localhost:2380
-    # The member file is on the data volume, so it cannot detect that the volume was lost.
-    --env LITTLE_RAFT_WAIT_FOR_ALL_INITIAL_MEMBERS=true
   )
 }
 

@@ -45,6 +45,10 @@ pub struct ReplicaOptions {
     #[arg(long, value_name = "HOST:PORT", requires = "join")]
     #[arg(help_heading = "Cluster")]
     pub peer_address: Option<String>,
+    /// With an empty data directory, bootstrap only once all of --members are reachable. Use this
+    /// if a replica can lose its entire disk
+    #[arg(long, help_heading = "Cluster")]
+    pub wait_for_all_initial_members: bool,
     /// Data directory of this replica
     #[arg(long, help_heading = "Storage")]
     pub data_dir: PathBuf,
@@ -128,6 +132,7 @@ impl ReplicaOptions {
         let mut builder = Replica::builder(self.id)
             .data_dir(&self.data_dir)
             .bootstrap(|bootstrap| bootstrap.token = name.to_owned())
+            .bootstrap(|bootstrap| bootstrap.wait_for_all = self.wait_for_all_initial_members)
             .healing(|healing| healing.enabled = !self.no_self_healing)
             .release(env!("CARGO_PKG_VERSION"));
         if let Some(tls) = self.peer_tls.transport() {
