@@ -108,8 +108,8 @@ impl Metrics {
         scrape.add(Ok(self.latency.clone()));
         scrape.add(Ok(self.errors.clone()));
         let (has_leader, is_leader) = (status.leader.is_some(), status.leader == Some(status.id));
-        scrape.gauge("has_leader", "1 if a leader is known", has_leader.into());
-        scrape.gauge("is_leader", "1 on the leader", is_leader.into());
+        scrape.gauge("has_leader", "Whether a leader is known", has_leader.into());
+        scrape.gauge("is_leader", "Whether this is the leader", is_leader.into());
         scrape.gauge("committed", "Last committed log index", status.committed);
         scrape.gauge("applied", "Last applied log index", status.applied);
         // The directory may be missing during a repair, which must not fail the scrape.

@@ -333,6 +333,8 @@ async fn metrics_are_exported() {
     ] {
         assert!(text.lines().any(|actual| actual == line), "{text}");
     }
+    // Scripts search for this text, so it must not occur in the HELP line.
+    assert_eq!(text.matches("_is_leader 1").count(), 1, "{text}");
 }
 
 #[tokio::test]
