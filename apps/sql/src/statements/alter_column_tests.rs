@@ -83,6 +83,23 @@ fn triggers_are_kept_but_not_fired() {
 }
 
 #[test]
+fn conversion_does_not_run_foreign_key_actions() {
+    let database = database_with(
+        "CREATE TABLE p (k INTEGER UNIQUE); CREATE TABLE c (k REFERENCES p (k) ON UPDATE SET NULL);
+         INSERT INTO p VALUES (7); INSERT INTO c VALUES (7);
+         ALTER TABLE p ALTER COLUMN k TO k INTEGER UNIQUE NOT NULL",
+    );
+    let mut client = database.session();
+    let alter = "ALTER TABLE p ALTER COLUMN k TO k TEXT UNIQUE";
+    let result = ask(&mut client, alter);
+    assert_eq!(ask(&mut client, "SELECT count(k) FROM c"), Ok(vec![1]));
+    assert!(result.unwrap_err().message.contains("ON UPDATE"));
+    assert_eq!(code(&mut client, "PRAGMA foreign_keys = OFF"), None);
+    assert_eq!(code(&mut client, alter), None);
+    assert_eq!(ask(&mut client, "SELECT k FROM c"), Ok(vec![7]));
+}
+
+#[test]
 fn rollback_restores_the_definition() {
     database_with(
         "BEGIN; ALTER TABLE t ALTER COLUMN x TO x NOT NULL; ROLLBACK;
