@@ -63,9 +63,7 @@ impl AlterColumn {
         connection.execute_batch("SAVEPOINT alter_column")?;
         let apply = || self.apply(connection, hooks, &schema);
         let result = without(connection, SQLITE_DBCONFIG_ENABLE_TRIGGER, apply);
-        let result = result
-            .map_err(Failure::from)
-            .and_then(|()| hooks.for_client(|| self.verify(connection)));
+        let result = result.and_then(|()| hooks.for_client(|| self.verify(connection)));
         let ended = connection.execute_batch(match result {
             Ok(()) => "RELEASE alter_column",
             Err(_) => "ROLLBACK TO alter_column; RELEASE alter_column",
@@ -115,7 +113,7 @@ impl AlterColumn {
         connection: &Connection,
         hooks: &HookState,
         schema: &str,
-    ) -> rusqlite::Result<()> {
+    ) -> Result<(), Failure> {
         let [table, column] = [&self.table, &self.column].map(|name| escape_double_quote(name));
         let rewrite = format!(r#"UPDATE OR ABORT "{table}" SET "{column}" = "{column}""#);
         let run_as_client = |sql: &str| hooks.for_client(|| connection.execute_batch(sql));
@@ -123,8 +121,19 @@ impl AlterColumn {
         run_as_client(&rewrite)?;
         let write = || self.write_schema(connection, schema);
         without(connection, SQLITE_DBCONFIG_DEFENSIVE, write)?;
+        let total_before = connection.total_changes();
         // Indexes depend on the column's type and collation.
-        run_as_client(&format!(r#"REINDEX main."{table}"; {rewrite}"#))
+        run_as_client(&format!(r#"REINDEX main."{table}"; {rewrite}"#))?;
+        // SQLite treats a converted key as a new key, so `ON UPDATE SET NULL` would erase the
+        // references to it. Only the total includes the rows that such actions change.
+        if connection.total_changes() - total_before > connection.changes() {
+            return Err(error(format!(
+                "converting column {} would run the ON UPDATE action of a foreign key; run the \
+                 statement after PRAGMA foreign_keys = OFF",
+                self.column
+            )));
+        }
+        Ok(())
     }
 
     /// Finds values that the update did not convert, such as the keys of a `WITHOUT ROWID` table.
@@ -167,12 +176,13 @@ fn layout(schema: &str) -> rusqlite::Result<String> {
 }
 
 /// Disables a connection setting while `work` runs.
-fn without(
+fn without<E: From<rusqlite::Error>>(
     connection: &Connection,
     setting: DbConfig,
-    work: impl FnOnce() -> rusqlite::Result<()>,
-) -> rusqlite::Result<()> {
+    work: impl FnOnce() -> Result<(), E>,
+) -> Result<(), E> {
     connection.set_db_config(setting, false)?;
     let result = work();
-    connection.set_db_config(setting, true).and(result)
+    connection.set_db_config(setting, true)?;
+    result
 }
