@@ -135,3 +135,22 @@ fn read(file: &NamedTempFile, number: u32) -> Result<Page, Failure> {
     file.as_file().read_exact_at(&mut content, offset)?;
     Ok(Page::new(number, content))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::thread;
+
+    use super::*;
+    use crate::statements::session_tests;
+
+    #[test]
+    fn wait_for_an_unknown_outcome_ends_with_the_state_machine() {
+        let cluster = session_tests::Database::new();
+        let (service, database) = (Arc::clone(&cluster.service), cluster.default());
+        service.replica.stop().wait().unwrap();
+        let (sender, result) = mpsc::channel();
+        thread::spawn(move || sender.send(was_applied(&service, &database, 0)));
+        assert_eq!(result.recv_timeout(Duration::from_secs(20)), Ok(false));
+    }
+}
