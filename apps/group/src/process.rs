@@ -17,21 +17,25 @@ use crate::{ArchiveHandle, LogThrottle, NotReady, ReplicaOptions, StatusChanges,
 
 static WAITING_REPAIR: LogThrottle = LogThrottle::every(Duration::from_secs(10));
 
-/// Logs leadership and repair events, and exits the process when the replica stops. On SIGTERM, the
-/// running requests are completed first, and then a leader archives its last writes and transfers
-/// leadership. Tests must not call this function.
+/// Logs leadership and repair events, and exits the process when the replica stops. On SIGTERM or
+/// SIGINT, the running requests are completed first, and then a leader archives its last writes and
+/// transfers leadership. Tests must not call this function.
 ///
 /// # Errors
-/// Returns an error if the signal handler cannot be installed.
+/// Returns an error if the signal handlers cannot be installed.
 pub fn exit_with_replica<M: RawStateMachine>(
     replica: &Replica<M>,
     archiving: &ArchiveHandle<M>,
     options: &ReplicaOptions,
 ) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let (stopping, archiver) = (replica.clone(), archiving.clone());
     tokio::spawn(async move {
-        terminate.recv().await;
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
         shutdown::drain().await;
         let _ = spawn_blocking(move || archiver.stop()).await;
         // The thread below reports the result.

@@ -161,6 +161,13 @@ fn sigterm_completes_requests_and_disconnects_idle_clients() {
 }
 
 #[test]
+fn sigint_stops_the_replica_cleanly() {
+    let mut jobs = Program::start(JOBS, &[]);
+    eventually(|| containing(jobs.exchange(PUT), "INSERTED"));
+    jobs.stop_with("INT", || {});
+}
+
+#[test]
 fn metrics_cover_requests_disk_events_and_archive() {
     let (cluster, address) = (cluster(1), free_address());
     let jobs = cluster

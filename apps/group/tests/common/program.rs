@@ -115,9 +115,14 @@ impl Program {
 
     /// Like [`terminate`](Self::terminate), but calls `draining` once the client port is closed.
     pub fn terminate_during(&mut self, draining: impl FnOnce()) {
+        self.stop_with("TERM", draining);
+    }
+
+    /// Like [`terminate_during`](Self::terminate_during), with the name of another signal.
+    pub fn stop_with(&mut self, signal: &str, draining: impl FnOnce()) {
         // `wait` would close the child's stdin, which would make the child exit.
         let _input = self.process.stdin.take();
-        let kill = format!("kill -TERM {}", self.process.id());
+        let kill = format!("kill -{signal} {}", self.process.id());
         let sent = Command::new("sh").args(["-c", &kill]).status();
         assert!(sent.is_ok_and(|status| status.success()));
         while TcpStream::connect(self.address).is_ok() {
