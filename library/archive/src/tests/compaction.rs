@@ -9,6 +9,7 @@ use super::store::Fault;
 use super::*;
 use crate::chain::Chain;
 use crate::segment::Segment;
+use crate::snapshot::Manifest;
 use crate::write::merge::MergePolicy;
 
 fn simulate(segment_interval: u64, duration: u64) -> Simulated {
@@ -148,6 +149,21 @@ fn old_snapshots_are_thinned_except_after_gaps_and_at_origins() {
     for hour in [3, 9, 23, 47, 72] {
         log.assert_restores(START + hour * HOUR + 30 * MINUTE);
     }
+}
+
+/// A writer that lost the response to a manifest write retries under a later name.
+#[test]
+fn thinning_keeps_parts_that_two_manifests_share() {
+    let log = simulate(HOUR, 49 * HOUR);
+    let bucket = &log.archive.bucket;
+    let mut name = bucket.snapshots(log.id).unwrap()[0];
+    let manifest: Manifest = bucket.read(&name.path(log.id)).unwrap();
+    name.time += SECOND;
+    assert!(bucket.create(&name.path(log.id), &manifest).unwrap());
+    log.prune(14 * DAY).unwrap();
+    assert!(!log.snapshot_hours().contains(&1));
+    log.assert_restores(START + 90 * MINUTE);
+    log.archive.verify().unwrap();
 }
 
 #[test]
