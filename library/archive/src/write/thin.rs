@@ -12,7 +12,8 @@ const DAY: u64 = 86_400_000_000_000;
 
 /// Thins out the snapshots of the days that ended at least one day before `now`.
 pub(super) fn thin(bucket: &Bucket, timeline: TimelineId, now: u64) -> Result<()> {
-    let mut old = bucket.snapshots(timeline)?;
+    let all = bucket.snapshots(timeline)?;
+    let mut old = all.clone();
     old.retain(|snapshot| snapshot.time / DAY + 1 < now / DAY);
     let runs = runs(bucket.log(timeline)?.0);
     // The first snapshot after a gap is kept, because no replay crosses a gap.
@@ -23,10 +24,16 @@ pub(super) fn thin(bucket: &Bucket, timeline: TimelineId, now: u64) -> Result<()
     // The remaining members of a restored cluster need the snapshot that the first one used.
     let timelines = bucket.timelines()?.into_iter();
     let origins = Vec::from_iter(timelines.filter_map(|other| Some(other.origin?.snapshot)));
+    // If the response to a manifest write is lost, the retry may use a later time in the name. The
+    // two manifests have the same first segment, and deleting one would delete their shared parts.
+    let shares_parts = |snapshot: &SnapshotName| {
+        all.iter()
+            .any(|other| other != snapshot && other.segment == snapshot.segment)
+    };
     let mut outcome = Ok(());
     for snapshots in old.chunk_by(|a, b| group(a) == group(b)) {
         let mut redundant = snapshots[1..].to_vec();
-        redundant.retain(|snapshot| !origins.contains(snapshot));
+        redundant.retain(|snapshot| !origins.contains(snapshot) && !shares_parts(snapshot));
         if !redundant.is_empty() {
             // Corruption in one day must not prevent the thinning of later days.
             outcome = outcome.and(delete_reachable(bucket, timeline, snapshots[0], &redundant));
