@@ -117,7 +117,17 @@ pub fn check_quorum_loss_is_recovered(
     await_items(&survivor, 2);
     let joined = cluster.join(3, free_address(), &[]);
     await_items(&joined, 2);
-    cluster.moment();
+
+    // A recovery can lose writes, so its timeline does not supersede the original one.
+    eventually(|| {
+        let list = cluster.run(&["archive", "list", "--archive-url=archive"])?;
+        let mut timelines = list
+            .lines()
+            .filter_map(|line| line.strip_prefix("timeline ")?.split(' ').next());
+        let recovered = timelines.nth(1).ok_or(list.as_str())?;
+        let timeline = format!("--from-timeline={recovered}");
+        cluster.run(&["restore", "archive", "--dry-run", &timeline])
+    });
 }
 
 fn remove_log(dir: &Path) {
