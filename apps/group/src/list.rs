@@ -18,7 +18,7 @@ pub enum ArchiveCommand {
 #[derive(clap::Args, Clone, Debug)]
 pub struct Location {
     /// URL of the archive, as passed to `serve`
-    #[arg(long)]
+    #[arg(long, env = "LITTLE_RAFT_ARCHIVE_URL")]
     archive_url: String,
     /// Encryption key of the archive
     #[command(flatten)]

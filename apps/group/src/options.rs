@@ -147,17 +147,20 @@ impl ReplicaOptions {
     }
 
     /// A cluster adds any replica that requests to join, even one that cannot apply its commands.
-    /// Unreachable replicas are skipped, because a restart must not depend on them.
+    /// Unreachable replicas are only logged, because a restart must not depend on them.
     fn reject_other_app(&self, name: &str) -> Result<(), String> {
         let tls = self.peer_tls.transport();
         let peers = tls.map_or_else(RemotePeers::tcp, RemotePeers::tls);
         for address in &self.join {
-            if let Ok(about) = peers.about(&Member::voter(0, address))
-                && !is_token_of(about.cluster, name, &[about])
-            {
-                return Err(format!(
-                    "the replica at {address} runs a different app; check --join"
-                ));
+            let about = peers.about(&Member::voter(0, address));
+            match about.map(|about| is_token_of(about.cluster, name, &[about])) {
+                Ok(true) => {}
+                Ok(false) => {
+                    return Err(format!(
+                        "the replica at {address} runs a different app; check --join"
+                    ));
+                }
+                Err(error) => crate::log!("cannot reach the --join address {address}: {error}"),
             }
         }
         Ok(())

@@ -168,8 +168,6 @@ fn verify_fails_if_an_object_is_corrupt() {
     let cluster = Archived::new(JOBS, 1);
     drop(cluster.start(&[]));
     fs::write(cluster.path("archive/histories/000001"), "garbage").unwrap();
-    let error = cluster
-        .run(&["archive", "verify", "--archive-url=archive"])
-        .unwrap_err();
+    let error = cluster.run(&["archive", "verify"]).unwrap_err();
     assert!(error.contains("histories/000001 is corrupt"), "{error}");
 }

@@ -159,6 +159,7 @@ impl Archived {
         let mut command = Command::new(self.path);
         command.current_dir(&self.directory).args(words);
         command.env("LITTLE_RAFT_ENDPOINTS", self.first_peer());
+        command.env("LITTLE_RAFT_ARCHIVE_URL", "archive");
         command
     }
 
