@@ -148,13 +148,13 @@ def sql(three):
         answer = run(*statements)
         assert answer == code, (statements, answer)
 
-    # A client stops sending requests in the middle of a transaction. This must not block the next
-    # writer for long.
+    # A client stops sending requests in the middle of a transaction. The next writer must not wait
+    # much longer than the idle timeout, which is five seconds.
     lost = libsql.connect(url, auth_token="")
     lost.execute("DELETE FROM t")
     begun = time.time()
     ask_sql(url, "UPDATE t SET b = 'still one'")
-    assert time.time() - begun < 5
+    assert time.time() - begun < 8
     for port in three.ports():
         assert ask_sql(f"http://127.0.0.1:{port}", "SELECT a, b FROM t") == [(1, "still one")]
     print("sql: all invalid requests were rejected")
