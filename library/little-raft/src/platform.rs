@@ -21,6 +21,17 @@ pub(crate) fn uptime() -> Duration {
     ORIGIN.get_or_init(std::time::Instant::now).elapsed()
 }
 
+/// Returns the time on a monotonic clock that is cheap enough to read for every entry. It advances
+/// in steps of up to 10 ms and stops during a suspension, so it must not be used for leases.
+#[cfg(target_os = "linux")]
+pub(crate) fn coarse_uptime() -> Duration {
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::MonotonicCoarse);
+    Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) use uptime as coarse_uptime;
+
 /// Evicts a file from the page cache, so that later reads come from the disk. Does nothing if the
 /// file cannot be opened, or on systems other than Linux.
 pub fn drop_from_page_cache(path: &Path) {

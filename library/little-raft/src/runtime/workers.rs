@@ -12,6 +12,7 @@ use super::pause::Backoff;
 use super::stop::panicked;
 use super::{RecordWriter, Runtime, SharedCluster};
 use crate::clock;
+use crate::platform::coarse_uptime;
 use crate::skip::{PoisonEntries, SkipFacts, SkipNotes, SkipStep};
 use little_raft_engine::error::StopReason;
 use little_raft_engine::event::Event;
@@ -207,8 +208,8 @@ fn apply_all<M: RawStateMachine>(
         works.extend(taken);
         while !runtime.cancellation.is_cancelled() {
             let Some(work) = works.pop_front() else { break };
-            let slice_end = clock::monotonic() + APPLY_SLICE.as_nanos() as u64;
-            let mut done = applier.run_until(work, &mut || clock::monotonic() >= slice_end)?;
+            let slice_end = coarse_uptime() + APPLY_SLICE;
+            let mut done = applier.run_until(work, &mut || coarse_uptime() >= slice_end)?;
             if let Some(rest) = done.rest.take() {
                 works.push_front(rest);
             }
