@@ -1,7 +1,5 @@
 //! Prevents needless elections after the driver thread was delayed.
 
-use std::collections::VecDeque;
-
 use little_raft_core::{Now, Raft, State};
 
 use crate::engine::Engine;
@@ -15,7 +13,7 @@ pub fn step_all<M: RawStateMachine>(
     engine: &mut Engine<M>,
     lateness: &mut Lateness,
     now: Now,
-    inputs: VecDeque<EngineInput<M>>,
+    inputs: impl IntoIterator<Item = EngineInput<M>>,
 ) {
     for input in inputs {
         engine.step(now, input);
@@ -78,7 +76,7 @@ mod tests {
             ..START
         };
         let inputs = [EngineInput::message(heartbeat().into())];
-        step_all(&mut engine, &mut lateness, due, inputs.into());
+        step_all(&mut engine, &mut lateness, due, inputs);
         assert_eq!(engine.raft().leader(), Some(ReplicaId(2)));
         let mut sent = engine.take_outputs(due).messages.into_iter();
         let asks = sent.any(|message| matches!(message.body, Body::RequestVote(_)));
@@ -94,14 +92,14 @@ mod tests {
             ..START
         };
         let late = after(deadline, heartbeat + Duration::from_nanos(1));
-        step_all(&mut engine, &mut lateness, late, VecDeque::new());
+        step_all(&mut engine, &mut lateness, late, []);
         assert_eq!(
             engine.raft().state(),
             State::Follower,
             "the election should be postponed"
         );
         let then = after(late, heartbeat);
-        step_all(&mut engine, &mut lateness, then, VecDeque::new());
+        step_all(&mut engine, &mut lateness, then, []);
         assert_eq!(
             engine.raft().state(),
             State::PreCandidate,

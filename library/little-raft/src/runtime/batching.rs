@@ -6,7 +6,7 @@
 //! when the previous one is committed, or after twice the time that the leader took to sync it, so
 //! that batches are still pipelined on a slow network. Proposals never wait on an idle leader.
 
-use std::mem::take;
+use std::vec::Drain;
 
 use little_raft_core::{Input, Raft, State};
 use little_raft_engine::EngineInput;
@@ -57,12 +57,12 @@ impl<T> Batch<T> {
         self.deadline = self.deadline.min(now + (now - self.taken_at));
     }
 
-    /// Removes and returns all proposals.
-    pub(super) fn take(&mut self, now: u64) -> Vec<T> {
+    /// Removes and returns all proposals. The next batch reuses the buffer.
+    pub(super) fn take(&mut self, now: u64) -> Drain<'_, T> {
         if !self.proposals.is_empty() {
             (self.taken_at, self.deadline) = (now, now + DELAY_MAX);
         }
-        take(&mut self.proposals)
+        self.proposals.drain(..)
     }
 }
 
@@ -93,14 +93,14 @@ mod tests {
     fn second_batch() -> Batch<u8> {
         let mut batch = Batch::new();
         batch.push(1);
-        assert_eq!(batch.take(1000), [1]);
+        assert_eq!(batch.take(1000).as_slice(), [1]);
         batch
     }
 
     #[test]
     fn stalled_disk_delays_proposals_only_briefly() {
         let (mut batch, deadline) = (second_batch(), 1000 + DELAY_MAX);
-        assert!(batch.take(2000).is_empty());
+        assert_eq!(batch.take(2000).next(), None);
         assert_eq!(batch.open_until(2000), Some(deadline));
         assert_eq!(batch.open_until(deadline), None);
     }

@@ -84,29 +84,29 @@ impl<M: RawStateMachine> RaftThread<M> {
         }
     }
 
-    /// Passes the inputs to the engine, except for proposals that wait for the next batch.
+    /// Passes the inputs to the engine, except for proposals that wait for the next batch, and then
+    /// fires the due timers.
     fn step(&mut self, now: Now, inputs: VecDeque<EngineInput<M>>) {
-        let mut ready = VecDeque::new();
         for input in inputs {
             if batching::may_wait(&input) {
                 self.batch.push(input);
                 continue;
             }
             if !batching::may_overtake(&input) {
-                ready.extend(self.batch.take(now.monotonic));
+                for proposal in self.batch.take(now.monotonic) {
+                    self.engine.step(now, proposal);
+                }
             }
-            ready.push_back(input);
+            self.engine.step(now, input);
         }
-        step_all(&mut self.engine, &mut self.lateness, now, ready);
         let raft = self.engine.raft();
         if raft.durable() >= raft.last().index {
             self.batch.synced(now.monotonic);
         }
-        if self.batch_deadline(now.monotonic).is_none() {
-            for proposal in self.batch.take(now.monotonic) {
-                self.engine.step(now, proposal);
-            }
-        }
+        let is_due = self.batch_deadline(now.monotonic).is_none();
+        let due = is_due.then(|| self.batch.take(now.monotonic));
+        let proposals = due.into_iter().flatten();
+        step_all(&mut self.engine, &mut self.lateness, now, proposals);
     }
 
     /// Returns the time until which new proposals wait, or `None` if they do not wait.

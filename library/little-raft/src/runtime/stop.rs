@@ -134,8 +134,8 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     /// Rejects the inputs in `waiting` and in the inbox.
-    pub(super) fn reject_inputs(&self, waiting: Vec<EngineInput<M>>) {
-        for input in waiting.into_iter().chain(self.inbox.drain()) {
+    pub(super) fn reject_inputs(&self, waiting: impl Iterator<Item = EngineInput<M>>) {
+        for input in waiting.chain(self.inbox.drain()) {
             reject(Rejected::Closed(input), &self.status);
         }
     }
