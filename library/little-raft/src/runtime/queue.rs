@@ -4,6 +4,9 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+/// The maximum number of items for which an empty queue keeps memory allocated.
+const RETAINED_CAPACITY_MAX: usize = 1024;
+
 /// The limits on external items, beyond which they are rejected.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
@@ -148,7 +151,12 @@ impl<T> Queue<T> {
 impl<T> State<T> {
     fn take(&mut self) -> VecDeque<T> {
         (self.count, self.bytes) = (0, 0);
-        std::mem::take(&mut self.items)
+        if self.items.capacity() <= RETAINED_CAPACITY_MAX {
+            // Keep the buffer, so that the producers do not have to grow a new one for each batch.
+            self.items.split_off(0)
+        } else {
+            std::mem::take(&mut self.items)
+        }
     }
 }
 
@@ -212,6 +220,16 @@ mod tests {
             assert!(queue.lock().wakes_for.is_none());
             assert_eq!(sleeper.join().unwrap(), Some([1, 2].into()));
         });
+    }
+
+    #[test]
+    fn buffer_is_reused_except_after_a_burst() {
+        let queue = queue();
+        for (count, is_reused) in [(64, true), (RETAINED_CAPACITY_MAX + 1, false)] {
+            (0..count).for_each(|_| queue.push(0));
+            assert_eq!(queue.take(SECOND).unwrap().len(), count);
+            assert_eq!(queue.lock().items.capacity() > 0, is_reused);
+        }
     }
 
     #[test]
