@@ -12,8 +12,10 @@ const PRUNE_COUNT_MIN: usize = 64;
 /// Pending requests, ordered by deadline and then by arrival.
 #[derive(Default)]
 pub(crate) struct Deadlines {
-    waits: BTreeMap<(u64, u64), Arc<dyn Expirable>>,
-    count: u64,
+    /// Requests that arrive together usually share a deadline. No list is empty.
+    waits: BTreeMap<u64, Vec<Arc<dyn Expirable>>>,
+    /// The number of requests in `waits`.
+    count: usize,
     /// The number of requests that remained after the last pruning.
     pruned: usize,
 }
@@ -21,26 +23,36 @@ pub(crate) struct Deadlines {
 impl Deadlines {
     /// Schedules `wait` to time out at `deadline`.
     pub(crate) fn add(&mut self, deadline: u64, wait: Arc<dyn Expirable>) {
-        if self.waits.len() >= 2 * self.pruned.max(PRUNE_COUNT_MIN) {
-            self.waits.retain(|_, wait| !wait.is_over());
-            self.pruned = self.waits.len();
+        if self.count >= 2 * self.pruned.max(PRUNE_COUNT_MIN) {
+            self.prune();
         }
         self.count += 1;
-        self.waits.insert((deadline, self.count), wait);
+        self.waits.entry(deadline).or_default().push(wait);
+    }
+
+    /// Removes the completed requests.
+    fn prune(&mut self) {
+        self.waits.retain(|_, waits| {
+            waits.retain(|wait| !wait.is_over());
+            waits.shrink_to(2 * waits.len());
+            !waits.is_empty()
+        });
+        self.count = self.waits.values().map(Vec::len).sum();
+        self.pruned = self.count;
     }
 
     /// Returns the earliest deadline.
     pub(crate) fn earliest(&self) -> Option<u64> {
-        let first = self.waits.first_key_value();
-        first.map(|((deadline, _), _)| *deadline)
+        self.waits.keys().next().copied()
     }
 
     /// Times out the requests that are due, and returns whether there were any.
     pub(crate) fn expire(&mut self, now: u64, ended: &mut Completions) -> bool {
-        let later = self.waits.split_off(&(now + 1, 0));
-        let due = std::mem::replace(&mut self.waits, later).into_values();
+        let later = self.waits.split_off(&(now + 1));
+        let due = std::mem::replace(&mut self.waits, later);
+        self.count -= due.values().map(Vec::len).sum::<usize>();
         let mut has_ended_one = false;
-        for listener in due.filter_map(|wait| wait.expire()) {
+        for listener in due.into_values().flatten().filter_map(|wait| wait.expire()) {
             has_ended_one = true;
             ended.add(move || listener.wake());
         }
@@ -72,5 +84,27 @@ mod tests {
         deadlines.expire(7, &mut ended);
         ended.wake_all();
         assert_eq!(pending.wait(), Err(ProposeError::NoLeader));
+    }
+
+    #[test]
+    fn requests_with_the_same_deadline_are_pruned_individually() {
+        let mut deadlines = Deadlines::default();
+        let mut open = Vec::new();
+        for number in 0..1000 {
+            let (answer, pending) = Answer::<u8, ProposeError>::new();
+            deadlines.add(7, answer.expirable());
+            if number % 100 == 0 {
+                open.push((answer, pending));
+            } else {
+                answer.send(Ok(1));
+            }
+            assert!(deadlines.waits[&7].len() <= 2 * PRUNE_COUNT_MIN);
+        }
+        let mut ended = Completions::default();
+        assert!(!deadlines.expire(6, &mut ended));
+        assert!(deadlines.expire(7, &mut ended));
+        ended.wake_all();
+        assert!(open.iter().all(|(_, pending)| pending.is_ready()));
+        assert_eq!((deadlines.earliest(), deadlines.count), (None, 0));
     }
 }
