@@ -11,10 +11,14 @@
 //!
 //! `memory [--rounds 5] [--seconds 2] [--clients COUNT] [--one-runtime] [--only ours|openraft]
 //! [--json]`
+//!
+//! `memory --before PROGRAM [--rounds 5] [--seconds 2] [--clients COUNT] [--json]`
 
+mod builds;
 mod openraft_side;
 mod our_side;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -35,6 +39,10 @@ fn main() -> ExitCode {
     let runtimes = Runtimes::start(options.has("--one-runtime"));
     let mut report = Report::new("memory", &options);
     for clients in clients {
+        if let Some(before) = options.find::<PathBuf>("--before") {
+            builds::compare(&mut report, &before, clients, rounds, time);
+            continue;
+        }
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for _ in 0..rounds {
             if runs("openraft") {
