@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::statvfs;
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 /// The full size of the reserve file. On a small disk, the file is limited to an eighth of the
 /// disk.
@@ -105,16 +105,9 @@ impl Usage {
     }
 }
 
-#[cfg(target_os = "linux")]
 fn allocate(file: &File, bytes: u64) -> io::Result<()> {
-    use rustix::fs::{FallocateFlags, fallocate};
     let allocate = || fallocate(file, FallocateFlags::empty(), 0, bytes);
     Ok(rustix::io::retry_on_intr(allocate)?)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn allocate(_: &File, _: u64) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
 }
 
 #[cfg(test)]

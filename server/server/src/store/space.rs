@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use rustix::fs::statvfs;
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 /// The minimum free space required for any write.
 pub const SPACE_BYTES_MIN: u64 = 1 << 20;
@@ -217,20 +217,13 @@ fn not_set_aside(path: &Path, error: &io::Error) {
     tracing::warn!(%path, %error, "cannot reserve disk space; if the disk fills up, even deletions may be rejected");
 }
 
-#[cfg(target_os = "linux")]
 fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
-    use rustix::fs::{FallocateFlags, fallocate};
     let file = crate::data_dir::private().open(path)?;
     let allocate = || fallocate(&file, FallocateFlags::empty(), 0, bytes);
     Ok(rustix::io::retry_on_intr(allocate)?)
 }
 
-#[cfg(not(target_os = "linux"))]
-fn allocate(_path: &Path, _bytes: u64) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
     use super::*;
 
