@@ -1,5 +1,6 @@
 //! A blocking interface to the object store. Objects are sealed on upload and verified on download.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
@@ -7,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, future, stream};
 use little_raft::cluster::Codec;
+use little_raft_wal::{Disk, RealDisk};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use tokio::runtime::{Builder, Handle};
@@ -14,7 +16,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::empty_start::agreement::Agreement;
 use crate::error::{ArchiveError, MISSING, Result};
-use crate::platform::private_dirs;
 use crate::request::{Attempt, Timeouts};
 use crate::seal::{Key, seal, unseal};
 use crate::write::merge::MergePolicy;
@@ -104,7 +105,8 @@ impl Bucket {
         if self.is_dry_run {
             return Ok(true);
         }
-        self.make_directory()?;
+        // `object_store` would create a directory that other users can read.
+        self.if_local(|root| RealDisk.create_dir(&root))?;
         self.write(name, &content.to_bytes(), PutMode::Create)
     }
 
@@ -116,24 +118,41 @@ impl Bucket {
     pub fn write(&self, name: &str, content: &[u8], mode: PutMode) -> Result<bool> {
         let object = seal(self.key.as_ref(), name, content)?;
         let input = (Path::from(name), object, mode);
-        self.call(input, |store, (path, object, mode)| async move {
+        let is_written = self.call(input, |store, (path, object, mode)| async move {
             match store.put_opts(&path, object.into(), mode.into()).await {
                 Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
                 written => written.map(|_| true),
             }
+        })?;
+        self.sync_parents(name.into())?;
+        Ok(is_written)
+    }
+
+    /// Makes the name of an object in a local directory durable. `object_store` does not sync
+    /// directories on Windows, or if an interrupted attempt has already created the object.
+    fn sync_parents(&self, name: PathBuf) -> Result<()> {
+        self.if_local(move |root| {
+            let mut parents = name.ancestors().skip(1);
+            parents.try_for_each(|parent| match RealDisk.sync_dir(&root.join(parent)) {
+                // Another process has deleted the object, along with its empty directory.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                synced => synced,
+            })
         })
     }
 
-    /// If the store is a local directory, creates that directory so that only its owner can access
-    /// it.
-    fn make_directory(&self) -> Result<()> {
-        let Some(directory) = self.directory.clone() else {
+    /// If the store is a local directory, calls `work` with its path. The wait can be canceled,
+    /// because a network file system may hang.
+    fn if_local(
+        &self,
+        work: impl FnOnce(PathBuf) -> io::Result<()> + Send + 'static,
+    ) -> Result<()> {
+        let Some(root) = self.directory.clone() else {
             return Ok(());
         };
-        let make = move || private_dirs().create(directory);
-        let made = self.wait(self.runtime.spawn_blocking(make))?;
-        let made = made.unwrap_or_else(|error| Err(error.into()));
-        made.map_err(|error| self.failed(&error.to_string()))
+        let result = self.wait(self.runtime.spawn_blocking(|| work(root)))?;
+        let result = result.unwrap_or_else(|error| Err(error.into()));
+        result.map_err(|error| self.failed(&error.to_string()))
     }
 
     /// Returns whether the store is a directory that does not exist. Such a store appears empty.

@@ -2,28 +2,6 @@
 //!
 //! On Windows, a new directory inherits the access control list of its parent.
 
-use std::fs::{DirBuilder, File};
-use std::path::Path;
-
-/// Returns a builder that creates a directory and its missing parents, accessible only to their
-/// owner.
-pub(crate) fn private_dirs() -> DirBuilder {
-    let mut builder = DirBuilder::new();
-    builder.recursive(true);
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder
-}
-
-/// Makes the entries of a directory durable. This does nothing on Windows, where [`File::open`]
-/// cannot open a directory.
-pub(crate) fn sync_dir(dir: &Path) -> std::io::Result<()> {
-    if cfg!(unix) {
-        File::open(dir)?.sync_all()?;
-    }
-    Ok(())
-}
-
 /// Returns a builder for a temporary directory that only its owner can access.
 #[cfg(feature = "clap")]
 pub(crate) fn private_temp_dir(prefix: &str) -> tempfile::Builder<'_, 'static> {

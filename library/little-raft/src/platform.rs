@@ -4,14 +4,18 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Returns the time on a monotonic clock. `Instant` would stop during a suspension.
-#[cfg(any(target_os = "linux", target_os = "macos"))]
+#[cfg(target_os = "linux")]
 pub(crate) fn uptime() -> Duration {
-    use rustix::time::{ClockId, clock_gettime};
-    #[cfg(target_os = "linux")]
-    let now = clock_gettime(ClockId::Boottime);
-    #[cfg(target_os = "macos")]
-    let now = clock_gettime(ClockId::Monotonic);
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
+}
+
+/// On macOS, `CLOCK_MONOTONIC` is derived from the wall clock and can step backward, which would
+/// extend a lease. `CLOCK_MONOTONIC_RAW` is never adjusted, and also advances during sleep.
+#[cfg(target_os = "macos")]
+pub(crate) fn uptime() -> Duration {
+    let now = nix::time::ClockId::from_raw(nix::libc::CLOCK_MONOTONIC_RAW).now();
+    now.expect("clock should exist since macOS 10.12").into()
 }
 
 /// On Windows, `Instant` uses the performance counter, which includes standby and hibernation.

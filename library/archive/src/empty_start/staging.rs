@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use crate::platform::{private_dirs, sync_dir};
+use little_raft_wal::{Disk, RealDisk};
 
 pub(super) struct Staging<'a> {
     data_dir: &'a Path,
@@ -31,13 +31,13 @@ impl<'a> Staging<'a> {
     /// Returns the path at which to create the restored directory.
     pub fn begin(&self) -> io::Result<PathBuf> {
         self.discard()?;
-        private_dirs().create(&self.partial)?;
+        RealDisk.create_dir(&self.partial)?;
         Ok(self.target())
     }
 
     /// Removes an uncommitted restore.
     pub fn discard(&self) -> io::Result<()> {
-        remove_if_present(&self.root)
+        RealDisk.remove_dir(&self.root)
     }
 
     /// Commits and installs the restored directory, whose files must already be synced.
@@ -50,7 +50,7 @@ impl<'a> Staging<'a> {
     /// Installs the files of a committed restore, if there is one.
     pub fn resume(&self) -> io::Result<()> {
         if self.complete.try_exists()? {
-            remove_if_present(&self.partial)?;
+            RealDisk.remove_dir(&self.partial)?;
             let data_dir = self.data_dir.canonicalize()?;
             sync_dir(&self.root)?;
             data_dir.ancestors().take(2).try_for_each(sync_dir)?;
@@ -69,9 +69,6 @@ impl<'a> Staging<'a> {
     }
 }
 
-fn remove_if_present(dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+fn sync_dir(dir: &Path) -> io::Result<()> {
+    RealDisk.sync_dir(dir)
 }

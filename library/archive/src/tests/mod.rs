@@ -4,6 +4,7 @@ mod archiver;
 mod choice;
 mod clocks;
 mod compaction;
+mod directory;
 mod empty_start;
 mod failures;
 mod http;
