@@ -1,5 +1,7 @@
 //! Tests the queue on full disks.
 
+#![cfg(target_os = "linux")]
+
 #[path = "../../group/tests/common/full_disk.rs"]
 mod full_disk;
 
@@ -47,7 +49,6 @@ fn cluster_survives_full_disks() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn replica_runs_while_its_log_output_is_full() {
     use full_disk::{eventually, program::free_address};
     use std::process::Command;

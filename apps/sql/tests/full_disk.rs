@@ -1,5 +1,7 @@
 //! Tests the databases on full disks.
 
+#![cfg(target_os = "linux")]
+
 #[path = "../../group/tests/common/full_disk.rs"]
 mod full_disk;
 

@@ -63,9 +63,10 @@ fn is_welcomed(stream: &mut TcpStream) {
 }
 
 fn ends(mut stream: TcpStream) {
-    stream
-        .set_read_timeout(Some(Duration::from_secs(10)))
-        .unwrap();
+    if let Err(error) = stream.set_read_timeout(Some(Duration::from_secs(10))) {
+        // macOS rejects socket options once the connection has been reset.
+        assert_eq!(error.kind(), std::io::ErrorKind::InvalidInput);
+    }
     let mut rest = Vec::new();
     if let Err(error) = stream.read_to_end(&mut rest) {
         assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);

@@ -191,10 +191,10 @@ fn greet_as_version(version: u16, address: &str) -> String {
     greeting.extend(version.to_le_bytes());
     greeting.extend(4_u16.to_le_bytes());
     greeting.extend([0; 4]);
-    stream.write_all(&greeting).expect("write should succeed");
     stream
         .set_read_timeout(Some(TIMEOUT))
         .expect("timeout should be valid");
+    stream.write_all(&greeting).expect("write should succeed");
     let mut answer = Vec::new();
     stream
         .read_to_end(&mut answer)

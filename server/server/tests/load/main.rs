@@ -9,6 +9,7 @@ mod bound;
 #[path = "../common/mod.rs"]
 mod common;
 mod concurrency;
+#[cfg(target_os = "linux")]
 mod full_disk;
 #[path = "../kept/mod.rs"]
 mod kept;

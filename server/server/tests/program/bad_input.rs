@@ -45,6 +45,7 @@ fn directory_in_use_is_rejected() {
     kept.answers();
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn read_only_directory_is_reported() {
     let Some(disk) = Disk::mount("size=128m") else {

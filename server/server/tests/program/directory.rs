@@ -67,6 +67,7 @@ fn until_there(path: &Path) {
 }
 
 /// Tries several open file limits, each of which makes startup fail at a different point.
+#[cfg(target_os = "linux")]
 #[test]
 fn low_open_file_limit_is_not_blamed_on_disk_or_port() {
     let mut kept = SeededServer::killed();

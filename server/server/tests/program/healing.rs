@@ -165,6 +165,7 @@ fn mount(server: &Server, options: &str) -> Option<Disk> {
     Some(disk)
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn unmounted_volume_is_not_treated_as_wiped() {
     let mut three = three(&[]);
@@ -187,6 +188,7 @@ fn unmounted_volume_is_not_treated_as_wiped() {
     assert!(!data(&three[2]).join("raft/identity").exists());
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
     let mut three = three(&[]);

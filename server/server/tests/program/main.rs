@@ -55,6 +55,7 @@ mod range_stream;
 mod recover;
 mod rejoining;
 mod replay;
+#[cfg(target_os = "linux")]
 mod reserve;
 mod scrub;
 mod serve;

@@ -34,6 +34,7 @@ const NAMES: &[&str] = &[
     "grpc_server_handled_total",
     "grpc_server_handling_seconds",
     "grpc_server_started_total",
+    #[cfg(target_os = "linux")]
     "process_resident_memory_bytes",
 ];
 
@@ -148,6 +149,7 @@ fn write_is_counted_and_each_stage_is_timed() {
         ("etcd_network_client_grpc_received_bytes_total", 5.0),
         ("etcd_network_client_grpc_sent_bytes_total", 5.0),
         ("etcd_disk_wal_fsync_duration_seconds_count", 1.0),
+        #[cfg(target_os = "linux")]
         ("process_resident_memory_bytes", 1e6),
     ] {
         assert!(
