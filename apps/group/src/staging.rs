@@ -11,6 +11,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use little_raft_archive::WorkDir;
+use little_raft_wal::{Disk, RealDisk};
 
 use crate::options::STATE_DIR;
 
@@ -56,7 +57,7 @@ impl StagingDir {
         check_unused(data_dir)?;
         let folder = WorkDir::create(|| {
             let folder = data_dir.join(DIR_NAME);
-            private().recursive(true).create(data_dir)?;
+            RealDisk.create_dir(data_dir)?;
             private().create(&folder).map(|()| folder)
         });
         Ok(Self {
@@ -129,4 +130,43 @@ fn is_empty(dir: &Path) -> io::Result<bool> {
 
 fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
+}
+
+#[cfg(all(test, target_os = "linux"))]
+#[path = "../../../library/wal/tests/skipped/mod.rs"]
+mod skipped;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restore_creates_missing_parents() {
+        let root = tempfile::tempdir().unwrap();
+        let data_dir = root.path().join("outer/inner/data");
+        let staging = StagingDir::begin(&data_dir).unwrap();
+        staging.machine_dir().unwrap();
+        fs::create_dir(staging.log_dir()).unwrap();
+        staging.finish().unwrap();
+        assert!(data_dir.join(STATE_DIR).is_dir());
+    }
+
+    /// Runs the test above under `strace`.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn new_parents_are_synced() {
+        let output = std::process::Command::new("strace")
+            .args(["-f", "-y", "-e", "trace=fsync"])
+            .arg(std::env::current_exe().unwrap())
+            .arg("restore_creates_missing_parents")
+            .output();
+        let Ok(output) = output else {
+            return skipped::skipped("strace is not installed");
+        };
+        assert!(output.status.success(), "{output:?}");
+        let trace = String::from_utf8_lossy(&output.stderr);
+        let mut unsynced = vec!["outer", "inner", "data"];
+        unsynced.retain(|dir| !trace.contains(&format!("/{dir}>")));
+        assert!(unsynced.is_empty(), "{unsynced:?} not synced:\n{trace}");
+    }
 }

@@ -70,7 +70,9 @@ impl Disk for RealDisk {
             return Ok(());
         }
         let parent = dir.parent().unwrap_or(Path::new(""));
-        self.create_dir(parent)?;
+        if !parent.exists() {
+            self.create_dir(parent)?;
+        }
         match platform::create_private_dir(dir) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && dir.is_dir() => {}
             other => other?,

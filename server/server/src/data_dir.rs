@@ -2,7 +2,7 @@
 //! (witness).
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use little_raft::cluster::ReplicaId;
 use little_raft::internals::WalStorage;
 use little_raft::storage::{Identity, Storage};
+use little_raft_wal::{Disk, RealDisk};
 use rustix::io::Errno;
 
 const WITNESS_MARKER: &str = "This directory is a witness's: little-raft serve --witness\n";
@@ -146,12 +147,9 @@ pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
     }
 }
 
-/// Creates a directory that only its owner can access, as etcd does.
+/// Durably creates a directory and its missing parents. As in etcd, only the owner has access.
 pub(crate) fn make(dir: &Path) -> io::Result<()> {
-    let mut builder = DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.recursive(true).create(dir)
+    RealDisk.create_dir(dir)
 }
 
 /// Returns options that open a file or create it with owner-only permissions. The permissions
@@ -192,7 +190,7 @@ pub(crate) fn sync_parent_dir(path: &Path) -> io::Result<()> {
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
@@ -206,5 +204,11 @@ mod tests {
         let mode = fs::metadata(&dir).map(|metadata| metadata.permissions().mode() & 0o777);
         let _ = fs::remove_dir(&dir);
         assert_eq!(mode.ok(), Some(0o700));
+    }
+
+    #[test]
+    fn parent_that_is_a_file_is_reported() {
+        let error = make(Path::new("/dev/null/data")).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::NotADirectory);
     }
 }

@@ -11,8 +11,9 @@ use little_raft_api::etcdserverpb::PutRequest;
 
 use crate::bound::block_on;
 use crate::common::skipped::skipped;
-use crate::common::{Server, disable_elections};
+use crate::common::{Server, disable_elections, free_url};
 use crate::ctl::soon;
+use crate::kept::PROGRAM;
 
 const WRITES: usize = 40;
 
@@ -122,4 +123,22 @@ fn p24_write_is_synced_on_majority_before_acknowledgment() {
         let copies = copies.count();
         assert!(copies >= 2, "{key} was synced on {copies} replicas");
     }
+}
+
+/// Without this sync, a power failure could remove the whole data directory.
+#[test]
+fn parent_of_a_new_data_directory_is_synced() {
+    if Command::new("strace").arg("-V").output().is_err() {
+        return skipped("strace is not installed");
+    }
+    let args = ["-D", "-f", "-y", "-e", "trace=fsync", PROGRAM, "serve"];
+    let peer = free_url();
+    let server = Server::start_member("strace".as_ref(), &args, &peer, &format!("default={peer}"));
+    soon(&server.client_url, &["put", "key", "x"]);
+    let parent = fs::canonicalize(format!("{}/..", server.flag("--data-dir"))).unwrap();
+    let trace = server.logged();
+    assert!(
+        trace.contains(&format!("<{}>", parent.display())),
+        "{parent:?} was not synced:\n{trace}"
+    );
 }
