@@ -133,6 +133,7 @@ fn restore(data_dir: &Path, id: u64, total: u64) -> Result<(), Box<dyn Error>> {
     restore_cluster(data_dir, &restoration)?;
     let state_dir = data_dir.join("state");
     fs::create_dir_all(&state_dir)?;
+    sync_dir(data_dir)?;
     let mut counter = Counter::open(&state_dir)?;
     counter.total = total;
     let (position, library) = restoration.machine_at();
