@@ -37,7 +37,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: cargo test --workspace
-      - run: cargo test -p littleraft-server --features chaos --test load
+      - run: cargo test --workspace --test load
 
   windows:
     runs-on: windows-2025

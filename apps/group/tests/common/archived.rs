@@ -1,11 +1,5 @@
 //! A test cluster with an archive. The apps' tests include this file.
 
-// Each test uses only part of this file.
-#![allow(dead_code)]
-
-#[path = "program.rs"]
-pub mod program;
-
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -15,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use tempfile::TempDir;
 
-use self::program::{Program, free_address};
+use super::program::{Program, free_address};
 
 /// The data directories and the archive of a test cluster.
 pub struct Archived {

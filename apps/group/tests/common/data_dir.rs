@@ -1,13 +1,10 @@
 //! Scenarios that change the data directory of a durable app. The apps' tests include this file.
 
-#[path = "archived.rs"]
-pub mod archived;
-
 use std::fs;
 use std::path::Path;
 
-use self::archived::program::{Program, free_address};
-use self::archived::{Archived, eventually};
+use super::archived::{Archived, eventually};
+use super::program::{Program, free_address};
 
 /// Checks that `binary` refuses to start if its data directory contains `old_file`.
 pub fn check_old_layout_is_rejected(binary: &'static str, old_file: &str) {

@@ -2,11 +2,6 @@
 //!
 //! Each disk is a tmpfs, so the test is skipped if the user lacks permission to mount file systems.
 
-// Each app uses only part of this file.
-#![allow(dead_code)]
-
-#[path = "program.rs"]
-pub mod program;
 #[path = "../../../../library/wal/tests/skipped/mod.rs"]
 mod skipped;
 
@@ -23,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use self::program::{Program, free_address};
+use super::program::{Program, free_address};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const SMALL_BYTES: usize = 100;

@@ -1,10 +1,5 @@
 //! Runs one replica of an app as a child process. The apps' tests include this file.
 
-// Each test uses only part of this file.
-#![allow(dead_code)]
-
-mod address;
-
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -14,7 +9,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-pub use self::address::free_address;
+pub use super::address::free_address;
 
 pub struct Program {
     process: Child,

@@ -1,8 +1,5 @@
 //! Certificates and a TLS client. The apps' tests include this file.
 
-// Each test uses only part of this file.
-#![allow(dead_code)]
-
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;

@@ -51,6 +51,7 @@ mod migration;
 mod page;
 mod permissions;
 mod private_files;
+mod random_stories;
 mod range_stream;
 mod recover;
 mod rejoining;

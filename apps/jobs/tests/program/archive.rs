@@ -1,0 +1,170 @@
+//! Tests point-in-time recovery of the queue, including the parts that all apps share.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::sync::mpsc;
+use std::{fs, thread};
+
+use crate::common::archived::{Archived, eventually};
+use crate::common::program::Program;
+
+const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
+
+fn ask(jobs: &Program, request: &str) -> String {
+    eventually(|| {
+        let answer = jobs.exchange(&format!("{request}\r\nquit\r\n"));
+        if answer.contains("INTERNAL_ERROR") {
+            Err(answer)
+        } else {
+            Ok(answer)
+        }
+    })
+}
+
+#[test]
+fn restore_requires_a_choice_after_a_restart_with_an_empty_disk() {
+    let cluster = Archived::new(JOBS, 1);
+    let jobs = cluster.start(&[]);
+    ask(&jobs[0], "put 0 0 60 3\r\nold");
+    cluster.moment();
+    drop(jobs);
+    fs::remove_dir_all(cluster.path("1")).unwrap();
+    let _empty = cluster.serve(&[]);
+
+    let restore = ["restore", "archive", "--dry-run"];
+    let error = eventually(|| match cluster.run(&restore) {
+        Ok(output) => Err(output),
+        Err(error) => Ok(error),
+    });
+    assert_eq!(error.matches("\ntimeline ").count(), 2, "{error}");
+    let old = &error.split("\ntimeline ").nth(1).unwrap()[..16];
+    let chosen = cluster.run(&[&restore[..], &["--from-timeline", old]].concat());
+    assert!(chosen.unwrap().contains(old));
+}
+
+#[test]
+fn restore_recovers_a_deleted_job_on_three_replicas() {
+    let cluster = Archived::new(JOBS, 3);
+    let jobs = cluster.start(&[]);
+    assert_eq!(ask(&jobs[0], "put 0 0 60 3\r\nold"), "INSERTED 1\r\n");
+    let before = cluster.moment();
+    assert_eq!(ask(&jobs[1], "delete 1"), "DELETED\r\n");
+    cluster.moment();
+    drop(jobs);
+
+    cluster.restore(&before);
+    let jobs = cluster.start(&[]);
+    for replica in &jobs {
+        assert_eq!(ask(replica, "peek 1"), "FOUND 1 3\r\nold\r\n");
+    }
+    assert_eq!(ask(&jobs[2], "put 0 0 60 3\r\nnew"), "INSERTED 2\r\n");
+    assert!(ask(&jobs[0], "stats").contains("archive-is-writer: "));
+    let later = cluster.moment();
+    drop(jobs);
+
+    cluster.restore(&later);
+    assert_eq!(
+        ask(&cluster.serve(&[])[0], "peek 2"),
+        "FOUND 2 3\r\nnew\r\n"
+    );
+}
+
+#[test]
+fn sigterm_archives_the_last_writes() {
+    // Retry, because on a slow disk the archiver may exceed its two-second shutdown timeout.
+    eventually(|| {
+        let mut cluster = Archived::new(JOBS, 1);
+        cluster.max_lag = "1h";
+        let mut jobs = cluster.serve(&[]).remove(0);
+        ask(&jobs, "put 0 0 60 4\r\nlast");
+        jobs.terminate();
+        fs::remove_dir_all(cluster.path("1")).expect("data directory should exist");
+        cluster.restore_one(1, &[])?;
+        let found = ask(&cluster.serve(&[])[0], "peek 1");
+        found.contains("last").then_some(()).ok_or(found)
+    });
+}
+
+#[test]
+fn every_write_acknowledged_during_shutdown_is_archived() {
+    let cluster = Archived::new(JOBS, 1);
+    let mut jobs = cluster.start(&[]).remove(0);
+    let stream = TcpStream::connect(&jobs.address).expect("connect");
+    let (acknowledge, acknowledged) = mpsc::channel();
+    let client = thread::spawn(move || {
+        let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        while (&stream).write_all(b"put 0 0 60 1\r\nx\r\n").is_ok() {
+            let Some(line) = lines.next() else { return };
+            if let Some(id) = line.strip_prefix("INSERTED ") {
+                acknowledge.send(id.to_owned()).expect("send");
+            }
+        }
+    });
+    let first = acknowledged
+        .recv()
+        .expect("first write should be acknowledged");
+    jobs.terminate();
+    client.join().expect("join");
+    let last = acknowledged.iter().last().unwrap_or(first);
+
+    fs::remove_dir_all(cluster.path("1")).expect("remove");
+    cluster.restore_one(1, &["--read-only"]).expect("restore");
+    let found = ask(&cluster.serve(&[])[0], &format!("peek {last}"));
+    assert!(found.starts_with("FOUND"), "job {last}: {found}");
+}
+
+#[test]
+fn failed_restore_leaves_no_usable_data_directory() {
+    let cluster = Archived::new(JOBS, 1);
+    drop(cluster.start(&[]));
+    let complaint = |flags: &[&str]| {
+        cluster
+            .restore_one(1, flags)
+            .expect_err("restore should fail")
+    };
+    assert!(complaint(&[]).contains("is not empty"));
+    assert!(complaint(&["--dry-run"]).contains("is not empty"));
+
+    fs::remove_dir_all(cluster.path("1")).expect("data directory should exist");
+    assert!(complaint(&["--at=2001-01-01 00:00"]).contains("before the oldest restorable time"));
+    assert_eq!(
+        fs::read_dir(cluster.path("1")).map_or(0, Iterator::count),
+        0
+    );
+
+    // A crash during a restore leaves this directory behind.
+    fs::create_dir_all(cluster.path("1/restoring")).expect("directory should be created");
+    assert!(complaint(&[]).contains("is incomplete"));
+    let served = cluster.run_for(1, &["serve", "--listen=127.0.0.1:0"]);
+    assert!(served.is_err_and(|error| error.contains("is incomplete")));
+}
+
+#[test]
+fn empty_cluster_is_restored_repeatedly_but_a_wiped_replica_rejoins() {
+    let cluster = Archived::new(JOBS, 3);
+    let mut jobs = cluster.start(&[]);
+    for id in 1..=2 {
+        assert_eq!(
+            ask(&jobs[0], "put 0 0 60 1\r\nx"),
+            format!("INSERTED {id}\r\n")
+        );
+        jobs = cluster.lose_all_disks(jobs);
+        for replica in &jobs {
+            assert!(ask(replica, &format!("peek {id}")).starts_with("FOUND"));
+        }
+    }
+    drop(jobs.remove(0));
+    fs::remove_dir_all(cluster.path("1")).unwrap();
+    let wiped = cluster.serve_one(1, &["--archive-restore-if-empty"]);
+    assert!(ask(&wiped, "peek 2").starts_with("FOUND"));
+    assert!(wiped.log().contains("a peer has the data"));
+}
+
+#[test]
+fn verify_fails_if_an_object_is_corrupt() {
+    let cluster = Archived::new(JOBS, 1);
+    drop(cluster.start(&[]));
+    fs::write(cluster.path("archive/histories/000001"), "garbage").unwrap();
+    let error = cluster.run(&["archive", "verify"]).unwrap_err();
+    assert!(error.contains("histories/000001 is corrupt"), "{error}");
+}

@@ -1,0 +1,60 @@
+//! Tests the queue on full disks.
+
+#![cfg(target_os = "linux")]
+
+use crate::common::full_disk::{App, Cluster, Keys, Response, ensure};
+use crate::common::program::Program;
+
+const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
+
+fn put(jobs: &Program, _: u64, bytes: usize) -> Response<u64> {
+    let body = "x".repeat(bytes);
+    let response = jobs.exchange(&format!("put 0 0 60 {bytes}\r\n{body}\r\nquit\r\n"));
+    let id = response.trim().strip_prefix("INSERTED ");
+    id.and_then(|id| id.parse().ok()).ok_or(response)
+}
+
+fn peek(jobs: &Program, ids: &Keys) -> Response<Keys> {
+    let requests = String::from_iter(ids.iter().map(|id| format!("peek {id}\r\n")));
+    let response = jobs.exchange(&(requests + "quit\r\n"));
+    ensure(!response.contains("INTERNAL_ERROR"), "read failed")?;
+    let id = |line: &str| line.strip_prefix("FOUND ")?.split(' ').next()?.parse().ok();
+    Ok(response.lines().filter_map(id).collect())
+}
+
+fn delete(jobs: &Program, id: u64) -> Response<()> {
+    let response = jobs.exchange(&format!("delete {id}\r\nquit\r\n"));
+    // An earlier attempt with an unknown outcome may already have deleted the job.
+    let is_gone = matches!(response.trim(), "DELETED" | "NOT_FOUND");
+    ensure(is_gone, &response)
+}
+
+#[test]
+fn cluster_survives_full_disks() {
+    let app = App {
+        binary: JOBS,
+        flags: &[],
+        is_durable: false,
+        rejection: "OUT_OF_MEMORY",
+        write: put,
+        read: peek,
+        delete: Some(delete),
+    };
+    if let Some(mut cluster) = Cluster::start(app) {
+        cluster.survive_full_disks();
+    }
+}
+
+#[test]
+fn replica_runs_while_its_log_output_is_full() {
+    use crate::common::full_disk::eventually;
+    use crate::common::program::free_address;
+    use std::process::Command;
+
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = Command::new("sh");
+    command.args(["-c", r#"exec "$0" "$@" 2>/dev/full"#, JOBS, "serve"]);
+    command.arg(format!("--members=1={}", free_address()));
+    let jobs = Program::serve(command.arg("--data-dir").arg(dir.path().join("data")));
+    eventually(|| put(&jobs, 0, 1));
+}

@@ -1,0 +1,8 @@
+//! End-to-end tests of the `jobs` binary. They share one test binary, so that they run concurrently.
+
+#[path = "../../../group/tests/common/mod.rs"]
+mod common;
+
+mod archive;
+mod full_disk;
+mod operations;

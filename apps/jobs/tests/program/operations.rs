@@ -1,0 +1,188 @@
+//! Tests TLS, the administrative commands, metrics and shutdown, including the parts that all apps
+//! share.
+
+use std::io::{Read, Write, read_to_string};
+use std::net::TcpStream;
+use std::thread;
+use std::time::Duration;
+
+use crate::common::archived::{Archived, eventually};
+use crate::common::program::{Program, free_address};
+use crate::common::tls::{self, PEER, SERVER, connector, exchange};
+use apps_group::Connector;
+
+const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
+const PUT: &str = "put 0 0 60 1\r\nx\r\nquit\r\n";
+
+fn cluster(size: u64) -> Archived {
+    let cluster = Archived::new(JOBS, size);
+    tls::generate(&cluster.path(""), &["peer", "server", "client"]);
+    cluster
+}
+
+fn admin(cluster: &Archived, command: &str) -> Result<String, String> {
+    cluster.run(&Vec::from_iter(command.split(' ').chain(PEER)))
+}
+
+fn containing(text: String, expected: &str) -> Result<(), String> {
+    text.contains(expected).then_some(()).ok_or(text)
+}
+
+/// Waits until the members are the voters with the given single-digit IDs.
+fn await_voters(cluster: &Archived, expected: &str) {
+    eventually(|| {
+        let list = admin(cluster, "member list")?;
+        let ids: String = list.lines().skip(1).map(|line| &line[..1]).collect();
+        (ids == expected && !list.contains("learner"))
+            .then_some(())
+            .ok_or(list)
+    });
+}
+
+#[test]
+fn members_are_added_replaced_and_removed() {
+    let cluster = cluster(1);
+    let first = cluster.serve_one(1, &PEER);
+    eventually(|| containing(first.exchange(PUT), "INSERTED"));
+    let second = cluster.join(2, free_address(), &PEER);
+    await_voters(&cluster, "12");
+
+    let address = free_address();
+    admin(&cluster, &format!("member replace 2 3={address}")).unwrap();
+    let third = cluster.join(3, address, &PEER);
+    await_voters(&cluster, "13");
+    eventually(|| containing(second.log(), "replica 2 has stopped"));
+    eventually(|| containing(third.exchange("peek 1\r\nquit\r\n"), "FOUND 1"));
+
+    admin(&cluster, &format!("member add 4={}", free_address())).unwrap();
+    containing(admin(&cluster, "status").unwrap_err(), "of 3 replicas").unwrap();
+    admin(&cluster, "member remove 4").unwrap();
+    await_voters(&cluster, "13");
+}
+
+#[test]
+fn empty_majority_waits_for_all_initial_members() {
+    let cluster = cluster(3);
+    let serve = |id| cluster.serve_one(id, &["--wait-for-all-initial-members"]);
+    let majority = [1, 2].map(serve);
+    // Without the flag, a majority bootstraps after ten seconds.
+    thread::sleep(Duration::from_secs(13));
+    for log in majority.iter().map(Program::log) {
+        assert!(!log.contains("is the leader"), "{log}");
+    }
+    let last = serve(3);
+    eventually(|| containing(last.exchange(PUT), "INSERTED"));
+}
+
+#[test]
+fn leader_and_timing_can_be_changed() {
+    let cluster = cluster(2);
+    let _replicas = cluster.serve(&PEER);
+    eventually(|| admin(&cluster, "status"));
+    admin(&cluster, "timing set --election 3s").unwrap();
+    let rejected = admin(&cluster, "timing set --heartbeat 1s");
+    containing(rejected.unwrap_err(), "five times").unwrap();
+    let timing = admin(&cluster, "timing get").unwrap();
+    assert_eq!(timing, "heartbeat interval: 50ms\nelection timeout: 3s\n");
+
+    for id in [1, 2] {
+        eventually(|| {
+            admin(&cluster, &format!("move-leader {id}"))?;
+            let status = admin(&cluster, "status")?;
+            containing(status.lines().nth(id).unwrap().into(), "leader")
+        });
+    }
+    eventually(|| containing(admin(&cluster, "move-leader 9").unwrap_err(), "not a voter"));
+}
+
+#[test]
+fn administration_requires_a_peer_certificate() {
+    let cluster = cluster(1);
+    let _replica = cluster.serve_one(1, &PEER);
+    eventually(|| admin(&cluster, "status"));
+    let add = ["member", "add", "2=127.0.0.1:1"];
+    let untrusted = [
+        "--peer-cert-file=client.pem",
+        "--peer-key-file=client.key",
+        PEER[2],
+    ];
+    for flags in [&[][..], &untrusted] {
+        let error = cluster.run(&[&add, flags].concat()).unwrap_err();
+        containing(error, "cannot reach a replica").unwrap();
+    }
+    await_voters(&cluster, "1");
+}
+
+#[test]
+fn client_port_verifies_and_reloads_certificates() {
+    let cluster = cluster(1);
+    let dir = cluster.path("");
+    let jobs = cluster.serve_one(1, &[SERVER[0], SERVER[1], "--trusted-ca-file=client.pem"]);
+    let connect = |client: Connector| exchange(&client, jobs.address, "use a\r\n", "USING a");
+    connect(connector(&dir, "server", Some("client"))).unwrap();
+    connect(connector(&dir, "server", Some("peer"))).unwrap_err();
+    connect(connector(&dir, "server", None)).unwrap_err();
+    connect(Connector::default()).unwrap_err();
+
+    tls::generate(&dir, &["server", "client"]);
+    connect(connector(&dir, "server", Some("client"))).unwrap();
+}
+
+#[test]
+fn sigterm_completes_requests_and_disconnects_idle_clients() {
+    let mut jobs = Program::start(JOBS, &[]);
+    eventually(|| containing(jobs.exchange(PUT), "INSERTED"));
+    let connect = |request: &str, response: &str| {
+        let mut stream = TcpStream::connect(jobs.address).unwrap();
+        stream.write_all(request.as_bytes()).unwrap();
+        stream.read_exact(&mut vec![0; response.len()]).unwrap();
+        stream
+    };
+    let idle = connect("use a\r\n", "USING a\r\n");
+    let worker = connect(
+        "watch a\r\nignore default\r\nreserve\r\n",
+        "WATCHING 2\r\nWATCHING 1\r\n",
+    );
+    // Once the tube exists, the replica has also begun to read the `put` in the same packet.
+    let mut producer = connect("use marker\r\nput 0 0 60 2\r\nx", "");
+    eventually(|| containing(jobs.exchange("list-tubes\r\nquit\r\n"), "marker"));
+
+    jobs.terminate_during(|| {
+        assert_eq!(read_to_string(idle).unwrap(), "");
+        assert_eq!(read_to_string(worker).unwrap(), "");
+        producer.write_all(b"y\r\n").unwrap();
+        containing(read_to_string(producer).unwrap(), "INSERTED").unwrap();
+    });
+}
+
+#[test]
+fn sigint_stops_the_replica_cleanly() {
+    let mut jobs = Program::start(JOBS, &[]);
+    eventually(|| containing(jobs.exchange(PUT), "INSERTED"));
+    jobs.stop_with("INT", || {});
+}
+
+#[test]
+fn metrics_cover_requests_disk_events_and_archive() {
+    let (cluster, address) = (cluster(1), free_address());
+    let jobs = cluster
+        .start(&[&format!("--listen-metrics={address}")])
+        .remove(0);
+    containing(jobs.exchange(&format!("nonsense\r\n{PUT}")), "INSERTED").unwrap();
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    let metrics = read_to_string(stream).unwrap();
+    for name in [
+        r#"jobs_request_duration_seconds_sum{request="put"}"#,
+        r#"jobs_request_errors_total{code="UNKNOWN_COMMAND",request="other"}"#,
+        "jobs_disk_available_bytes",
+        r#"little_raft_write_stage_seconds_count{stage="queued"}"#,
+        "little_raft_archive_is_writer",
+    ] {
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+        assert!(
+            value.is_some_and(|value| value != " 0"),
+            "{name}: {metrics}"
+        );
+    }
+}

@@ -1,0 +1,59 @@
+//! Tests point-in-time recovery of the log store.
+
+use std::time::SystemTime;
+
+use crate::common::archived::Archived;
+use crate::common::program::Program;
+use serde_json::{Value, json};
+
+fn push(logs: &Program, text: &str) {
+    let now = SystemTime::UNIX_EPOCH
+        .elapsed()
+        .expect("clock should be after 1970");
+    let values = [[&now.as_nanos().to_string(), text]];
+    let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]});
+    let (status, answer) = logs.call("POST /loki/api/v1/push", &body.to_string());
+    assert_eq!(status, 204, "{answer}");
+}
+
+fn lines(logs: &Program) -> Vec<Value> {
+    let query = "GET /loki/api/v1/query_range?query=%7B%7D&direction=forward";
+    let (_, text) = logs.call(query, "");
+    let answer: Value = serde_json::from_str(&text).expect(&text);
+    let values = answer["data"]["result"][0]["values"].as_array();
+    Vec::from_iter(values.expect(&text).iter().map(|value| value[1].clone()))
+}
+
+#[test]
+fn restore_discards_lines_after_the_chosen_time() {
+    let cluster = Archived::new(env!("CARGO_BIN_EXE_logs"), 1);
+    let logs = cluster.start(&[]).remove(0);
+    push(&logs, "old");
+    let before = cluster.moment();
+    push(&logs, "a password");
+    cluster.moment();
+    drop(logs);
+
+    cluster.restore(&before);
+    let logs = cluster.start(&[]).remove(0);
+    push(&logs, "new");
+    assert_eq!(lines(&logs), ["old", "new"]);
+    let (_, metrics) = logs.call("GET /metrics", "");
+    assert!(metrics.contains("\nlittle_raft_archive_is_writer 1\n"));
+    assert!(metrics.contains("\nlittle_raft_archive_clock_offset_seconds "));
+    let later = cluster.moment();
+    drop(logs);
+
+    cluster.restore(&later);
+    assert_eq!(lines(&cluster.start(&[])[0]), ["old", "new"]);
+}
+
+#[test]
+fn empty_cluster_is_restored_at_startup() {
+    let cluster = Archived::new(env!("CARGO_BIN_EXE_logs"), 1);
+    let logs = cluster.start(&[]);
+    push(&logs[0], "old");
+    let logs = cluster.lose_all_disks(logs);
+    push(&logs[0], "new");
+    assert_eq!(lines(&logs[0]), ["old", "new"]);
+}

@@ -1,0 +1,37 @@
+//! Tests data directories that are outdated, or that are lost while the replica runs.
+
+use std::time::SystemTime;
+
+use crate::common::data_dir::{self, ensure};
+use crate::common::program::Program;
+use serde_json::json;
+
+const LOGS: &str = env!("CARGO_BIN_EXE_logs");
+
+#[test]
+fn old_layout_is_rejected() {
+    data_dir::check_old_layout_is_rejected(LOGS, "lines");
+}
+
+#[test]
+fn lost_replicas_are_repaired_or_recovered() {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos();
+    let write = |logs: &Program, item| {
+        let values = [[now.to_string(), format!("item {item}")]];
+        let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]});
+        let (status, response) = logs.call("POST /loki/api/v1/push", &body.to_string());
+        ensure(status == 204, response)
+    };
+    let count = |logs: &Program| {
+        let (status, response) = logs.call("GET /loki/api/v1/query_range?query=%7B%7D", "");
+        let count = response.matches("item ").count();
+        ensure(status == 200, response).map(|()| count)
+    };
+    data_dir::check_running_replicas_are_repaired(LOGS, write, count);
+    data_dir::check_quorum_loss_is_recovered(LOGS, write, count);
+}
+
+#[test]
+fn repair_at_startup_waits_for_peers() {
+    data_dir::check_repair_waits_for_peers(LOGS, "state", "GET /ready");
+}

@@ -1,0 +1,36 @@
+//! Tests TLS on the client port.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use crate::common::archived::{Archived, eventually};
+use crate::common::tls;
+use apps_group::Connector;
+
+const LOGS: &str = env!("CARGO_BIN_EXE_logs");
+
+#[test]
+fn relp_and_tail_use_tls() {
+    let cluster = Archived::new(LOGS, 1);
+    let dir = cluster.path("");
+    tls::generate(&dir, &["server"]);
+    let logs = cluster.serve_one(1, &tls::SERVER);
+    let send = |client| tls::exchange(&client, logs.address, "1 syslog 5 hello\n", "200 OK");
+    eventually(|| send(tls::connector(&dir, "server", None)));
+    send(Connector::default()).unwrap_err();
+
+    let mut tail = Command::new(LOGS)
+        .args([
+            "tail",
+            "--cacert=server.pem",
+            &format!("--addresses={}", logs.address),
+        ])
+        .current_dir(dir)
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let line = BufReader::new(tail.stdout.take().unwrap()).lines().next();
+    tail.kill().unwrap();
+    tail.wait().unwrap();
+    assert!(line.unwrap().unwrap().contains("hello"));
+}

@@ -1,0 +1,48 @@
+//! Tests data directories that are outdated, or that are lost while the replica runs.
+
+use crate::common::data_dir::{self, ensure};
+use crate::common::program::Program;
+use serde_json::{Value, json};
+
+const SQL: &str = env!("CARGO_BIN_EXE_sql");
+
+/// Runs a statement and returns its rows.
+fn execute(sql: &Program, headers: &str, statement: &str) -> Result<Vec<Value>, String> {
+    let execute = json!({"type": "execute", "stmt": {"sql": statement}});
+    let body = json!({"requests": [execute, {"type": "close"}]}).to_string();
+    let length = body.len();
+    let response = sql.exchange(&format!(
+        "POST /v2/pipeline HTTP/1.0\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
+    ));
+    let (head, body) = response.split_once("\r\n\r\n").ok_or("no response")?;
+    ensure(head.contains(" 200 "), response.clone())?;
+    let body: Value = serde_json::from_str(body).unwrap();
+    let rows = body["results"][0]["response"]["result"]["rows"].as_array();
+    rows.cloned().ok_or(response)
+}
+
+#[test]
+fn old_layout_is_rejected() {
+    for old_file in ["databases", "catalog", "database.sqlite"] {
+        data_dir::check_old_layout_is_rejected(SQL, old_file);
+    }
+}
+
+#[test]
+fn lost_replicas_are_repaired_or_recovered() {
+    let write = |sql: &Program, item| {
+        execute(sql, "", "CREATE TABLE IF NOT EXISTS t (x PRIMARY KEY)")?;
+        execute(sql, "", &format!("INSERT OR IGNORE INTO t VALUES ({item})")).map(drop)
+    };
+    let count = |sql: &Program| {
+        let rows = execute(sql, "x-little-raft-reads: stale\r\n", "SELECT x FROM t")?;
+        Ok(rows.len())
+    };
+    data_dir::check_running_replicas_are_repaired(SQL, write, count);
+    data_dir::check_quorum_loss_is_recovered(SQL, write, count);
+}
+
+#[test]
+fn repair_at_startup_waits_for_peers() {
+    data_dir::check_repair_waits_for_peers(SQL, "catalog", "GET /health");
+}

@@ -1,0 +1,10 @@
+//! End-to-end tests of the `sql` binary. They share one test binary, so that they run concurrently.
+
+#[path = "../../../group/tests/common/mod.rs"]
+mod common;
+
+mod archive;
+mod data_dir;
+mod full_disk;
+mod operations;
+mod port;

@@ -1,0 +1,49 @@
+//! Tests the client port.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+
+use crate::common::program::Program;
+
+const SQL: &str = env!("CARGO_BIN_EXE_sql");
+
+#[test]
+fn unknown_origins_and_hosts_are_rejected() {
+    let sql = Program::start(SQL, &["--allow-host=db.test"]);
+    for call in ["POST /v2/pipeline", "PUT /file", "GET /file"] {
+        let foreign = ["Host: localhost", "Origin: https://evil.test"];
+        assert_eq!(sql.status(call, &foreign), Some(403), "{call}");
+        assert_eq!(sql.status(call, &["Host: evil.test"]), Some(403), "{call}");
+    }
+    assert_eq!(sql.status("GET /v2", &["Host: db.test"]), Some(200));
+}
+
+#[test]
+fn header_size_is_limited() {
+    let sql = Program::start(SQL, &[]);
+    let status = |bytes| sql.status("GET /v2", &[&format!("Cookie: {}", "x".repeat(bytes))]);
+    assert_eq!(status(30_000), Some(200));
+    assert!(matches!(status(350_000), Some(431) | None));
+}
+
+#[test]
+fn disconnect_is_detected_after_trailing_bytes() {
+    let sql = Program::start(SQL, &[]);
+    let endless =
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
+    let body = format!(r#"{{"requests":[{{"type":"sequence","sql":"{endless}"}}]}}"#);
+    let length = body.len();
+    let call = format!("POST /v2/pipeline HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{body}G");
+    let mut caller = TcpStream::connect(sql.address).expect("server should be listening");
+    caller
+        .write_all(call.as_bytes())
+        .expect("request should be sent");
+    caller
+        .shutdown(Shutdown::Write)
+        .expect("shutdown should succeed");
+    // If the request had kept running, the client would receive a response when the statement timed
+    // out.
+    let mut answer = String::new();
+    let _ = caller.read_to_string(&mut answer);
+    assert_eq!(answer, "");
+}

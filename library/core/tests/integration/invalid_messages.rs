@@ -1,0 +1,498 @@
+//! Tests with messages that a correct replica would never send. Such messages must not cause a
+//! panic, and clearly invalid messages must have no effect.
+
+use std::time::Duration;
+
+use crate::peer::{identity, message};
+use bytes::Bytes;
+use little_raft_core::message::{
+    AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
+    InstallSnapshot, InstallSnapshotReply, RequestVote, RequestVoteReply, SnapshotOutcome, Stamp,
+    VoteKind,
+};
+use little_raft_core::{
+    Codec, Config, Entry, EntryKind, Fetch, Input, Member, Membership, Message, Now, Position,
+    Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
+};
+
+const SECOND: u64 = 1_000_000_000;
+
+/// Replica 1 of a three-replica cluster, with an empty log and a clock.
+struct TestReplica {
+    raft: Raft,
+    now: u64,
+    /// All messages that the replica has sent, oldest first.
+    sent: Vec<Message>,
+    /// The number of snapshot chunks that the replica has accepted.
+    chunks: usize,
+}
+
+impl TestReplica {
+    fn new() -> Self {
+        let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
+        let identity = identity(1, &initial_members);
+        let base = SnapshotMeta {
+            position: Position::default(),
+            membership: Membership::initial(initial_members),
+            ..SnapshotMeta::default()
+        };
+        let restored = Restored {
+            base,
+            ..Restored::default()
+        };
+        let config = Config {
+            bootstrap_wait: Duration::ZERO,
+            ..Config::new(&identity)
+        };
+        let raft = Raft::new(config, restored, Now::default());
+        Self {
+            raft: raft.expect("timeouts should be valid"),
+            now: 0,
+            sent: Vec::new(),
+            chunks: 0,
+        }
+    }
+
+    fn now(&self) -> Now {
+        Now {
+            monotonic: self.now,
+            wall: 5,
+        }
+    }
+
+    fn step(&mut self, input: Input) {
+        let now = self.now();
+        self.raft.step(now, input);
+        loop {
+            let out = self.raft.outputs(now);
+            self.sent
+                .extend(out.messages.into_iter().map(|message| *message));
+            self.sent
+                .extend(out.acknowledgement.map(|message| *message));
+            let mut inputs = Vec::new();
+            inputs.extend(out.write.map(|write| Input::Flushed(write.number)));
+            inputs.extend(out.apply.last().map(Input::Applied));
+            self.chunks += out.chunks.len();
+            let whole = out.chunks.into_iter().filter(|(_, chunk)| chunk.done);
+            inputs.extend(whole.map(|(_, chunk)| Input::SnapshotStored(chunk.base)));
+            // Every read from storage fails.
+            inputs.extend(
+                out.fetch
+                    .into_iter()
+                    .map(|Fetch { to, .. }| Input::Fetched(to, Vec::new())),
+            );
+            if inputs.is_empty() {
+                return;
+            }
+            inputs
+                .into_iter()
+                .for_each(|input| self.raft.step(now, input));
+        }
+    }
+
+    fn receive(&mut self, from: u64, term: u64, body: Body) {
+        self.step(Input::Message(message(from, term, body).into()));
+    }
+
+    /// Returns a replica that follows replica 2 in term 5 and has entries 1@5 to 3@5.
+    fn following() -> Self {
+        let mut replica = Self::new();
+        let entries = (1..=3).map(|index| entry(index, 5)).collect();
+        replica.receive(2, 5, append(Position::default(), entries));
+        assert_eq!(replica.raft.leader(), Some(ReplicaId(2)));
+        assert_eq!(replica.raft.last(), Position::new(3, 5));
+        replica
+    }
+
+    /// Returns a leader that was elected with the vote of replica 2.
+    fn leading() -> Self {
+        let mut replica = Self::new();
+        for _ in 0..10 * SECOND / 100_000_000 {
+            replica.now += SECOND / 10;
+            replica.step(Input::Wake);
+            while let Some(asked) = replica.sent.pop() {
+                if let (Body::RequestVote(vote), ReplicaId(2)) = (&asked.body, asked.to) {
+                    let granted = RequestVoteReply {
+                        number: vote.number,
+                        kind: vote.kind,
+                        granted: true,
+                    };
+                    replica.receive(2, asked.term, Body::RequestVoteReply(granted));
+                }
+            }
+            if replica.raft.state() == State::Leader {
+                return replica;
+            }
+        }
+        panic!("the replica was never elected");
+    }
+}
+
+fn entry(index: u64, term: u64) -> Entry {
+    Entry {
+        position: Position::new(index, term),
+        proposal: 0,
+        kind: EntryKind::Command,
+        time: 0,
+        checksum: 0,
+        payload: Bytes::from_static(b"x"),
+    }
+}
+
+fn append(prev: Position, entries: Vec<Entry>) -> Body {
+    append_and_commit(prev, entries, 0)
+}
+
+fn append_and_commit(prev: Position, entries: Vec<Entry>, committed: u64) -> Body {
+    Body::AppendEntries(AppendEntries {
+        stamp: Stamp {
+            number: 1,
+            ..Stamp::default()
+        },
+        prev,
+        committed,
+        compact_to: 0,
+        time: 0,
+        acknowledged: None,
+        entries: entries.into(),
+    })
+}
+
+#[test]
+fn malformed_entries_are_not_appended() {
+    let at = Position::new;
+    let cases = [
+        ("a gap after prev", at(3, 5), vec![entry(5, 5)]),
+        (
+            "a gap between entries",
+            at(3, 5),
+            vec![entry(4, 5), entry(6, 5)],
+        ),
+        (
+            "the same index twice",
+            at(3, 5),
+            vec![entry(4, 5), entry(4, 5)],
+        ),
+        (
+            "a decreasing term",
+            at(3, 5),
+            vec![entry(4, 5), entry(5, 4)],
+        ),
+        ("a term below prev's", at(3, 5), vec![entry(4, 4)]),
+        ("a term above the leader's", at(3, 5), vec![entry(4, 6)]),
+        ("the maximum index", at(u64::MAX, 5), vec![entry(0, 5)]),
+    ];
+    for (what, prev, entries) in cases {
+        let mut replica = TestReplica::following();
+        replica.sent.clear();
+        replica.receive(2, 5, append(prev, entries.clone()));
+        assert_eq!(replica.raft.last(), at(3, 5), "{what}");
+        let acknowledged = replica.sent.iter().any(|message| {
+            let Body::AppendEntriesReply(reply) = &message.body else {
+                return false;
+            };
+            matches!(reply.outcome, AppendOutcome::Matched(index) if index > 3)
+        });
+        assert!(!acknowledged, "{what}");
+        replica.raft.check_invariants();
+    }
+}
+
+/// The second leader's request removes entries that were verified against the first leader's log.
+/// The removed entries must no longer count as verified.
+#[test]
+fn two_leaders_in_one_term_commit_only_existing_entries() {
+    let mut replica = TestReplica::following();
+    let other = append_and_commit(Position::default(), vec![entry(1, 4)], u64::MAX);
+    replica.receive(3, 5, other);
+    assert_eq!(replica.raft.last(), Position::new(1, 4));
+    assert_eq!(replica.raft.committed(), 1);
+    replica.raft.check_invariants();
+    replica.receive(3, 5, append(Position::new(3, 5), vec![entry(4, 5)]));
+    replica.raft.check_invariants();
+}
+
+/// Entries that conflict with committed entries are not appended, so they must not count as
+/// verified.
+#[test]
+fn entries_conflicting_with_committed_ones_are_not_verified() {
+    let mut replica = TestReplica::following();
+    replica.receive(2, 5, append_and_commit(Position::new(3, 5), vec![], 3));
+    assert_eq!(replica.raft.committed(), 3);
+    let others = (1..=9).map(|index| entry(index, 4)).collect();
+    replica.receive(2, 5, append_and_commit(Position::default(), others, 9));
+    assert_eq!(replica.raft.last(), Position::new(3, 5));
+    assert_eq!(replica.raft.committed(), 3);
+    replica.raft.check_invariants();
+}
+
+#[test]
+fn acknowledgment_beyond_the_log_is_ignored() {
+    let mut replica = TestReplica::leading();
+    replica.step(Input::Propose {
+        number: 1,
+        proposal: Proposal::command(0, Bytes::from_static(b"x")),
+    });
+    let (term, last) = (replica.raft.term(), replica.raft.last().index);
+    for index in [last + 1, last + 1_000_000, u64::MAX] {
+        let reply = AppendEntriesReply {
+            stamp: Stamp {
+                number: 1,
+                sent: replica.now,
+                round: 0,
+            },
+            promise: 0,
+            is_eligible_to_lead: true,
+            applied: 0,
+            outcome: AppendOutcome::Matched(index),
+        };
+        replica.receive(2, term, Body::AppendEntriesReply(reply));
+        assert_eq!(replica.raft.committed(), 0, "acknowledged up to {index}");
+        replica.raft.check_invariants();
+    }
+}
+
+#[test]
+fn invalid_snapshot_is_not_stored() {
+    let mut replica = TestReplica::following();
+    let chunk = |index, term| {
+        let chunk = InstallSnapshot {
+            number: 1,
+            base: SnapshotMeta {
+                position: Position::new(index, term),
+                ..SnapshotMeta::default()
+            },
+            content: Content::Streamed(1),
+            offset: 0,
+            data: Bytes::new(),
+            done: true,
+        };
+        Body::InstallSnapshot(chunk.into())
+    };
+    let mut stored = |index, term| {
+        replica.receive(2, 5, chunk(index, term));
+        replica.chunks
+    };
+    assert_eq!(stored(u64::MAX, 5), 0);
+    assert_eq!(
+        stored(10, 6),
+        0,
+        "the snapshot's term is above the sender's"
+    );
+    assert_eq!(stored(10, 5), 1, "the snapshot is valid");
+}
+
+/// A membership with the maximum version would prevent any further change, and one with the maximum
+/// timeouts would effectively disable heartbeats.
+#[test]
+fn invalid_membership_is_not_appended() {
+    let possible = Membership::initial((1..=3).map(|id| Member::voter(id, "")));
+    let never = Duration::from_nanos(u64::MAX);
+    let timing = Timing {
+        heartbeat: never,
+        election: never,
+    };
+    let (version, timing) = (u64::MAX, Some(timing));
+    for impossible in [
+        Membership {
+            version,
+            ..possible.clone()
+        },
+        Membership {
+            timing,
+            ..possible.clone()
+        },
+    ] {
+        let mut replica = TestReplica::following();
+        let entry = Entry {
+            kind: EntryKind::Membership,
+            payload: impossible.to_bytes(),
+            ..entry(4, 5)
+        };
+        replica.receive(2, 5, append(Position::new(3, 5), vec![entry]));
+        assert_eq!(replica.raft.last(), Position::new(3, 5));
+        assert_ne!(replica.raft.membership(), &impossible);
+        assert!(replica.raft.deadline().unwrap() < 10 * SECOND);
+    }
+}
+
+/// A generator of random messages whose numbers are correct, off by one, or extreme.
+struct Any(u64);
+
+impl Any {
+    fn below(&mut self, bound: u64) -> u64 {
+        self.0 ^= self.0 << 13;
+        self.0 ^= self.0 >> 7;
+        self.0 ^= self.0 << 17;
+        (self.0 >> 11) % bound
+    }
+
+    fn number(&mut self, usual: u64) -> u64 {
+        match self.below(12) {
+            0 => 0,
+            1 => u64::MAX,
+            2 => u64::MAX - 1,
+            3 => 1 << 62,
+            4 => usual.saturating_add(1),
+            5 => usual.saturating_sub(1),
+            6 => usual,
+            _ => self.below(8),
+        }
+    }
+
+    fn position(&mut self, raft: &Raft) -> Position {
+        let last = raft.last();
+        Position::new(self.number(last.index), self.number(last.term))
+    }
+
+    fn body(&mut self, raft: &Raft, heard: Option<&Message>) -> Body {
+        let last = raft.last().index;
+        // Some messages are replies to real requests.
+        let number = match heard.map(|message| &message.body) {
+            Some(Body::RequestVote(vote)) => vote.number,
+            Some(Body::AppendEntries(append)) => append.stamp.number,
+            Some(Body::InstallSnapshot(chunk)) => chunk.number,
+            Some(Body::Forward(forward)) => forward.number,
+            Some(Body::ReadIndex(number) | Body::Query(number, _)) => *number,
+            _ => self.number(1),
+        };
+        let ballots = [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer];
+        match self.below(12) {
+            0 => Body::RequestVote(RequestVote {
+                number,
+                kind: ballots[self.below(3) as usize],
+                last: self.position(raft),
+            }),
+            1 => Body::RequestVoteReply(RequestVoteReply {
+                number,
+                kind: ballots[self.below(3) as usize],
+                granted: self.below(4) > 0,
+            }),
+            2 | 3 => {
+                let prev = self.position(raft);
+                let terms = self.number(prev.term);
+                let follow = prev.index.wrapping_add(1);
+                Body::AppendEntries(AppendEntries {
+                    stamp: Stamp {
+                        number,
+                        sent: self.number(1),
+                        round: self.number(1),
+                    },
+                    prev,
+                    committed: self.number(last),
+                    compact_to: self.number(last),
+                    time: 0,
+                    acknowledged: (self.below(4) == 0).then(|| self.number(last)),
+                    entries: (0..self.below(3))
+                        .map(|more| entry(follow.wrapping_add(more), terms))
+                        .collect(),
+                })
+            }
+            4 | 5 => Body::AppendEntriesReply(AppendEntriesReply {
+                stamp: Stamp {
+                    number,
+                    sent: self.number(1),
+                    round: self.number(1),
+                },
+                promise: self.number(0),
+                is_eligible_to_lead: true,
+                applied: 0,
+                outcome: match self.below(5) {
+                    0 => AppendOutcome::Heartbeat,
+                    1 | 2 => AppendOutcome::Matched(self.number(last)),
+                    _ => AppendOutcome::Rejected {
+                        prev: self.number(last),
+                        hint: self.position(raft),
+                    },
+                },
+            }),
+            6 => Body::InstallSnapshot(self.chunk(raft, number).into()),
+            7 => Body::InstallSnapshotReply(InstallSnapshotReply {
+                number,
+                outcome: match self.below(3) {
+                    0 => SnapshotOutcome::Stored(self.number(5)),
+                    1 => SnapshotOutcome::Received,
+                    _ => SnapshotOutcome::Rejected,
+                },
+            }),
+            8 => Body::Forward(Forward {
+                process: self.below(2),
+                number,
+                proposal: Proposal::command(0, Bytes::from_static(b"x")),
+            }),
+            9 => Body::ForwardRejected(number, Rejection::Busy),
+            _ => match self.below(9) {
+                0 => Body::ReadIndex(number),
+                4 => Body::Query(number, Bytes::from_static(b"?")),
+                5 => Body::Answer(number, Bytes::from_static(b"!")),
+                1 => Body::ReadIndexReply {
+                    number,
+                    index: self.number(last),
+                },
+                2 => Body::Heartbeat(Heartbeat {
+                    stamp: Stamp {
+                        number,
+                        sent: self.number(1),
+                        round: self.number(1),
+                    },
+                    committed: self.number(last),
+                }),
+                3 => Body::BeginLogAfter(self.chunk(raft, number).base.into()),
+                _ => Body::TimeoutNow,
+            },
+        }
+    }
+
+    fn chunk(&mut self, raft: &Raft, number: u64) -> InstallSnapshot {
+        InstallSnapshot {
+            number,
+            base: SnapshotMeta {
+                position: self.position(raft),
+                membership: raft.membership().clone(),
+                ..SnapshotMeta::default()
+            },
+            content: Content::Streamed(number),
+            offset: self.number(0),
+            data: Bytes::from_static(b"piece"),
+            done: self.below(2) == 0,
+        }
+    }
+}
+
+#[test]
+fn no_message_causes_a_panic() {
+    let mut parts = [0; 3];
+    for seed in 1..=1_500_u64 {
+        let mut any = Any(0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(seed));
+        let mut replica = match seed % 3 {
+            0 => TestReplica::new(),
+            1 => TestReplica::following(),
+            _ => TestReplica::leading(),
+        };
+        for ticket in 0..60 {
+            replica.now += any.below(SECOND / 20);
+            match any.below(8) {
+                0 => replica.step(Input::Wake),
+                1 => replica.step(Input::Propose {
+                    number: ticket,
+                    proposal: Proposal::command(0, Bytes::from_static(b"x")),
+                }),
+                2 => replica.step(Input::Read(ticket)),
+                _ => {
+                    let heard = replica.sent.pop();
+                    let body = any.body(&replica.raft, heard.as_ref());
+                    // Raise the term slowly. Otherwise, the first message would raise it so far
+                    // that all later messages would be stale.
+                    let term = (replica.raft.term() + 1).saturating_sub(any.below(5) / 2);
+                    replica.receive(2 + any.below(2), term, body);
+                }
+            }
+            parts[match replica.raft.state() {
+                State::Leader => 0,
+                State::Follower => 1,
+                State::PreCandidate | State::Candidate => 2,
+            }] += 1;
+        }
+    }
+    assert!(parts.iter().all(|times| *times > 1_000), "{parts:?}");
+}

@@ -1,0 +1,129 @@
+//! Tests that failed operations are retried later, because an immediate retry would probably fail
+//! again.
+
+use crate::peer::{identity, message};
+use bytes::Bytes;
+use little_raft_core::message::{AppendEntriesReply, AppendOutcome, Body, RequestVoteReply, Stamp};
+use little_raft_core::{
+    Config, EntryKind, HardState, Input, Member, Membership, Message, Now, Position, Proposal,
+    Raft, Restored, SnapshotMeta, State,
+};
+
+const LAST: u64 = 30;
+
+/// Returns a leader whose follower has an empty log. The leader's log starts after `base`, and none
+/// of its entries are cached.
+fn leader(base: u64) -> (Raft, Now) {
+    let initial_members = vec![Member::voter(1, "a"), Member::voter(2, "b")];
+    let identity = identity(1, &initial_members);
+    let restored = Restored {
+        hard_state: HardState {
+            term: 1,
+            vote: None,
+            committed: LAST,
+            ..HardState::default()
+        },
+        base: SnapshotMeta {
+            position: Position::new(base, u64::from(base > 0)),
+            membership: Membership::initial(initial_members),
+            ..SnapshotMeta::default()
+        },
+        terms: vec![Position::new(base + 1, 1)],
+        last: LAST,
+        ..Restored::default()
+    };
+    let config = Config::new(&identity);
+    let mut raft = Raft::new(config, restored, Now::default()).expect("timeouts should be valid");
+    let now = Now {
+        monotonic: raft.deadline().unwrap(),
+        wall: 0,
+    };
+    raft.step(now, Input::Wake);
+    while raft.state() != State::Leader {
+        let out = raft.outputs(now);
+        if let Some(write) = out.write {
+            let write = write.number;
+            raft.step(now, Input::Flushed(write));
+        }
+        for message in out.messages {
+            answer(&mut raft, now, *message);
+        }
+    }
+    for message in raft.outputs(now).messages {
+        answer(&mut raft, now, *message);
+    }
+    (raft, now)
+}
+
+/// Replies like a follower with an empty log.
+fn answer(raft: &mut Raft, now: Now, asked: Message) {
+    let reply = match asked.body {
+        Body::RequestVote(vote) => Body::RequestVoteReply(RequestVoteReply {
+            number: vote.number,
+            kind: vote.kind,
+            granted: true,
+        }),
+        Body::AppendEntries(append) => Body::AppendEntriesReply(AppendEntriesReply {
+            stamp: append.stamp,
+            promise: 0,
+            is_eligible_to_lead: true,
+            applied: 0,
+            outcome: AppendOutcome::Rejected {
+                prev: append.prev.index,
+                hint: Position::default(),
+            },
+        }),
+        _ => return,
+    };
+    raft.step(now, Input::Message(message(2, asked.term, reply).into()));
+}
+
+#[test]
+fn failed_fetch_is_not_retried_immediately() {
+    let (mut raft, now) = leader(0);
+    let fetch = raft
+        .outputs(now)
+        .fetch
+        .pop()
+        .expect("leader should fetch the follower's missing entries");
+    let (to, entries) = (fetch.to, Vec::new());
+    raft.step(now, Input::Fetched(to, entries));
+    assert!(raft.outputs(now).fetch.is_empty());
+}
+
+/// The leader must not keep waiting for a disk read that is no longer needed, because the read may
+/// never complete.
+#[test]
+fn leader_abandons_fetch_once_follower_has_the_entries() {
+    let (mut raft, now) = leader(0);
+    let last = raft.last().index;
+    let mut has = |index| {
+        let reply = Body::AppendEntriesReply(AppendEntriesReply {
+            stamp: Stamp::default(),
+            promise: 0,
+            is_eligible_to_lead: true,
+            applied: 0,
+            outcome: AppendOutcome::Matched(index),
+        });
+        let reply = message(2, raft.term(), reply);
+        raft.step(now, Input::Message(reply.into()));
+        raft.outputs(now)
+    };
+    assert_eq!(has(5).fetch.len(), 1);
+    has(last);
+    let proposal = Proposal::new(EntryKind::Command, 0, Bytes::new());
+    raft.step(
+        now,
+        Input::Propose {
+            number: 1,
+            proposal,
+        },
+    );
+    let sent = raft.outputs(now).messages;
+    let has_entries =
+        |body: &Body| matches!(body, Body::AppendEntries(append) if !append.entries.is_empty());
+    assert!(
+        sent.iter().any(|message| has_entries(&message.body)),
+        "{sent:?}"
+    );
+}

@@ -1,0 +1,98 @@
+//! Witness tests that cannot be written as scenarios.
+
+use std::time::Duration;
+
+use crate::peer::{identity, message};
+use bytes::Bytes;
+use little_raft_core::message::{AppendEntries, Body, Stamp};
+use little_raft_core::{
+    Config, Entry, EntryKind, Input, Member, Membership, Now, Position, Raft, Restored,
+    SnapshotMeta,
+};
+
+const NOW: Now = Now {
+    monotonic: 0,
+    wall: 0,
+};
+
+/// Returns replica 1 of a three-replica cluster. It follows replica 2 and has entries 1@5 to 3@5.
+fn replica(witness: bool) -> Raft {
+    let member = |id| {
+        if id == 1 && witness {
+            Member::witness(id, "")
+        } else {
+            Member::voter(id, "")
+        }
+    };
+    let initial_members: Vec<Member> = (1..=3).map(member).collect();
+    let identity = identity(1, &initial_members);
+    let mut config = Config::new(&identity);
+    config.witness = witness;
+    config.bootstrap_wait = Duration::ZERO;
+    let base = SnapshotMeta {
+        position: Position::default(),
+        membership: Membership::initial(initial_members),
+        ..SnapshotMeta::default()
+    };
+    let restored = Restored {
+        base,
+        ..Restored::default()
+    };
+    let mut raft = Raft::new(config, restored, NOW).expect("timeouts should be valid");
+    let append = AppendEntries {
+        stamp: Stamp::default(),
+        prev: Position::default(),
+        committed: 0,
+        compact_to: 0,
+        time: 0,
+        acknowledged: None,
+        entries: (1..=3).map(|index| entry(index, 5)).collect(),
+    };
+    receive(&mut raft, Body::AppendEntries(append));
+    raft
+}
+
+fn entry(index: u64, term: u64) -> Entry {
+    Entry {
+        position: Position::new(index, term),
+        proposal: 0,
+        kind: EntryKind::Command,
+        time: 0,
+        checksum: 0,
+        payload: Bytes::from_static(b"x"),
+    }
+}
+
+/// Completes all writes and returns all messages sent.
+fn messages_sent(raft: &mut Raft) -> Vec<Body> {
+    let mut messages_sent = Vec::new();
+    loop {
+        let outputs = raft.outputs(NOW);
+        messages_sent.extend(outputs.messages.into_iter().map(|message| message.body));
+        messages_sent.extend(outputs.acknowledgement.map(|message| message.body));
+        match outputs.write.map(|write| write.number) {
+            Some(write) => raft.step(NOW, Input::Flushed(write)),
+            None => return messages_sent,
+        }
+    }
+}
+
+fn receive(raft: &mut Raft, body: Body) -> Vec<Body> {
+    raft.step(NOW, Input::Message(message(2, 5, body).into()));
+    messages_sent(raft)
+}
+
+#[test]
+fn only_witness_accepts_metadata_without_snapshot() {
+    for witness in [true, false] {
+        let mut raft = replica(witness);
+        let base = SnapshotMeta {
+            position: Position::new(9, 5),
+            membership: raft.membership().clone(),
+            ..SnapshotMeta::default()
+        };
+        receive(&mut raft, Body::BeginLogAfter(base.clone().into()));
+        assert_eq!(raft.base() == base.position, witness);
+        raft.check_invariants();
+    }
+}

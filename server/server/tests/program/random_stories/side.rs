@@ -1,0 +1,119 @@
+//! One of the two servers that run a scenario.
+
+use little_raft_api::etcdserverpb::kv_client::KvClient;
+use little_raft_api::etcdserverpb::lease_client::LeaseClient;
+use little_raft_api::etcdserverpb::{LeaseLeasesRequest, RangeRequest};
+use tonic::Response;
+use tonic::codegen::tokio_stream;
+use tonic::transport::Channel;
+
+use super::listener::Listener;
+use super::step::Step;
+use crate::common::Server;
+use crate::transcript::Transcript;
+
+pub struct Side {
+    kv: KvClient<Channel>,
+    lease: LeaseClient<Channel>,
+    listener: Listener,
+}
+
+impl Side {
+    pub async fn new(server: &Server) -> Self {
+        let channel = server.channel().await;
+        // Watches use separate connections, because unread responses block a connection.
+        let others = [server.channel().await, server.channel().await];
+        Self {
+            kv: KvClient::new(channel.clone()),
+            lease: LeaseClient::new(channel),
+            listener: Listener::new(others).await,
+        }
+    }
+
+    pub async fn newest(&mut self) -> i64 {
+        let any = RangeRequest {
+            key: "\0".into(),
+            ..RangeRequest::default()
+        };
+        let answer = self
+            .kv
+            .range(any)
+            .await
+            .expect("read should succeed")
+            .into_inner();
+        answer
+            .header
+            .expect("response should have a header")
+            .revision
+    }
+
+    /// Waits until all watches have caught up, and returns their new events.
+    pub async fn settle(&mut self) -> Vec<String> {
+        let newest = self.newest().await;
+        self.listener.settle(newest).await
+    }
+
+    /// Returns the responses to a step, without the fields that differ between servers.
+    pub async fn answers(&mut self, step: Step) -> Vec<String> {
+        let mut transcript = Transcript::default();
+        match step {
+            Step::Range(request) => transcript.record("range", self.kv.range(request).await),
+            Step::Put(request) => transcript.record("put", self.kv.put(request).await),
+            Step::Delete(request) => {
+                transcript.record("delete", self.kv.delete_range(request).await)
+            }
+            Step::Txn(request) => transcript.record("txn", self.kv.txn(request).await),
+            Step::Compact(request) => {
+                // Whether a compaction cancels a lagging watch is nondeterministic, so wait for all
+                // watches to catch up first.
+                transcript.answers = self.settle().await;
+                self.listener.end_silent().await;
+                let compacted = self.kv.compact(request).await;
+                if compacted.is_ok() {
+                    self.listener.note_compaction(request.revision);
+                }
+                transcript.record("compact", compacted);
+            }
+            Step::Grant(request) => {
+                transcript.record("grant", self.lease.lease_grant(request).await)
+            }
+            Step::Revoke(request) => {
+                transcript.record("revoke", self.lease.lease_revoke(request).await)
+            }
+            Step::KeepAlive(request) => {
+                let request = tokio_stream::iter([request]);
+                let alive = self.lease.lease_keep_alive(request).await;
+                let mut alive = alive.expect("request should succeed").into_inner();
+                transcript.record("keep alive", alive.message().await.map(Response::new));
+            }
+            Step::TimeToLive(request) => {
+                let mut left = self.lease.lease_time_to_live(request).await;
+                if let Ok(left) = &mut left {
+                    let left = left.get_mut();
+                    left.ttl = left.ttl.min(0);
+                    // etcd returns the keys in arbitrary order.
+                    left.keys.sort_unstable();
+                }
+                transcript.record("time to live", left);
+            }
+            Step::Leases => {
+                let mut leases = self.lease.lease_leases(LeaseLeasesRequest {}).await;
+                if let Ok(leases) = &mut leases {
+                    // Leases are listed by expiry time, which depends on the clock.
+                    leases.get_mut().leases.sort_by_key(|lease| lease.id);
+                }
+                transcript.record("leases", leases);
+            }
+            Step::Watch(request) => {
+                let created = self.listener.watch(request).await;
+                let created = created.ok_or_else(|| tonic::Status::unknown("no response"));
+                transcript.record("watch", created.map(Response::new));
+            }
+            Step::Cancel(id) => {
+                transcript.answers = self.settle().await;
+                self.listener.cancel(id).await;
+            }
+        }
+        transcript.answers
+    }
+}
