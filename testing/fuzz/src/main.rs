@@ -20,6 +20,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use arbtest::arbitrary::Unstructured;
 use arbtest::arbtest;
 use clap::Parser;
 
@@ -36,6 +37,9 @@ struct Args {
     /// The time per target, in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
+    /// Runs the fixed corpus instead of fresh inputs.
+    #[arg(long, conflicts_with_all = ["seconds", "seed"])]
+    corpus: bool,
     /// Reproduces a failure from its seed, such as 0xa88e234400000020, and then minimizes it.
     #[arg(long, value_parser = seed)]
     seed: Option<u64>,
@@ -68,6 +72,7 @@ fn main() -> ExitCode {
     for target in ALL.iter().filter(wanted) {
         match args.seed {
             Some(seed) => holds &= repeat(target, time, seed),
+            None if args.corpus => run_corpus(target, target.corpus_size),
             None => fuzz(target, time),
         }
     }
@@ -76,7 +81,7 @@ fn main() -> ExitCode {
 
 fn fuzz(target: &Target, time: Duration) {
     let mut inputs = 0_u64;
-    let counted = |u: &mut arbtest::arbitrary::Unstructured<'_>| {
+    let counted = |u: &mut Unstructured<'_>| {
         inputs += 1;
         (target.run)(u)
     };
@@ -86,6 +91,25 @@ fn fuzz(target: &Target, time: Duration) {
         .size_max(ENTROPY_BYTES_MAX)
         .run();
     println!("{}: {inputs} inputs in {time:?}, no failures", target.name);
+}
+
+/// Runs the first `count` inputs of the corpus, which is generated from fixed seeds.
+fn run_corpus(target: &Target, count: u64) {
+    let mut usable = 0;
+    for number in 1..=count {
+        let counted = |u: &mut Unstructured<'_>| {
+            // An error only means that the input was too short to generate a value.
+            usable += u64::from((target.run)(u).is_ok());
+            Ok(())
+        };
+        // The upper half of a seed initializes the generator, and the lower half is the input size.
+        let state = number.wrapping_mul(0x9e37_79b9);
+        let bytes = ENTROPY_BYTES_MAX >> number.trailing_zeros();
+        let bytes = u64::from(bytes.max(ENTROPY_BYTES_MIN));
+        arbtest(counted).seed((state << 32) | bytes).run();
+    }
+    assert!(usable > 0, "{}: no input was usable", target.name);
+    println!("{}: {usable} fixed inputs, no failures", target.name);
 }
 
 /// Reproduces the failure with this seed, and then spends up to `time` minimizing the input.
@@ -109,7 +133,7 @@ mod tests {
     #[test]
     fn every_target_runs_briefly() {
         for target in ALL {
-            fuzz(target, Duration::from_millis(200));
+            run_corpus(target, target.corpus_size.div_ceil(25));
         }
     }
 }

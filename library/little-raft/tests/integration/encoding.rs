@@ -52,10 +52,10 @@ fn round_trips<T: Value>(value: &T, blank: T) -> [io::Result<T>; 3] {
     [command, response, state()]
 }
 
-/// Tests at least 1,000 arbitrary values, even on a slow host.
+/// Tests the same 1,000 arbitrary values in every run.
 fn for_all<T: for<'a> Arbitrary<'a>>(test: fn(T)) {
     const VALUE_BYTES: usize = 128;
-    const CASE_BYTES: u32 = 1_000 * VALUE_BYTES as u32;
+    const CASE_BYTES: u64 = 1_000 * VALUE_BYTES as u64;
     let property = arbtest::arbtest(|input| {
         for bytes in input.bytes(input.len())?.chunks(VALUE_BYTES) {
             // Skip byte sequences that are not a valid value, such as zero for `NonZeroU32`.
@@ -66,7 +66,8 @@ fn for_all<T: for<'a> Arbitrary<'a>>(test: fn(T)) {
         }
         Ok(())
     });
-    property.size_min(CASE_BYTES).size_max(CASE_BYTES).run();
+    // The lower half of a seed is the size of the input.
+    property.seed((1 << 32) | CASE_BYTES).run();
 }
 
 fn address(input: &mut Unstructured<'_>) -> arbitrary::Result<SocketAddr> {

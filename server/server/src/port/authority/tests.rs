@@ -2,7 +2,6 @@
 //! decodes the filtered output.
 
 use std::future::poll_fn;
-use std::time::Duration;
 
 use arbtest::arbitrary::{Result, Unstructured};
 use arbtest::arbtest;
@@ -28,9 +27,16 @@ const REJECTED: &[&[u8]] = &[
 /// Enough requests to overflow the dynamic table.
 const CALLS: usize = 300;
 /// The minimum amount of random input needed to generate the requests of one connection.
-const DRAWN_BYTES: u32 = 16 << 10;
-/// The time budget for testing random connections. Each connection takes about 20 ms.
-const BUDGET: Duration = Duration::from_secs(1);
+const DRAWN_BYTES: u64 = 16 << 10;
+
+/// Tests the same 50 arbitrary inputs in every run.
+fn for_all(property: fn(&mut Unstructured<'_>) -> Result<()>) {
+    for number in 1..=50 {
+        // The lower half of a seed is the size of the input.
+        let bytes = DRAWN_BYTES * (1 + number % 4);
+        arbtest(property).seed((number << 32) | bytes).run();
+    }
+}
 
 /// Returns the filtered form of `sent` when it arrives in chunks of `chunk_bytes` and is read
 /// `read_bytes` at a time.
@@ -142,19 +148,17 @@ fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
 
 #[test]
 fn valid_connection_is_unchanged() {
-    arbtest(|draw| {
+    for_all(|draw| {
         let requests = requests(draw, HEALTHY)?;
         let (chunk, read) = (draw.int_in_range(1..=500)?, draw.int_in_range(1..=500)?);
         assert!(overwritten(&requests.sent, chunk, read) == requests.sent);
         Ok(())
-    })
-    .size_min(DRAWN_BYTES)
-    .budget(BUDGET);
+    });
 }
 
 #[test]
 fn only_invalid_authority_is_overwritten() {
-    arbtest(|draw| {
+    for_all(|draw| {
         let requests = requests(draw, REJECTED)?;
         let (chunk, read) = (draw.int_in_range(1..=500)?, draw.int_in_range(1..=500)?);
         let seen = overwritten(&requests.sent, chunk, read);
@@ -176,14 +180,12 @@ fn only_invalid_authority_is_overwritten() {
             }
         }
         Ok(())
-    })
-    .size_min(DRAWN_BYTES)
-    .budget(BUDGET);
+    });
 }
 
 #[test]
 fn garbage_frames_pass_through() {
-    arbtest(|draw| {
+    for_all(|draw| {
         let mut sent = PREFACE.to_vec();
         while !draw.is_empty() {
             let payload = draw.bytes(draw.len().min(40))?;
