@@ -5,6 +5,7 @@ mod address;
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::mpsc;
 use std::time::Duration;
 use std::{env, io, thread};
 
@@ -90,4 +91,27 @@ fn replica_does_not_join_another_app() {
     let error = start("logs", join).err().expect("join should be rejected");
     assert!(error.to_string().contains("different app"), "{error}");
     assert_eq!(replica.status().members.len(), 1);
+}
+
+/// The core's tests check that a replica does not vote until this wait has ended.
+#[test]
+fn flag_extends_the_wait_for_initial_members() {
+    let bootstrap_wait = |flags: &[&str]| {
+        let directory = tempfile::tempdir().unwrap();
+        let data_dir = format!("--data-dir={}/1", directory.path().display());
+        let members = [1, 2, 3].map(|id| format!("{id}={}", address::free_address()));
+        let members = format!("--members={}", members.join(","));
+        let options =
+            Options::parse_from([&["app", "--listen=", &data_dir, &members], flags].concat());
+        let (sender, wait) = mpsc::channel();
+        let started = options.replica.start("test", |builder| {
+            let builder = builder.adjust(move |config| sender.send(config.bootstrap_wait).unwrap());
+            builder.start(|| Nothing)
+        });
+        started.unwrap().0.stop().wait().unwrap();
+        wait.try_recv().unwrap()
+    };
+    assert_eq!(bootstrap_wait(&[]), Duration::from_secs(10));
+    let year = Duration::from_secs(365 * 86_400);
+    assert!(bootstrap_wait(&["--wait-for-all-initial-members"]) >= year);
 }

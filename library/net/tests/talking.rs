@@ -6,7 +6,7 @@ use std::io::{Read, Write, copy};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use common::*;
@@ -32,7 +32,7 @@ fn only_a_silent_peer_is_dialed_again() {
         ..Options::default()
     });
     let is_reported = || one.recorder.with(|record| !record.unreachable.is_empty());
-    let began = Instant::now();
+    let began = std::time::Instant::now();
     until("the peers have exchanged messages for a while", || {
         one.tcp.send(ReplicaId(2), read(1, 2, 1));
         two.tcp.send(ReplicaId(1), read(2, 1, 1));
@@ -228,7 +228,14 @@ fn port_in_use_is_reported() {
 
 #[test]
 fn stop_joins_all_threads_promptly() {
-    let (one, two) = pair(Options::default());
+    // The watchdog expires before these timeouts, so the test fails if `stop` waits for one of them.
+    let hour = Duration::from_secs(3_600);
+    let (one, two) = pair(Options {
+        connect_timeout: hour,
+        handshake_timeout: hour,
+        frame_timeout: hour,
+        ..Options::default()
+    });
     one.tcp.send(ReplicaId(2), read(1, 2, 1));
     one.tcp
         .send(ReplicaId(2), piece(1, 2, 1, vec![0; 1000].into()));
@@ -239,13 +246,7 @@ fn stop_joins_all_threads_promptly() {
     two.tcp
         .set_peer(ReplicaId(3), &deaf.local_addr().unwrap().to_string())
         .unwrap();
-    let begin = Instant::now();
     two.tcp.stop();
-    assert!(
-        begin.elapsed() < Duration::from_secs(1),
-        "{:?}",
-        begin.elapsed()
-    );
     // Every thread held a reference to the handler through the shared state.
     drop(two.tcp);
     assert_eq!(Arc::strong_count(&two.recorder), 1);

@@ -1,4 +1,4 @@
-//! A test cluster with an archive. The apps' tests include this file.
+//! A test cluster with an archive.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Scenarios that change the data directory of a durable app. The apps' tests include this file.
+//! Scenarios that change the data directory of a durable app.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Runs one replica of an app as a child process. The apps' tests include this file.
+//! Runs one replica of an app as a child process.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};

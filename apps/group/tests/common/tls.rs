@@ -1,4 +1,4 @@
-//! Certificates and a TLS client. The apps' tests include this file.
+//! Certificates and a TLS client.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -3,8 +3,6 @@
 
 use std::io::{Read, Write, read_to_string};
 use std::net::TcpStream;
-use std::thread;
-use std::time::Duration;
 
 use crate::common::archived::{Archived, eventually};
 use crate::common::program::{Program, free_address};
@@ -58,20 +56,6 @@ fn members_are_added_replaced_and_removed() {
     containing(admin(&cluster, "status").unwrap_err(), "of 3 replicas").unwrap();
     admin(&cluster, "member remove 4").unwrap();
     await_voters(&cluster, "13");
-}
-
-#[test]
-fn empty_majority_waits_for_all_initial_members() {
-    let cluster = cluster(3);
-    let serve = |id| cluster.serve_one(id, &["--wait-for-all-initial-members"]);
-    let majority = [1, 2].map(serve);
-    // Without the flag, a majority bootstraps after ten seconds.
-    thread::sleep(Duration::from_secs(13));
-    for log in majority.iter().map(Program::log) {
-        assert!(!log.contains("is the leader"), "{log}");
-    }
-    let last = serve(3);
-    eventually(|| containing(last.exchange(PUT), "INSERTED"));
 }
 
 #[test]

@@ -28,11 +28,21 @@ use little_raft::{Builder, Context, Replica};
 /// The timeout for every expected event.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns short timeouts, which keep the tests fast.
+/// Returns the timing for tests in which replicas must detect a failure or restart. Other tests use
+/// [`TestCluster::stable`].
 pub fn timing() -> Timing {
+    timing_with_election(Duration::from_millis(500))
+}
+
+/// Returns the timing for waits of many election timeouts, during which an election is harmless.
+pub fn short_timing() -> Timing {
+    timing_with_election(Duration::from_millis(150))
+}
+
+fn timing_with_election(election: Duration) -> Timing {
     Timing {
         heartbeat: Duration::from_millis(20),
-        election: Duration::from_millis(150),
+        election,
     }
 }
 
@@ -165,6 +175,24 @@ impl TestCluster {
         for id in 1..=count {
             cluster.start_with(id, Journal::default(), &adjust);
         }
+        cluster
+    }
+
+    /// Starts a cluster whose leader changes only by a leadership transfer.
+    pub fn stable(count: u64) -> Self {
+        Self::stable_with(count, |builder| builder)
+    }
+
+    pub fn stable_with(count: u64, adjust: impl Fn(Builder<Journal>) -> Builder<Journal>) -> Self {
+        let cluster = Self::with(count, |builder| adjust(builder).timing(short_timing()));
+        let long = timing_with_election(3 * TIMEOUT);
+        until("the long timeout is committed", || {
+            outcome(cluster.at(cluster.leader()).set_timing(long)).ok()
+        });
+        until("all replicas use the long timeout", || {
+            let mut statuses = cluster.running().map(Replica::status);
+            statuses.all(|status| status.timing == long).then_some(())
+        });
         cluster
     }
 

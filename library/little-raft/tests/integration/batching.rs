@@ -5,7 +5,7 @@ use little_raft::raw::Bytes;
 
 #[test]
 fn large_command_does_not_overtake_waiting_commands() {
-    let cluster = TestCluster::new(3);
+    let cluster = TestCluster::stable(3);
     let leader = cluster.at(cluster.leader());
     let commands = [Bytes::from("small"), Bytes::from(vec![b'x'; 8 << 10])];
     let commands = commands.into_iter().cycle().take(400);

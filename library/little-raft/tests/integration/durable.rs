@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{Dir, Journal, Watchdog, members, outcome, short_timing, stop, timing, until};
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, StartError, UnknownCause};
 use little_raft::status::State;
@@ -219,7 +219,14 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let _watchdog = Watchdog::new();
     let dir = Dir::new("panic");
     let members = members(1);
-    let replica = start(1, &members, &dir.0);
+    // After a restart, the replica waits ten election timeouts before it retries the command.
+    let builder = || builder(1, &members, &dir.0).timing(short_timing());
+    let start = || {
+        builder()
+            .start(Journal::default)
+            .expect("replica should start")
+    };
+    let replica = start();
     assert_eq!(outcome(replica.propose("one".into())), Ok(1));
     assert_eq!(outcome(replica.propose("two".into())), Ok(2));
     let panics = outcome(replica.propose("panic".into()));
@@ -231,7 +238,7 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     assert_eq!(reason.to_string(), text);
     stop([replica]);
     // The command is still in the log, so the state machine panics again after a restart.
-    let replica = start(1, &members, &dir.0);
+    let replica = start();
     let reason = until("the replica stops again", || replica.status().stopped);
     assert_eq!(reason.to_string(), text);
     stop([replica]);
@@ -239,7 +246,7 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
         mended: true,
         ..Journal::default()
     };
-    let replica = builder(1, &members, &dir.0)
+    let replica = builder()
         .start(crate::common::prepared(mended))
         .expect("replica should start");
     assert_eq!(commands(&replica), ["one", "two", "panic"]);

@@ -495,6 +495,15 @@ fn outdated_state_is_rejected_and_corrupt_data_is_kept() {
     let state = cluster.dir.0.join("state");
     fs::write(&state, "the file of a durable machine").expect("write should succeed");
     cluster.stop(1);
+    // A leader keeps the entries that a follower needs for as long as it is in contact.
+    cluster.propose(3, "only 2 and 3 have this");
+    until("replica 1 is out of contact", || {
+        let followers = cluster.at(3).status().followers;
+        followers
+            .iter()
+            .all(|follower| follower.id.0 != 1)
+            .then_some(())
+    });
     cluster.compact(3);
     cluster.stop(2);
     cluster.stop(3);

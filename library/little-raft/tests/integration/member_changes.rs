@@ -1,15 +1,14 @@
 //! Membership changes under failures. The reported outcome must always be accurate.
 
-use std::time::Duration;
-
 use crate::common::{Dir, Journal, TestCluster, members, outcome, timing, until};
 use little_raft::cluster::{MemberChange, Membership, ReplicaId};
 use little_raft::error::{ChangeError, MembersError, StopReason};
 use little_raft::storage::{MemoryStorage, Storage};
 use little_raft::{Pending, Replica};
 
+/// Returns a change that is expected to time out, after the leader has detected a silent member.
 fn soon() -> MemberChange {
-    MemberChange::new().within(Duration::from_secs(1))
+    MemberChange::new().within(4 * timing().election)
 }
 
 fn voters(membership: &Membership) -> Vec<u64> {
@@ -116,7 +115,7 @@ fn p54_change_replaced_by_new_leader_is_retried() {
 
 #[test]
 fn add_fails_if_member_is_removed_before_promotion() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = TestCluster::stable(3);
     let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     let joins = test_cluster
         .at(follower)
@@ -159,8 +158,12 @@ fn add_reports_member_that_never_starts() {
             .to_string();
         let text = format!("replica {id} is unreachable");
         assert!(error.contains(&text), "{error}");
-        outcome(test_cluster.at(by).change_members(soon().remove(id)))
-            .expect("removal should succeed");
+        outcome(
+            test_cluster
+                .at(by)
+                .change_members(MemberChange::new().remove(id)),
+        )
+        .expect("removal should succeed");
     }
 }
 
@@ -276,20 +279,29 @@ fn replacement_continues_after_requesting_replica_stops() {
 
 #[test]
 fn invalid_replacement_is_rejected_without_changes() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = TestCluster::stable(3);
     let version = settled(&test_cluster);
     let rejected = [
-        (soon().replace(9, 4, "four"), "replica 9 is not a member"),
         (
-            soon().replace(1, 3, "three"),
+            MemberChange::new().replace(9, 4, "four"),
+            "replica 9 is not a member",
+        ),
+        (
+            MemberChange::new().replace(1, 3, "three"),
             "replica 3 is already a member",
         ),
         (
-            soon().replace(1, 4, "four").expecting(version + 7),
+            MemberChange::new()
+                .replace(1, 4, "four")
+                .expecting(version + 7),
             "membership version mismatch",
         ),
         (
-            soon().replace(1, 4, "four").remove(1).remove(2).remove(3),
+            MemberChange::new()
+                .replace(1, 4, "four")
+                .remove(1)
+                .remove(2)
+                .remove(3),
             "no voter would remain",
         ),
     ];
@@ -320,17 +332,29 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
         MembersError::BadAddress { address }
     };
     let rejected = [
-        (soon(), MembersError::Empty),
+        (MemberChange::new(), MembersError::Empty),
         (
-            soon().add_learner(0, "localhost:7001"),
+            MemberChange::new().add_learner(0, "localhost:7001"),
             MembersError::ZeroId,
         ),
-        (soon().replace(1, 0, "localhost:7001"), MembersError::ZeroId),
-        (soon().add(2, "localhost"), bad_address("localhost")),
-        (soon().add(2, "localhost:0"), bad_address("localhost:0")),
-        (soon().set_address(1, ":7001"), bad_address(":7001")),
         (
-            soon().set_address(1, "http://a:1"),
+            MemberChange::new().replace(1, 0, "localhost:7001"),
+            MembersError::ZeroId,
+        ),
+        (
+            MemberChange::new().add(2, "localhost"),
+            bad_address("localhost"),
+        ),
+        (
+            MemberChange::new().add(2, "localhost:0"),
+            bad_address("localhost:0"),
+        ),
+        (
+            MemberChange::new().set_address(1, ":7001"),
+            bad_address(":7001"),
+        ),
+        (
+            MemberChange::new().set_address(1, "http://a:1"),
             bad_address("http://a:1"),
         ),
     ];
@@ -338,6 +362,6 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
         assert_eq!(outcome(replica.change_members(change)), Err(error));
     }
     assert_eq!(replica.status().members_version, version);
-    let change = soon().add_learner(2, "[::1]:7001");
+    let change = MemberChange::new().add_learner(2, "[::1]:7001");
     outcome(replica.change_members(change)).expect("an IPv6 address should be valid");
 }

@@ -11,7 +11,7 @@ use little_raft::storage::Storage;
 
 #[test]
 fn writes_on_any_replica_are_visible_on_all() {
-    let cluster = TestCluster::new(3);
+    let cluster = TestCluster::stable(3);
     for id in 1..=3 {
         let length = outcome(cluster.at(id).propose(format!("from {id}").into()))
             .expect("proposal should succeed");
@@ -133,7 +133,7 @@ fn full_restart_preserves_state() {
 
 #[test]
 fn leadership_transfer_is_visible_in_status() {
-    let cluster = TestCluster::new(3);
+    let cluster = TestCluster::stable(3);
     let leader = cluster.leader();
     let mut seen = 0;
     let mut next = || {
@@ -176,7 +176,7 @@ fn leadership_transfer_is_visible_in_status() {
 
 #[test]
 fn transfer_without_target_picks_another_voter() {
-    let cluster = TestCluster::new(3);
+    let cluster = TestCluster::stable(3);
     let leader = cluster.leader();
     let next = outcome(cluster.at(leader).transfer_leadership(None));
     assert!(next.is_ok_and(|next| next.0 != leader), "{next:?}");
@@ -199,7 +199,7 @@ fn failed_transfer_keeps_leader() {
 
 #[test]
 fn transfer_on_follower_names_leader() {
-    let cluster = TestCluster::new(3);
+    let cluster = TestCluster::stable(3);
     let (id, follower) = (ReplicaId(cluster.leader()), cluster.follower());
     for to in [None, Some(ReplicaId(follower)), Some(id)] {
         let error = outcome(cluster.at(follower).transfer_leadership(to));
@@ -281,7 +281,7 @@ fn snapshot_transfer_respects_rate_limit() {
 
 #[test]
 fn proposal_for_other_term_is_not_applied() {
-    let cluster = TestCluster::new(3);
+    let cluster = TestCluster::stable(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let current = cluster.at(leader).status().term;
     for (count, id) in (1..).zip([leader, follower]) {

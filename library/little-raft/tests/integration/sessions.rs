@@ -197,7 +197,7 @@ fn client(replica: &Replica<Journal>, id: u64, is_over: &AtomicBool) -> Vec<Stri
 
 #[test]
 fn invalid_session_attempts_are_rejected() {
-    let cluster = TestCluster::new(3);
+    let cluster = TestCluster::stable(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut session = session(cluster.at(leader));
     let (first, open) = (session.once(), session.once());

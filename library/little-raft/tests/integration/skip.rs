@@ -6,7 +6,9 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Journal, TIMEOUT, Watchdog, outcome, response, stop, timing, until};
+use crate::common::{
+    Dir, Journal, TIMEOUT, Watchdog, outcome, response, short_timing, stop, timing, until,
+};
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::config::Timing;
 use little_raft::error::{EntryId, ProposeError, ReadError, StopReason, UnknownCause};
@@ -214,7 +216,9 @@ fn minority_cannot_skip_applied_entry() {
     );
     cluster.skip(3, entry);
     let (tell, told) = mpsc::channel();
-    let three = cluster.builder(3).observer(move |event| {
+    // The warning follows after 25 election timeouts.
+    let three = cluster.builder(3).timing(short_timing());
+    let three = three.observer(move |event| {
         if let Event::Warning(text) = event {
             drop(tell.send(text.clone()));
         }

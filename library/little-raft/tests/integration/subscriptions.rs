@@ -11,7 +11,7 @@ use little_raft_engine::pending::block_on;
 
 #[test]
 fn follower_delivers_old_and_new_commands_in_order() {
-    let cluster = TestCluster::new(3);
+    let cluster = TestCluster::stable(3);
     let (leader, follower) = (cluster.at(cluster.leader()), cluster.at(cluster.follower()));
     let propose = |number: usize| {
         // These commands are large enough to require several reads.

@@ -186,7 +186,7 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
 /// thread.
 #[test]
 fn continuous_stale_reads_do_not_starve_apply() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = TestCluster::stable(3);
     let leader = test_cluster.at(test_cluster.leader());
     let mut replicas = test_cluster.running();
     let follower = replicas.find(|replica| replica.id() != leader.id());
@@ -234,16 +234,10 @@ fn oversized_command_is_rejected() {
 #[test]
 fn partitioned_leader_limits_uncommitted_bytes() {
     let bytes_max = 10_000;
-    let test_cluster = TestCluster::with(3, |builder| {
+    let test_cluster = TestCluster::stable_with(3, |builder| {
         builder.options(|options| options.uncommitted_bytes = bytes_max)
     });
     let leader = test_cluster.leader();
-    let patient = Timing {
-        election: Duration::from_secs(60),
-        ..timing()
-    };
-    let set = test_cluster.at(leader).set_timing(patient);
-    outcome(set).expect("timing should be valid");
     test_cluster.hub.isolate(leader);
     let _taken = test_cluster
         .at(leader)
@@ -368,7 +362,7 @@ fn entries_beyond_new_leaders_log_are_proposed_again() {
 
 #[test]
 fn forwarded_proposals_each_get_their_own_response() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = TestCluster::stable(3);
     let leader = test_cluster.leader();
     let threads: Vec<_> = (1..=3)
         .flat_map(|id| [id, id])
@@ -450,7 +444,7 @@ fn failed_append_on_log_thread_stops_replica() {
 
 #[test]
 fn abandoned_pending_does_not_delay_others() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = TestCluster::stable(3);
     let leader = test_cluster.leader();
     drop(test_cluster.at(leader).propose("dropped".into()));
     let pending = test_cluster.at(leader).propose("late".into());

@@ -294,3 +294,25 @@ fn clean(shared: &Shared) -> Result<bool, StoreError> {
     // A later compaction may have become durable in the meantime.
     Ok(!state.is_clean())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn defragmentation_request_starts_immediately() {
+        let signal = Signal::default();
+        std::thread::scope(|scope| {
+            let mut orders = signal.orders();
+            scope.spawn(|| signal.shrink(tokio::sync::oneshot::channel().0));
+            while orders.shrink.is_empty() {
+                let waited = signal.changed.wait_timeout(orders, Duration::from_secs(60));
+                let (woken, waited) = waited.unwrap();
+                assert!(!waited.timed_out(), "the request should wake the thread");
+                orders = woken;
+            }
+            // These flags end the two waits in `Signal::wait`.
+            assert!(orders.dirty && orders.urgent);
+        });
+    }
+}

@@ -201,7 +201,14 @@ impl Server {
         let cluster = initial_members.join(",");
         let one = |(n, peer_url): (usize, &String)| {
             let name = format!("m{n}");
-            let first = [&["serve", "--name", &name], flags[n]].concat();
+            let mut first = [&["serve", "--name", &name], flags[n]].concat();
+            // With the default timeout, a busy host causes elections that tests do not expect.
+            if !first
+                .iter()
+                .any(|flag| flag.starts_with("--election-timeout"))
+            {
+                first.extend(["--election-timeout", "1000"]);
+            }
             Self::start_member(Path::new(PROGRAM), &first, peer_url, &cluster)
         };
         peers.iter().enumerate().map(one).collect()

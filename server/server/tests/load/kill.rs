@@ -1,6 +1,7 @@
 //! Tests that kill and pause replicas under load. No acknowledged write may be lost, and no write
 //! may be applied twice.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::PutRequest;
@@ -8,6 +9,8 @@ use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_cli::demo::client::Outcome;
 use little_raft_cli::demo::ledger::value_of;
 use little_raft_cli::demo::replicas::COUNT;
+use little_raft_tools::record::playback::Record;
+use little_raft_tools::record::player::{Input, Step};
 use tonic::Code;
 
 use crate::concurrency::block_on;
@@ -142,18 +145,30 @@ async fn write_elsewhere(three: &mut TestCluster, paused: usize) -> String {
 #[test]
 fn p10_transfer_to_dead_member_is_tried_once() {
     block_on(async {
-        let mut three = TestCluster::start(&[]).await;
+        let mut three = TestCluster::start(&["--election-timeout=1000"]).await;
         let leader = three.all_follow().await;
         let dead = (leader + 1) % COUNT;
         let id = three.id(dead).await;
         three.replicas.kill(dead);
-        let asked = Instant::now();
         let rejected = three.clients[leader].move_leader(id).await;
+        let rejected_at = little_raft::internals::now().wall;
         let rejected = rejected.expect_err("transfer to a dead member should fail");
         assert!(rejected.message().contains("took too long"), "{rejected}");
-        // The election timeout is 400 ms.
-        assert!(asked.elapsed() < Duration::from_secs(4), "{rejected}");
         let writer = three.write(LANES);
         three.more(&writer, 20).await;
+        let dir = three.replicas.data_dir(leader).join("raft");
+        let recorded = async |_: &TestCluster| recorded_transfers(&dir, rejected_at);
+        assert_eq!(three.until("the flight recording", recorded).await, 1);
     });
+}
+
+/// Returns the number of requested transfers, once the flight recording extends past `time`.
+fn recorded_transfers(data_dir: &Path, time: u64) -> Option<usize> {
+    let (mut transfers, mut end) = (0, 0);
+    let played = Record::read(data_dir).ok()?.play(&mut |now, step| {
+        transfers += usize::from(matches!(step, Step::Input(Input::TransferLeadership(_))));
+        end = now.wall;
+    });
+    played.expect("recording should be valid");
+    (end > time).then_some(transfers)
 }

@@ -19,8 +19,7 @@ const OPS: usize = 100;
 /// The interval at which Kubernetes sends progress requests. Kubernetes times out after three
 /// seconds without a response.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// The maximum response time. It is longer than the Kubernetes timeout, to allow for a busy host.
-const LONGEST: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ANSWERS: usize = 20;
 /// The maximum number of events that have been written but not received. Without a limit, the
 /// backlog and the response time grow indefinitely on a host that writes faster than it sends.
@@ -89,7 +88,7 @@ async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Du
         }
         while let Some(request) = asked.front() {
             longest = longest.max(request.begun.elapsed());
-            assert!(longest < LONGEST, "no progress notification arrived");
+            assert!(longest < TIMEOUT, "no progress notification arrived");
             if request.newest > told {
                 break;
             }

@@ -1,10 +1,6 @@
 //! When connections would exceed the open file limit, the server closes the connections of
 //! unauthenticated clients, so that it can still open its log files.
 
-#[allow(dead_code)] // shared with another test
-#[path = "../chaos/random.rs"]
-mod random;
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -13,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_api::etcdserverpb::{PutRequest, RangeRequest};
-use random::Random;
 #[cfg(target_os = "linux")]
 use rustix::process::{Resource, Rlimit, getrlimit, prlimit, setrlimit};
 use tonic::transport::Channel;
@@ -21,6 +16,7 @@ use tonic::transport::Channel;
 use crate::bound::{self, block_on};
 use crate::common::Server;
 use crate::hostile::HTTP_2;
+use crate::random::Random;
 
 const FILES: usize = 200;
 /// The number of connections to open. It exceeds the open file limit, but the excess connections

@@ -19,7 +19,9 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
         assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(20));
+        // Back off, because many conditions start a process.
+        let backoff = begun.elapsed() / 2;
+        std::thread::sleep(backoff.clamp(Duration::from_millis(20), Duration::from_millis(400)));
     }
 }
 

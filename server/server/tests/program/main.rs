@@ -51,6 +51,9 @@ mod migration;
 mod page;
 mod permissions;
 mod private_files;
+#[allow(dead_code)] // shared with another test
+#[path = "../chaos/random.rs"]
+mod random;
 mod random_stories;
 mod range_stream;
 mod recover;
@@ -61,6 +64,8 @@ mod reserve;
 mod scrub;
 mod serve;
 mod skip;
+#[path = "../sorting/mod.rs"]
+mod sorting;
 mod stale_state;
 mod terminal;
 mod tls;

@@ -1,15 +1,13 @@
 //! Tests the `member` commands (add, remove, promote and update) against a running cluster.
 
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use crate::bound::output;
 use crate::common::skipped::skipped;
 use crate::common::{Server, free_port, free_url};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::ctl::until;
 
 fn endpoints(servers: &[&Server]) -> String {
     let urls: Vec<&str> = servers
@@ -48,14 +46,6 @@ fn soon(endpoints: &str, args: &[&str]) -> String {
         logged.is_some()
     });
     logged.expect("wait should have set a value")
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Returns the columns of `member list`: id, status, name, peer URL, client URL, is learner.
@@ -316,7 +306,7 @@ fn timing_change_applies_to_all_members() {
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     let first = soon(&all, &["timing", "get"]);
     assert!(
-        first.starts_with("heartbeat 50ms, election 400ms (from this replica's flags"),
+        first.starts_with("heartbeat 50ms, election 1s (from this replica's flags"),
         "{first}"
     );
     let set = done(

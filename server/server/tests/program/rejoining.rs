@@ -405,9 +405,7 @@ fn single_member_that_lost_its_log_serves_only_after_recovery() {
 }
 
 #[test]
-fn member_under_repair_rejects_requests_within_two_election_timeouts() {
-    /// The timeout that `disable_elections` sets.
-    const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+fn member_under_repair_rejects_requests_without_waiting() {
     let mut three = three();
     block_on(async {
         disable_elections(three.iter().map(Server::client)).await;
@@ -417,8 +415,8 @@ fn member_under_repair_rejects_requests_within_two_election_timeouts() {
         let wiped = &mut three[(leader + 2) % 3];
         wiped.kill();
         fs::remove_dir_all(data(wiped)).expect("directory should exist");
-        let timeout = ELECTION_TIMEOUT.as_millis().to_string();
-        wiped.set_flag("--election-timeout", &timeout);
+        // The request timeout is derived from this one, and exceeds the timeout of the test.
+        wiped.set_flag("--election-timeout", "600000");
         wiped.restart();
 
         let mut client = wiped.kv().await;
@@ -426,9 +424,7 @@ fn member_under_repair_rejects_requests_within_two_election_timeouts() {
             key: "key".into(),
             ..PutRequest::default()
         };
-        let sent_at = Instant::now();
         let status = client.put(request).await.expect_err("write should fail");
-        assert!(sent_at.elapsed() < 2 * ELECTION_TIMEOUT, "{status}");
         assert_eq!(status.code(), tonic::Code::Unavailable, "{status}");
     });
 }

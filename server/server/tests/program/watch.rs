@@ -3,7 +3,7 @@
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use little_raft_api::etcdserverpb::lease_client::LeaseClient;
 use little_raft_api::etcdserverpb::request_op::Request;
@@ -362,7 +362,6 @@ fn shutdown_cancels_long_running_requests_immediately() {
         let kept = LeaseClient::new(channel).lease_keep_alive(receiver).await;
         let mut kept = kept.expect("stream should open").into_inner();
         kept.message().await.expect("request should succeed");
-        let begun = Instant::now();
         server.request_stop();
         let ended = [
             watches
@@ -385,13 +384,10 @@ fn shutdown_cancels_long_running_requests_immediately() {
             None
         );
         while server.exit_status().is_none() {
-            // The grace period for in-flight requests is 5 seconds.
-            assert!(
-                begun.elapsed() < Duration::from_secs(4),
-                "shutdown is waiting for the requests"
-            );
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
+        // The server logs this warning if it waits until the end of the grace period.
+        assert!(!server.logged().contains("aborted at shutdown"));
     });
 }
 

@@ -24,11 +24,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use little_raft::Context;
-use little_raft::error::ProposeError;
+use little_raft::error::{ProposeError, UnknownCause};
 use little_raft::internals::to_unix_nanos;
 use little_raft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
 };
+use little_raft_api::etcdserverpb::LeaseGrantRequest;
 use little_raft_server::command::Command;
 use little_raft_server::command::command::Kind;
 use little_raft_server::serve::lessor::Lessor;
@@ -326,10 +327,13 @@ fn stores_on_faulty_disks_lose_nothing_and_agree() {
         all.add(&run(seed));
     }
     println!("{all:?}");
+    // Skip the coverage checks if fewer than the default number of seeds were run, because such
+    // runs are only used to reproduce a failure.
+    if all.seeds < SEEDS {
+        return;
+    }
     assert!(all.applied > 100 * all.seeds, "{all:?}");
-    // Skip the coverage check if fewer than the default number of seeds were run, because such runs
-    // are only used to reproduce a failure.
-    for situation in SITUATIONS.into_iter().filter(|_| all.seeds >= SEEDS) {
+    for situation in SITUATIONS {
         let count = all.reached.get(situation);
         assert!(
             count.is_some_and(|times| *times > 0),
@@ -341,4 +345,20 @@ fn stores_on_faulty_disks_lose_nothing_and_agree() {
 #[test]
 fn runs_are_deterministic() {
     assert_eq!(run(3), run(3));
+}
+
+/// Random faults rarely produce this situation.
+#[test]
+fn reelected_leader_expires_a_lease_again() {
+    const MINUTE: u64 = 60_000_000_000;
+    let mut store = Store::in_memory().expect("store should open");
+    let grant = encode(Kind::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 5 }));
+    let granted = store.execute(Position::new(1, 1), 0, &grant);
+    granted.expect("lease should be granted");
+    for term in [1, 3] {
+        let lessor = Lessor::lead(store.reader(), term, term * MINUTE);
+        assert_eq!(lessor.due((term + 1) * MINUTE).len(), 1, "term {term}");
+        let lost = Err(ProposeError::Unknown(UnknownCause::Timeout));
+        assert_eq!(lessor.ended(7, lost), Ok(()));
+    }
 }

@@ -1,6 +1,6 @@
 //! Persistence and enforcement of users, roles and permissions.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use little_raft_api::authpb::Permission;
 use little_raft_api::authpb::permission::Type;
@@ -8,6 +8,7 @@ use little_raft_api::etcdserverpb::{
     AuthDisableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, LeaseGrantRequest,
 };
+use rustix::time::{ClockId, clock_gettime};
 
 use super::*;
 use crate::command::{Auth, EnableAuth, RaiseRevision};
@@ -150,6 +151,10 @@ fn permissions_are_checked_at_apply_time() {
     assert_eq!(driven.reader().revision(), 2);
 }
 
+fn thread_cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap()
+}
+
 /// Writing with a lease requires permission on all keys of that lease. The check must not visit the
 /// keys one by one, because all other writes would be blocked in the meantime.
 #[test]
@@ -195,13 +200,15 @@ fn write_to_a_lease_with_many_keys_is_fast() {
         auth_revision: driven.reader().auth().revision,
     };
     let (ann, root) = (caller("ann"), caller("root"));
-    let begun = Instant::now();
-    for number in 0..1000 {
-        let again = bound(format!("k/{number}"));
-        driven.apply_for(&ann, again).unwrap();
-    }
-    let time = begun.elapsed();
-    assert!(time < Duration::from_secs(20), "{time:?} for 1000 writes");
+    let [unchecked, checked] = [&root, &ann].map(|caller| {
+        let begun = thread_cpu_time();
+        for number in 0..1000 {
+            let again = bound(format!("k/{number}"));
+            driven.apply_for(caller, again).unwrap();
+        }
+        thread_cpu_time() - begun
+    });
+    assert!(checked < 20 * unchecked, "{checked:?} and {unchecked:?}");
 
     driven.apply_for(&root, bound("other".into())).unwrap();
     let denied = Err(AuthRejection::Denied.into());

@@ -72,22 +72,6 @@ async fn defragmentation_does_not_block_views_or_writes() {
     assert_eq!(driven.reader().hash(), newest);
 }
 
-/// A defragmentation request must wake the maintenance thread instead of waiting for the thread's
-/// one-second poll. Only the fastest attempt is checked, because the host may be busy.
-#[tokio::test]
-async fn defragmentation_request_starts_immediately() {
-    let folder = TempDir::new("shrink-soon");
-    let driven = TestStore::new(Store::open(&folder.file()).unwrap());
-    let mut quickest = TIMEOUT;
-    for _ in 0..5 {
-        let begun = Instant::now();
-        let shrunk = driven.reader().shrink().await;
-        shrunk.expect("store should be open").unwrap();
-        quickest = quickest.min(begun.elapsed());
-    }
-    assert!(quickest < Duration::from_millis(500), "{quickest:?}");
-}
-
 #[test]
 fn nearly_empty_file_is_defragmented_automatically() {
     let folder = TempDir::new("shrinks");

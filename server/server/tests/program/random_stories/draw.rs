@@ -10,8 +10,8 @@ use little_raft_api::etcdserverpb::{
     WatchCreateRequest,
 };
 
-use super::random::Random;
 use super::step::Step;
+use crate::random::Random;
 
 const KEYS: &[&str] = &["a", "ab", "b", "c"];
 const ENDS: &[&str] = &["", "", "", "b", "c", "d", "a", "\0"];

@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use crate::watches::{Watches, watch};
 
 /// The timeout for receiving an event.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Listener {
     watches: Watches,

@@ -2,34 +2,31 @@
 //! equal.
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`. Each scenario
-//! has its own seed and two new servers. Scenarios run for `LITTLE_RAFT_STORIES_SECONDS`, starting
-//! with the seed `LITTLE_RAFT_STORIES_SEED`.
+//! has its own seed and two new servers. `LITTLE_RAFT_STORIES` is the number of scenarios, and
+//! `LITTLE_RAFT_STORIES_SEED` is the first seed.
 
 mod draw;
 mod listener;
-#[allow(dead_code)] // shared with another test
-#[path = "../../chaos/random.rs"]
-mod random;
 mod shorten;
 mod side;
 mod step;
 
+use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::bound;
 use crate::common::Server;
 use crate::common::skipped::skipped;
+use crate::random::Random;
 use draw::Generator;
-use random::Random;
 use shorten::{shorten, simplify};
 use side::Side;
 use step::Step;
 
 const SEED: &str = "LITTLE_RAFT_STORIES_SEED";
-const SECONDS: &str = "LITTLE_RAFT_STORIES_SECONDS";
-const SECONDS_DEFAULT: u64 = 6;
+const COUNT: &str = "LITTLE_RAFT_STORIES";
+const COUNT_DEFAULT: u64 = 6;
 const STEPS: usize = 500;
 /// The number of steps between lookups of the latest revision.
 const STEPS_PER_LOOKUP: usize = 5;
@@ -79,8 +76,8 @@ fn run_scenario(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Optio
     })
 }
 
-/// Runs the scenario for `seed` until it ends or time runs out.
-fn run_random(etcd: &Path, seed: u64, has_time: impl Fn() -> bool) -> Option<Difference> {
+/// Runs the scenario for `seed`.
+fn run_random(etcd: &Path, seed: u64) -> Option<Difference> {
     let mut draw = Generator {
         random: Random::new(seed),
         newest: 0,
@@ -89,7 +86,7 @@ fn run_random(etcd: &Path, seed: u64, has_time: impl Fn() -> bool) -> Option<Dif
     run_scenario(etcd, |newest| {
         draw.newest = newest;
         left = left.checked_sub(1)?;
-        has_time().then(|| draw.step())
+        Some(draw.step())
     })
 }
 
@@ -111,30 +108,13 @@ fn random_request_responses_match_etcd() {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcd = Path::new(&etcd);
-    let time = Duration::from_secs(number(SECONDS, SECONDS_DEFAULT));
-    let (begun, first) = (Instant::now(), number(SEED, 1));
-    let next = AtomicU64::new(first);
-    // A time limit of zero runs a single scenario to completion.
-    let has_time = || time.is_zero() || begun.elapsed() < 2 * time;
-    let run_some = || loop {
-        let seed = next.fetch_add(1, Ordering::Relaxed);
-        if let Some(difference) = run_random(etcd, seed, has_time) {
-            return Some((seed, difference));
-        }
-        if begun.elapsed() >= time {
-            return None;
-        }
-    };
-    let tellers = if time.is_zero() { 1 } else { WORKERS };
-    let found = std::thread::scope(|scope| {
-        let tellers: Vec<_> = (0..tellers).map(|_| scope.spawn(run_some)).collect();
-        { tellers.into_iter() }.find_map(|teller| teller.join().expect("task should not panic"))
+    let first = number(SEED, 1);
+    let seeds = first..first + number(COUNT, COUNT_DEFAULT);
+    let run = |seed| run_random(etcd, seed).map(|difference| describe(etcd, seed, difference));
+    little_raft_sim::in_order(seeds, WORKERS, run, |failure| match failure {
+        Some(description) => panic!("{description}"),
+        None => ControlFlow::Continue(()),
     });
-    if let Some((seed, difference)) = found {
-        panic!("{}", describe(etcd, seed, difference));
-    }
-    let next = next.into_inner();
-    println!("{} scenarios, starting at seed {first}", next - first);
 }
 
 /// Shrinks the scenario and describes how the responses differ.
@@ -169,7 +149,7 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
     let scenario: Vec<String> = scenario.iter().map(|step| format!("{step:?}")).collect();
     format!(
         "the responses to the last of these steps differ:\n{}\netcd: {}\nours: {}\nto reproduce: \
-         {SEED}={seed} {SECONDS}=0 cargo test -p littleraft-server --test program random_stories",
+         {SEED}={seed} {COUNT}=1 cargo test -p littleraft-server --test program random_stories",
         scenario.join("\n"),
         only(&theirs, &mine),
         only(&mine, &theirs)

@@ -2,7 +2,7 @@
 
 mod collector;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use little_raft_api::etcdserverpb::PutRequest;
 use opentelemetry_proto::tonic::trace::v1::Span;
@@ -201,7 +201,7 @@ fn unreachable_collector_warns_once_and_fails_no_requests() {
 }
 
 #[test]
-fn hanging_collector_delays_neither_requests_nor_shutdown() {
+fn hanging_collector_blocks_neither_requests_nor_shutdown() {
     block_on(async {
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await;
         let silent = silent.expect("a port should be free");
@@ -218,9 +218,8 @@ fn hanging_collector_delays_neither_requests_nor_shutdown() {
                 .await
                 .expect("put should succeed without a collector");
         }
-        let begun = Instant::now();
-        server.stop();
-        assert!(begun.elapsed() < Duration::from_secs(5));
+        server.request_stop();
+        until(|| server.exit_status().is_some()).await;
         assert!(!server.logged().contains("panicked"));
     });
 }
