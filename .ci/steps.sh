@@ -1,0 +1,72 @@
+# Runs the steps of a check, stops at the first failure, and ends with a table of their times.
+#
+# A lane is a function that runs steps in sequence. Lanes run concurrently.
+
+# These are the workspace's settings. Apply them to the other workspaces as well.
+export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
+
+logs=$PWD/target/logs/$(basename "$0")
+rm -rf "$logs"
+mkdir -p "$logs"
+touch "$logs/times"
+lanes=()
+
+# step NAME COMMAND...: runs COMMAND, and then prints its output in one piece.
+step() {
+  local name=$1 start=$SECONDS status result=ok TIMEFORMAT='%0U %0S' user system
+  echo "==> $name: started (log: $logs/$name.log)"
+  # Inside a condition or before `||`, Bash would ignore `set -e` in a function that is a step.
+  set +e
+  { time { (set -e && "${@:2}") &>"$logs/$name.log"; }; } 2>"$logs/$name.cpu"
+  status=$?
+  set -e
+  [ $status = 0 ] || result=FAILED
+  read -r user system < <(tail -n 1 "$logs/$name.cpu")
+  echo "==> $name: $result" | flock "$logs" cat "$logs/$name.log" -
+  echo "$name $start $((SECONDS - start)) $((user + system)) $result" >>"$logs/times"
+  return $status
+}
+
+# lane COMMAND...: starts a lane in its own process group, so that it can be killed.
+lane() {
+  set -m
+  "$@" </dev/null &
+  lanes+=($!)
+  set +m
+}
+
+# when_idle COMMAND...: lowers the lane's priority, so that it does not delay real clusters.
+when_idle() {
+  renice -n 19 -p $BASHPID >/dev/null
+  "$@"
+}
+
+# after STEP: waits until a step of another lane has passed.
+after() {
+  until grep -q "^$1 .* ok$" "$logs/times"; do sleep 1; done
+}
+
+# Waits for all lanes, and fails as soon as one of them fails.
+wait_for_lanes() {
+  local index
+  while [ ${#lanes[@]} -gt 0 ]; do
+    sleep 0.2
+    for index in "${!lanes[@]}"; do
+      if kill -0 "${lanes[index]}" 2>/dev/null; then continue; fi
+      wait "${lanes[index]}"
+      unset 'lanes[index]'
+    done
+  done
+}
+
+finish() {
+  local pid
+  for pid in "${lanes[@]}"; do kill -- "-$pid" 2>/dev/null || true; done
+  sort -s -n -k 2,2 "$logs/times" | awk -v total=$SECONDS '
+    function clock(seconds) { return sprintf("%d:%02d", seconds / 60, seconds % 60) }
+    function row(a, b, c, d, e) { printf "%-24s %7s %7s %7s  %s\n", a, b, c, d, e }
+    BEGIN { print ""; row("step", "start", "time", "CPU", "result") }
+    { row($1, clock($2), clock($3), clock($4), $5); cpu += $4 }
+    END { row("total", "", clock(total), clock(cpu), "") }'
+}
+trap finish EXIT
