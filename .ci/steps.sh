@@ -16,8 +16,9 @@ step() {
   local name=$1 start=$SECONDS status result=ok TIMEFORMAT='%0U %0S' user system
   echo "==> $name: started (log: $logs/$name.log)"
   # Inside a condition or before `||`, Bash would ignore `set -e` in a function that is a step.
+  # Descriptor 9 is the lock of the cache, which a leaked process must not keep.
   set +e
-  { time { (set -e && "${@:2}") &>"$logs/$name.log"; }; } 2>"$logs/$name.cpu"
+  { time { (set -e && "${@:2}") &>"$logs/$name.log" 9>&-; }; } 2>"$logs/$name.cpu"
   status=$?
   set -e
   [ $status = 0 ] || result=FAILED
@@ -59,9 +60,20 @@ wait_for_lanes() {
   done
 }
 
-finish() {
+descendants() {
   local pid
-  for pid in "${lanes[@]}"; do kill -- "-$pid" 2>/dev/null || true; done
+  for pid in $(pgrep -P "$1"); do echo "$pid" && descendants "$pid"; done
+}
+
+finish() {
+  local log name
+  # Some descendants, such as `timeout`, have left the process group of their lane.
+  # shellcheck disable=SC2046
+  kill -- "${lanes[@]/#/-}" $(descendants $$) 2>/dev/null || true
+  for log in "$logs"/*.log; do
+    name=$(basename "$log" .log)
+    grep -q "^$name " "$logs/times" || { tail -n 5 "$log" && echo "==> $name: interrupted"; }
+  done
   sort -s -n -k 2,2 "$logs/times" | awk -v total=$SECONDS '
     function clock(seconds) { return sprintf("%d:%02d", seconds / 60, seconds % 60) }
     function row(a, b, c, d, e) { printf "%-24s %7s %7s %7s  %s\n", a, b, c, d, e }

@@ -228,7 +228,7 @@ fn port_in_use_is_reported() {
 
 #[test]
 fn stop_joins_all_threads_promptly() {
-    // The watchdog expires before these timeouts, so the test fails if `stop` waits for one of them.
+    // The watchdog expires before these timeouts, so the test fails if `stop` waits for them.
     let hour = Duration::from_secs(3_600);
     let (one, two) = pair(Options {
         connect_timeout: hour,

@@ -1,8 +1,7 @@
-//! While the server sorts or deletes many keys, the latency of another client's puts must be
-//! comparable to etcd's in the same run.
+//! Checks the server's latency during long requests and at shutdown.
 //!
-//! This is a benchmark, so it needs an optimized build and an idle host. `.ci/long latency` runs
-//! it, with the path of etcd's binary in `LITTLE_RAFT_ETCD`.
+//! These are benchmarks, so they need an optimized build and an idle host. `.ci/long latency` runs
+//! them, with the path of etcd's binary in `LITTLE_RAFT_ETCD`.
 
 mod bound;
 mod common;
@@ -94,4 +93,24 @@ async fn longest_waits(server: Server) -> [Duration; 2] {
     fill(&server).await;
     let beside_reads = longest_put(&server, sort(&server)).await;
     [beside_reads, longest_put(&server, delete(&server)).await]
+}
+
+#[test]
+fn hanging_collector_does_not_delay_shutdown() {
+    block_on(async {
+        let address = little_raft_launcher::free_address();
+        let silent = tokio::net::TcpListener::bind(address).await;
+        let silent = silent.expect("port should be free");
+        let mut server = Server::ours_with(&[
+            "--enable-distributed-tracing",
+            "--distributed-tracing-sampling-rate=1000000",
+            &format!("--distributed-tracing-address={address}"),
+        ]);
+        let written = server.kv().await.put(put("key".into())).await;
+        written.expect("put should succeed");
+        let _held = silent.accept().await.expect("exporter should connect");
+        let begun = Instant::now();
+        server.stop();
+        assert!(begun.elapsed() < Duration::from_secs(5));
+    });
 }

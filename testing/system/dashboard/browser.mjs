@@ -4,6 +4,9 @@ import { execFileSync } from 'node:child_process';
 import { chromium } from 'playwright-core';
 import { serve } from './fake.mjs';
 
+/** Returns a time limit: the target in `run timed`, and otherwise one that only detects a hang. */
+export const limit = targetMs => (process.env.LITTLE_RAFT_TIMED ? targetMs : 60_000);
+
 export async function openBrowser() {
   const executablePath = execFileSync('sh', ['-c', 'command -v chromium || command -v chromium-browser || command -v google-chrome'], { encoding: 'utf8' }).trim();
   return chromium.launch({ executablePath });

@@ -3,19 +3,19 @@
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { openBrowser, withPage } from './browser.mjs';
+import { limit, openBrowser, withPage } from './browser.mjs';
 
 let browser;
 before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
-test('a click on one of 10,000 events renders within 200 ms', () => withPage(browser, { events: 10000 }, {}, async page => {
+test('a click on one of 10,000 events is rendered', () => withPage(browser, { events: 10000 }, {}, async page => {
   const list = page.getByRole('list', { name: 'Events' });
   await list.locator('li[aria-setsize="10000"]').first().waitFor();
   const times = [];
   for (const at of [1, 2, 3, 4, 5]) times.push(await list.getByRole('button').nth(at).evaluate(clickAndWait));
   times.sort((a, b) => a - b);
-  assert.ok(times[2] < 200, `clicks took ${times.map(Math.round)} ms`);
+  assert.ok(times[2] < limit(200), `clicks took ${times.map(Math.round)} ms`);
 }));
 
 /** Runs in the browser. Returns the time from a click until its frame is painted. */

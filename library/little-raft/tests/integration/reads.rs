@@ -60,10 +60,7 @@ fn p39_read_waits_until_local_replica_has_applied() {
 
 #[test]
 fn read_at_least_sees_write_on_any_replica() {
-    let soon = |builder: Builder<Journal>| {
-        builder.options(|options| options.timeout = Duration::from_secs(1))
-    };
-    let test_cluster = TestCluster::stable_with(3, soon);
+    let test_cluster = TestCluster::stable(3);
     let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     for number in 1..=50 {
         outcome(test_cluster.at(leader).propose(format!("{number}").into()))

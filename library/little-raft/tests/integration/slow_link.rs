@@ -11,7 +11,8 @@ use little_raft::Replica;
 use little_raft::status::State;
 
 const BYTES_PER_SECOND: u32 = 10_000_000 / 8;
-const ENTRY_BYTES: usize = 256 << 10;
+/// One entry takes longer than an election timeout.
+const ENTRY_BYTES: usize = 800 << 10;
 /// The amount of data to transfer, in MiB. It is twice the limit on data in flight.
 const MIB: usize = 8;
 
