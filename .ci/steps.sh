@@ -1,6 +1,6 @@
 # Runs the steps of a check, stops at the first failure, and ends with a table of their times.
 #
-# A lane is a function that runs steps in sequence. Lanes run concurrently.
+# A job is a function that runs steps in sequence. Jobs run concurrently.
 
 # These are the workspace's settings. Apply them to the other workspaces as well.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
@@ -9,7 +9,7 @@ logs=$PWD/target/logs/$(basename "$0")
 rm -rf "$logs"
 mkdir -p "$logs"
 touch "$logs/times"
-lanes=()
+job_pids=()
 
 # step NAME COMMAND...: runs COMMAND, and then prints its output in one piece.
 step() {
@@ -28,34 +28,35 @@ step() {
   return $status
 }
 
-# lane COMMAND...: starts a lane in its own process group, so that it can be killed.
-lane() {
+# job COMMAND...: starts a job in its own process group, so that it can be killed.
+job() {
   set -m
   "$@" </dev/null &
-  lanes+=($!)
+  job_pids+=($!)
   set +m
 }
 
-# when_idle COMMAND...: lowers the lane's priority, so that it does not delay real clusters.
-when_idle() {
+# low_priority COMMAND...: lowers the job's priority, so that it does not delay real clusters.
+low_priority() {
   renice -n 19 -p $BASHPID >/dev/null
   "$@"
 }
 
-# after STEP: waits until a step of another lane has passed.
+# after STEP: waits until a step of another job has passed.
 after() {
+  grep -q "step $1 " ".ci/$(basename "$0")" || { echo "unknown step: $1" >&2 && return 1; }
   until grep -q "^$1 .* ok$" "$logs/times"; do sleep 1; done
 }
 
-# Waits for all lanes, and fails as soon as one of them fails.
-wait_for_lanes() {
+# Waits for all jobs, and fails as soon as one of them fails.
+wait_for_jobs() {
   local index
-  while [ ${#lanes[@]} -gt 0 ]; do
+  while [ ${#job_pids[@]} -gt 0 ]; do
     sleep 0.2
-    for index in "${!lanes[@]}"; do
-      if kill -0 "${lanes[index]}" 2>/dev/null; then continue; fi
-      wait "${lanes[index]}"
-      unset 'lanes[index]'
+    for index in "${!job_pids[@]}"; do
+      if kill -0 "${job_pids[index]}" 2>/dev/null; then continue; fi
+      wait "${job_pids[index]}"
+      unset 'job_pids[index]'
     done
   done
 }
@@ -67,9 +68,9 @@ descendants() {
 
 finish() {
   local log name
-  # Some descendants, such as `timeout`, have left the process group of their lane.
+  # Some descendants, such as `timeout`, have left the process group of their job.
   # shellcheck disable=SC2046
-  kill -- "${lanes[@]/#/-}" $(descendants $$) 2>/dev/null || true
+  kill -- "${job_pids[@]/#/-}" $(descendants $$) 2>/dev/null || true
   for log in "$logs"/*.log; do
     name=$(basename "$log" .log)
     grep -q "^$name " "$logs/times" || { tail -n 5 "$log" && echo "==> $name: interrupted"; }
