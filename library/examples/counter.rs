@@ -1,7 +1,7 @@
 //! Three replicas of a counter.
 use little_raft::{Context, Replica, StateMachine};
 
-#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+#[derive(Default, serde::Serialize, serde::Deserialize)]
 struct Counter(u64);
 
 impl StateMachine for Counter {

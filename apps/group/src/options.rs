@@ -4,9 +4,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft::cluster::Member;
 use little_raft::error::{StartError, StorageError};
-use little_raft::internals::{Peers, RemotePeers, is_token_of};
 use little_raft::raw::{DurableStateMachine, RawStateMachine};
 use little_raft::{Builder, Replica};
 use little_raft_archive::args::WriteArgs;
@@ -142,28 +140,7 @@ impl ReplicaOptions {
         let Some(address) = &self.peer_address else {
             return Ok(builder.members(self.members.clone()));
         };
-        self.reject_other_app(name)?;
         Ok(builder.join(&self.join).address(address))
-    }
-
-    /// A cluster adds any replica that requests to join, even one that cannot apply its commands.
-    /// Unreachable replicas are only logged, because a restart must not depend on them.
-    fn reject_other_app(&self, name: &str) -> Result<(), String> {
-        let tls = self.peer_tls.transport();
-        let peers = tls.map_or_else(RemotePeers::tcp, RemotePeers::tls);
-        for address in &self.join {
-            let about = peers.about(&Member::voter(0, address));
-            match about.map(|about| is_token_of(about.cluster, name, &[about])) {
-                Ok(true) => {}
-                Ok(false) => {
-                    return Err(format!(
-                        "the replica at {address} runs a different app; check --join"
-                    ));
-                }
-                Err(error) => crate::log!("cannot reach the --join address {address}: {error}"),
-            }
-        }
-        Ok(())
     }
 
     /// Without this check, the state in an old data directory would appear to be empty.

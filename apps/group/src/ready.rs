@@ -1,5 +1,5 @@
 //! Readiness probes. A replica is ready only if it can currently serve a read, which requires more
-//! than having a leader.
+//! than having a leader, and if it is a voter, so that another replica can be taken down.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -26,17 +26,19 @@ impl NotReady {
     }
 }
 
-/// Retries `probe` until it succeeds, for at most two seconds.
+/// Retries `probe` until it succeeds and the replica is a voter, for at most two seconds.
 ///
 /// # Errors
 /// Returns an error if no attempt succeeds in time.
 pub async fn probe_readiness<T, E: Display, F: Future<Output = Result<T, E>>>(
+    status: impl Fn() -> Status,
     probe: impl Fn() -> F,
 ) -> Result<T, NotReady> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let reason = match timeout_at(deadline, probe()).await {
-            Ok(Ok(value)) => return Ok(value),
+            Ok(Ok(value)) if status().is_voter => return Ok(value),
+            Ok(Ok(_)) => "the replica is not a voter yet".to_owned(),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "a read timed out; the replica is lagging or has no quorum".to_owned(),
         };

@@ -89,7 +89,7 @@ fn replica_does_not_join_another_app() {
         address::free_address()
     );
     let error = start("logs", join).err().expect("join should be rejected");
-    assert!(error.to_string().contains("different app"), "{error}");
+    assert!(error.to_string().contains("different token"), "{error}");
     assert_eq!(replica.status().members.len(), 1);
 }
 

@@ -10,13 +10,10 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use apps_group::ReplicaOptions;
-use little_raft::Builder;
-use little_raft::internals::WalStorage;
-use little_raft_wal::{Options, RealDisk};
+use little_raft::config::Options;
 use tokio::time::sleep;
 
-use crate::machine::{Command, Machine};
+use crate::machine::Command;
 use crate::service::{Failure, Service};
 
 /// The size of a WAL segment. Some segments are always preallocated.
@@ -30,15 +27,9 @@ const KEPT_BYTES: usize = 16 << 20;
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Configures the WAL segment size and the snapshot threshold.
-pub fn set(replica: Builder<Machine>, options: &ReplicaOptions) -> Builder<Machine> {
-    let sizes = Options {
-        segment_bytes: SEGMENT_BYTES,
-        ..Options::default()
-    };
-    let storage = WalStorage::on(Arc::new(RealDisk), &options.data_dir, sizes);
-    replica
-        .storage(storage)
-        .options(|options| options.snapshot_bytes = GROWTH_BYTES)
+pub fn configure(options: &mut Options) {
+    options.segment_bytes = Some(SEGMENT_BYTES);
+    options.snapshot_bytes = GROWTH_BYTES;
 }
 
 /// Replaces the snapshots whenever a backlog has drained. Runs until the replica stops.

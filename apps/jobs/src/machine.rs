@@ -142,6 +142,11 @@ impl StateMachine for Machine {
         self.publish();
     }
 
+    /// A clone shares only the jobs' immutable bodies and the local state, which is not serialized.
+    fn clone_for_snapshot(&self) -> Option<Self> {
+        Some(self.clone())
+    }
+
     fn restore(&mut self, snapshot: Self) {
         let local = self.local.clone();
         *self = Self { local, ..snapshot };

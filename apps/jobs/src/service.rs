@@ -84,7 +84,9 @@ impl Service {
         };
         let shared = local.clone();
         let (replica, archiving, metrics) = options.start(Machine::CLUSTER_NAME, |builder| {
-            disk::set(builder, options).start(move || Machine::new(shared.clone()))
+            builder
+                .options(disk::configure)
+                .start(move || Machine::new(shared.clone()))
         })?;
         local.disk.attach(&replica);
         let first = Client {

@@ -21,7 +21,7 @@ pub async fn ready(State(service): State<Arc<Service>>) -> Result<String, HttpEr
         let leader = service.status().leader;
         leader.ok_or_else(|| "no leader is known".to_owned())
     };
-    let leader = probe_readiness(probe)
+    let leader = probe_readiness(|| service.status(), probe)
         .await
         .map_err(HttpError::unavailable)?;
     Ok(format!("ready: replica {leader} is the leader\n"))

@@ -19,6 +19,10 @@ pub struct Config {
     pub incarnation: u64,
     /// Whether the replica joined a running cluster, as opposed to being an initial member.
     pub has_joined: bool,
+    /// Whether the cluster was restored or recovered, in which case it is never a duplicate.
+    pub is_restored: bool,
+    /// The hash of the cluster token, which the first leader adds to the membership.
+    pub token_hash: Option<u64>,
     /// The heartbeat interval and the election timeout.
     pub timing: Timing,
     /// Whether this replica is a witness. A witness has no state machine and serves no reads. If it
@@ -67,6 +71,8 @@ impl Config {
             directory_id: identity.directory_id,
             incarnation: identity.incarnation,
             has_joined: !initial_members.any(|member| member.id == identity.replica),
+            is_restored: false,
+            token_hash: None,
             timing: Timing::default(),
             witness: false,
             leases: None,

@@ -3,6 +3,7 @@
 
 use alloc::boxed::Box;
 
+use crate::eligibility::MemberStatus;
 use crate::raft::Common;
 use crate::{HardState, SnapshotMeta, Write, codec_struct};
 
@@ -55,6 +56,7 @@ impl Common {
                 replaced_in: self.status.replaced_in(),
                 diverged_at: self.status.diverged_at(),
                 lost_up_to: self.lost_up_to,
+                is_rolled_back: self.status == MemberStatus::RolledBack,
             },
             base: disk.base.take(),
             entries: self.log.take_unwritten(disk.last_write),

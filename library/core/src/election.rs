@@ -23,7 +23,7 @@ use crate::follower::FollowerState;
 use crate::leader::Leader;
 use crate::message::{Body, RequestVote, RequestVoteReply, VoteKind};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Campaign, Position, RaftEvent, ReplicaId, VoteRejection, codec_struct};
+use crate::{Campaign, Position, RaftEvent, ReplicaId, Vote, VoteRejection, codec_struct};
 
 /// The state of a candidate or pre-candidate.
 #[derive(Clone, Debug, Hash)]
@@ -92,7 +92,7 @@ impl Raft {
     /// from all other voters (Raft Figure 2).
     fn become_candidate(&mut self, kind: VoteKind) {
         let request = self.start_campaign(self.common.term + 1, kind);
-        self.common.vote_for(self.common.config.id);
+        self.common.vote_for(self.common.own_vote());
         for voter in self.common.other_voters() {
             // The term, the vote and the last log position in the request must be durable before
             // the request is sent.
@@ -118,7 +118,8 @@ impl Raft {
     }
 
     /// Handles a RequestVote RPC (Raft Figure 2). `term` is the candidate's term.
-    pub(crate) fn handle_request_vote(&mut self, from: ReplicaId, term: u64, request: RequestVote) {
+    pub(crate) fn handle_request_vote(&mut self, vote: Vote, term: u64, request: RequestVote) {
+        let from = vote.candidate;
         if request.kind == VoteKind::PreVote {
             return self.handle_pre_vote(from, term, request);
         }
@@ -142,7 +143,7 @@ impl Raft {
         let common = &mut self.common;
         let rejection = match common.vote {
             _ if term < common.term => Some(VoteRejection::StaleTerm),
-            Some(other) if other != from => Some(VoteRejection::Voted(other)),
+            Some(other) if other != vote => Some(VoteRejection::Voted(other.candidate)),
             // Reject the request if this term already has a leader. The election is over, and this
             // replica may have lost the record of a vote that it already cast in this term.
             None if common.follower.has_leader() => Some(VoteRejection::HasLeader(common.leader)),
@@ -151,7 +152,7 @@ impl Raft {
         if let Some(rejection) = rejection {
             common.report_rejection(from, rejection);
         } else if common.vote.is_none() {
-            common.vote_for(from);
+            common.vote_for(vote);
             common.reset_election_timer();
         }
         // Persist the vote before replying, even if the request is a duplicate.
@@ -224,9 +225,9 @@ impl Raft {
 
     /// Counts the candidate's own vote once it is durable.
     pub(crate) fn count_own_vote(&mut self) {
-        let id = self.common.config.id;
-        if self.common.disk.is_hard_state_durable() && self.common.vote == Some(id) {
-            self.count_vote(id);
+        let own = self.common.own_vote();
+        if self.common.disk.is_hard_state_durable() && self.common.vote == Some(own) {
+            self.count_vote(own.candidate);
         }
     }
 
@@ -312,8 +313,12 @@ impl Common {
         self.out.events.push(event);
     }
 
-    fn vote_for(&mut self, candidate: ReplicaId) {
-        self.vote = Some(candidate);
+    fn own_vote(&self) -> Vote {
+        Vote::new(self.config.id, self.config.directory_id)
+    }
+
+    fn vote_for(&mut self, vote: Vote) {
+        self.vote = Some(vote);
         self.disk.save_hard_state();
     }
 

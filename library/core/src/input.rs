@@ -49,8 +49,9 @@ pub enum Input {
     /// [`Outputs::answers`](crate::Outputs::answers) under the same number. The query or its
     /// response may be lost.
     Query(u64, Bytes),
-    /// The response to a query from [`Outputs::queries`](crate::Outputs::queries).
-    Answer(LeaderQuery, Bytes),
+    /// The response to a query from [`Outputs::queries`](crate::Outputs::queries), or `None` if the
+    /// query failed.
+    Answer(LeaderQuery, Option<Bytes>),
     /// The [`Write`](crate::Write) with this number and all writes before it are durable.
     Flushed(u64),
     /// The state machine has applied all entries up to this index.
@@ -73,6 +74,11 @@ pub enum Input {
     /// Whether the state machine is stalled. A stalled follower reports that it is not eligible to
     /// lead, so that the leader does not select it as a successor.
     ApplyStalled(bool),
+    /// Whether applying is paused by an error. The replica then behaves as with a full disk.
+    ApplyPaused(bool),
+    /// This cluster is a duplicate of one with another cluster id, to which the given replica
+    /// belongs. Repeat the input until [`RaftEvent::Duplicate`](crate::RaftEvent::Duplicate).
+    FoundOriginal(ReplicaId),
     /// Transfers leadership to the given voter, or to the most up-to-date voter if none is given.
     /// Has no effect unless this replica is the leader.
     TransferLeadership(Option<ReplicaId>),

@@ -7,7 +7,7 @@ use crate::eligibility::MemberStatus;
 use crate::message::VoteKind;
 use crate::raft::{Raft, ServerState};
 use crate::random::Random;
-use crate::{Config, InstanceId, Membership, Now, Outputs, Position, ReplicaId, State};
+use crate::{Config, InstanceId, Membership, Now, Outputs, Position, ReplicaId, Role, State};
 
 /// A follower that is in contact with its leader.
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +66,21 @@ impl Raft {
         let is_committed = self.common.log.membership_index() <= self.common.committed;
         let newest = self.common.log.membership();
         (is_committed && !newest.is_joint()).then_some(newest)
+    }
+
+    /// Returns whether this data directory is a voter in both the committed and the latest
+    /// membership, and neither of them changes its role.
+    pub fn is_committed_voter(&self) -> bool {
+        let common = &self.common;
+        let votes = |membership: &Membership| {
+            membership.member(common.config.id).is_some_and(|own| {
+                let is_unbound =
+                    own.directory_id.is_none() && common.status == MemberStatus::Member;
+                [own.role, own.next_role] == [Some(Role::Voter); 2]
+                    && (is_unbound || common.is_bound_by(membership))
+            })
+        };
+        votes(common.log.membership_at(common.committed)) && votes(common.log.membership())
     }
 
     /// Returns the time of the last contact with the cluster, on the monotonic clock.
@@ -158,6 +173,7 @@ impl Raft {
         }
         if let ServerState::Leader(leader) = &mut self.state {
             times.push(&mut leader.committed_at);
+            times.extend(leader.probes.values_mut().map(|it| &mut it.progress_at));
             times.push(&mut leader.no_priority_transfer_before);
             if let Some(lag) = &mut leader.disk_lag {
                 times.push(&mut lag.since);

@@ -2,6 +2,7 @@
 //! stepping down. Log replication is in `replication.rs`.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
@@ -10,6 +11,7 @@ use crate::progress::Progress;
 use crate::proposals::Prefix;
 use crate::raft::Common;
 use crate::transfer::Transfer;
+use crate::voter_change::Probe;
 use crate::{Entry, EntryKind, Position, Proposal, ReplicaId, StepDown, codec_struct};
 
 /// Volatile state on leaders (Raft Figure 2).
@@ -36,6 +38,8 @@ pub(crate) struct Leader {
     pub(crate) last_at_heartbeat: u64,
     /// The earliest time for a leadership transfer to a voter with a higher priority.
     pub(crate) no_priority_transfer_before: u64,
+    /// The probes of requested changes, by their new voters.
+    pub(crate) probes: BTreeMap<Vec<ReplicaId>, Probe>,
 }
 
 /// A committed index that the leader's own disk has not synced yet.
@@ -50,8 +54,8 @@ codec_struct! {
     DiskLag { index, since }
     Leader {
         progress, term_start, uncommitted_bytes, prefixes, transfer, last_transferee, disk_lag, committed_at, last_at_heartbeat,
-        no_priority_transfer_before
-     }
+        no_priority_transfer_before, probes
+    }
 }
 
 impl Leader {
@@ -112,7 +116,7 @@ impl Leader {
                 common.queue_query(from, number, query);
             }
             Body::Query(..) => {}
-            // A term has only one leader, and the leader never needs a snapshot.
+            // `rollback.rs` handles a second leader, and the leader never needs a snapshot.
             Body::AppendEntries(_) | Body::Heartbeat(_) => {}
             Body::TimeoutNow | Body::InstallSnapshot(_) | Body::BeginLogAfter(_) => {}
             // Replies to requests that were sent before this replica became leader.
@@ -120,7 +124,7 @@ impl Leader {
             Body::ReadIndexReply { .. } | Body::Answer(..) => {}
             // `raft.rs` handles these in any term.
             Body::RequestVote(_) | Body::LaterIncarnation(_) | Body::ReleaseEntries(_) => {}
-            Body::Removed(_) | Body::Replaced(_) | Body::Readmit { .. } => {}
+            Body::Removed(_) | Body::Replaced(_) | Body::Duplicate(_) | Body::Readmit { .. } => {}
         }
     }
 

@@ -14,7 +14,8 @@
 //! 3. `leader.rs`, `replication.rs`, `progress.rs` and `follower.rs`: log replication.
 //! 4. `log.rs`, `disk.rs` and `outbox.rs`: the log and persistence.
 //! 5. `proposals.rs` and `reads.rs`: client requests.
-//! 6. `snapshot.rs`, `membership.rs`, `transfer.rs` and `witness.rs`: the extensions.
+//! 6. `snapshot.rs`, `membership.rs`, `voter_change.rs`, `transfer.rs` and `witness.rs`: the
+//!    extensions.
 //! 7. `eligibility/`: identity, bootstrap, removal and data loss.
 //!
 //! Comments cite the paper as "Raft", and Diego Ongaro's
@@ -56,6 +57,7 @@ mod timer;
 mod timers;
 mod transfer;
 mod types;
+mod voter_change;
 mod witness;
 
 pub use chunks::Chunks;

@@ -34,6 +34,7 @@ impl Membership {
             members,
             timing: None,
             instance: None,
+            token_hash: None,
         }
     }
 
@@ -234,40 +235,11 @@ impl Leader {
             }
         }
         if next.is_joint() {
-            let check = self.check_new_voters(common, &next);
+            let check = self.admit_voters(common, &next.leave_joint());
             check.map_err(Rejection::Change)?;
         }
         self.append_membership(common, number, &next);
         Ok(())
-    }
-
-    /// Checks that the new voters can commit entries, because the cluster could otherwise never
-    /// leave the joint configuration.
-    fn check_new_voters(&self, common: &Common, joint: &Membership) -> Result<(), ChangeError> {
-        let (before, after) = (common.log.membership(), joint.leave_joint());
-        // Every `match_index` starts at 0, and reaches 1 only after the voter has replied to this
-        // leader.
-        let is_in_contact = |id: ReplicaId| self.has_caught_up(common, id, 0);
-        let has_answered = |id: ReplicaId| self.has_caught_up(common, id, 1);
-        // A new voter must have replicated the entry that added it to the cluster. Without that
-        // entry, the voter would never start an election, even if no other replica were eligible to
-        // lead.
-        let wanted = self.last_at_heartbeat.max(common.log.membership_index());
-        let has_caught_up = |id: ReplicaId| self.has_caught_up(common, id, wanted);
-        let mut new_voters = after.voters().filter(|id| !before.is_voter(*id));
-        if let Some(id) = new_voters.find(|id| !has_caught_up(*id)) {
-            Err(ChangeError::Lagging(id, self.lag(common, id)))
-        } else if !after.has_quorum(is_in_contact) {
-            let absent = after.voters().filter(|id| !is_in_contact(*id));
-            Err(ChangeError::NoQuorum(absent.collect()))
-        } else if !after.has_quorum(has_answered) {
-            // This leader was just elected and has not received replies from the voters yet.
-            Err(ChangeError::InProgress)
-        } else if !self.has_possible_successor(common, &after) {
-            Err(ChangeError::NoEligibleLeader)
-        } else {
-            Ok(())
-        }
     }
 
     /// Returns whether the member is in contact and has persisted all entries up to `index`.
@@ -276,18 +248,12 @@ impl Leader {
         id == common.config.id || peer.is_some_and(|peer| peer.has_caught_up(common, index))
     }
 
-    /// Returns the number of entries that a member lacks, or `None` if it is not in contact.
-    pub(crate) fn lag(&self, common: &Common, id: ReplicaId) -> Option<u64> {
-        let peer = self.progress.get(&id);
-        let peer = peer.filter(|peer| peer.is_in_contact(common))?;
-        Some(common.log.last().index - peer.match_index)
-    }
-
     /// Appends a new cluster's first membership, which has an instance id and binds the data
     /// directories that are known from the election. The voters do not change.
     pub(crate) fn append_first_membership(&mut self, common: &mut Common) {
         let mut first = common.log.membership().next_version();
         first.instance = Some(common.generate_instance());
+        first.token_hash = first.token_hash.or(common.config.token_hash);
         for member in &mut first.members {
             member.directory_id = member.directory_id.or(common.directory_id_of(member.id));
         }

@@ -88,8 +88,8 @@ pub enum Body {
     },
     /// A follower's query to the leader's state machine. The number is unique per follower.
     Query(u64, Bytes),
-    /// The reply to the [`Body::Query`] with this number.
-    Answer(u64, Bytes),
+    /// The reply to the [`Body::Query`] with this number, or `None` if the query failed.
+    Answer(u64, Option<Bytes>),
     /// Transfers leadership to the recipient, which starts an election immediately (thesis §3.10).
     TimeoutNow,
     /// Notifies the recipient that it was removed from the cluster. The value is the version of the
@@ -112,6 +112,8 @@ pub enum Body {
     /// Allows a witness whose disk is full to drop its entries up to this index. The entries are
     /// committed and durable on the sender, and the member that lacks them has lost its data.
     ReleaseEntries(u64),
+    /// Notifies the recipient that its cluster is a duplicate of the given replica's cluster.
+    Duplicate(ReplicaId),
 }
 
 /// The RequestVote RPC (Raft Figure 2).
@@ -305,6 +307,13 @@ pub struct Forward {
     pub proposal: Proposal,
 }
 
+impl RequestVoteReply {
+    /// Returns whether this reply grants a vote, as opposed to a pre-vote.
+    pub(crate) fn is_vote(&self) -> bool {
+        self.granted && self.kind != VoteKind::PreVote
+    }
+}
+
 impl InstallSnapshot {
     /// Returns the offset of the next chunk.
     pub fn end(&self) -> u64 {
@@ -334,7 +343,7 @@ impl Message {
         let body = match &self.body {
             Body::AppendEntries(append) => append.entries.iter().map(Entry::bytes).sum(),
             Body::Forward(forward) => forward.proposal.payload.len(),
-            Body::Query(_, text) | Body::Answer(_, text) => text.len(),
+            Body::Query(_, text) | Body::Answer(_, Some(text)) => text.len(),
             Body::InstallSnapshot(chunk) => chunk.data.len() + chunk.base.bytes(),
             Body::BeginLogAfter(base) => base.bytes(),
             _ => 0,
@@ -346,7 +355,7 @@ impl Message {
     pub const OVERHEAD_BYTES: usize = 256;
 
     /// The format version, which is the first byte of every encoded message.
-    pub const VERSION: u8 = 6;
+    pub const VERSION: u8 = 7;
 }
 
 codec_struct! {
@@ -375,6 +384,6 @@ codec_enum! {
         ForwardRejected(number, rejection) = 8, ReadIndex(number) = 9, ReadIndexReply { number, index } = 10,
         TimeoutNow = 11, Removed(version) = 12, Heartbeat(heartbeat) = 13,
         BeginLogAfter(base) = 14, Replaced(version) = 15, LaterIncarnation(incarnation) = 16, Query(number, query) = 17,
-        Answer(number, answer) = 18, Readmit { of, last } = 19, ReleaseEntries(index) = 20,
+        Answer(number, answer) = 18, Readmit { of, last } = 19, ReleaseEntries(index) = 20, Duplicate(peer) = 21,
     }
 }

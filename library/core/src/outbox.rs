@@ -89,6 +89,12 @@ impl Common {
 
     /// Wraps `body` in an envelope.
     pub(crate) fn message(&self, term: u64, to: ReplicaId, body: Body) -> Box<Message> {
+        // Only the directory that has the vote may count it, even if it is not a known member.
+        let grants_vote = matches!(&body, Body::RequestVoteReply(reply) if reply.is_vote());
+        let voted_for = self
+            .vote
+            .filter(|_| grants_vote)
+            .map(|vote| vote.directory_id);
         Box::new(Message {
             cluster: self.config.cluster,
             instance: self.instance(),
@@ -96,7 +102,7 @@ impl Common {
             to,
             from_directory_id: self.config.directory_id,
             bound_in: self.bound_in(),
-            to_directory_id: self.directory_id_of(to),
+            to_directory_id: voted_for.or(self.directory_id_of(to)),
             incarnation: self.config.incarnation,
             term,
             body,

@@ -42,8 +42,8 @@ pub struct Outputs {
     /// Queries for the leader's state machine, ordered by the index that must be applied before
     /// each query is answered. Respond to each query with [`Input::Answer`](crate::Input::Answer).
     pub queries: Vec<LeaderQuery>,
-    /// Responses from the leader's state machine, by query number.
-    pub answers: Vec<(u64, Bytes)>,
+    /// Responses from the leader's state machine, by query number. A failed query has `None`.
+    pub answers: Vec<(u64, Option<Bytes>)>,
     /// Requests to read entries from storage for lagging followers. Respond to each request with
     /// [`Input::Fetched`](crate::Input::Fetched).
     pub fetch: Vec<Fetch>,
@@ -125,6 +125,8 @@ pub enum Rejection {
     Busy,
     /// The leader's disk is full, and no other voter can take over.
     DiskFull,
+    /// An error has paused the leader's state machine, and no other voter can take over.
+    ApplyPaused,
     /// The proposal requires a different membership version. The value is the current version.
     OtherVersion(u64),
     /// The membership change was rejected.
@@ -156,8 +158,11 @@ pub enum ChangeError {
     AddressInUse(String, ReplicaId),
     /// No voter that is eligible to lead would remain. Witnesses do not count.
     NoVoters,
-    /// The leader is not in contact with a majority of the new voters, so nothing could be
-    /// committed. The listed voters are unreachable.
+    /// A majority of the new voters has not yet persisted the entry with which the leader checks
+    /// that they can commit. Retry shortly.
+    Unconfirmed,
+    /// The new voters could not commit entries, because the listed ones are unreachable or do not
+    /// persist entries.
     NoQuorum(Vec<ReplicaId>),
     /// The new voters include witnesses, and too few full replicas have caught up.
     NoEligibleLeader,
@@ -219,6 +224,9 @@ pub enum RaftEvent {
     /// must stop, because it may hold the last copy of committed entries. By the time this event is
     /// emitted, the replica has recorded the divergence on disk.
     Diverged(Position),
+    /// Another leader of this replica's term has a newer membership, so the data directory is an
+    /// outdated copy. The replica has recorded that on disk, and must stop.
+    RolledBack,
     /// A peer reported a higher incarnation number for this replica, so the replica has increased
     /// its incarnation number. Either the system clock went backward, or a second process is
     /// running on a copy of the data directory.
@@ -233,7 +241,7 @@ pub enum RaftEvent {
     /// The membership and [`Config::witness`](crate::Config::witness) disagree on whether this
     /// replica is a witness. The replica must stop.
     WitnessMismatch,
-    /// This replica has bootstrapped a duplicate of an existing cluster, of which the given replica
+    /// This replica belongs to a duplicate of an existing cluster, of which the given replica
     /// is a member. It must stop, because clients would otherwise see two different states.
     Duplicate(ReplicaId),
     /// A message from the given replica was ignored.
@@ -287,6 +295,8 @@ pub enum StepDown {
     NoProgress,
     /// The leader is no longer a voter and has attempted a leadership transfer.
     NotAVoter,
+    /// The given replica leads the same term, so some member has lost its vote.
+    OtherLeader(ReplicaId),
 }
 
 /// The reason why a message was ignored.
@@ -306,4 +316,6 @@ pub enum IgnoreReason {
     DistantTerm,
     /// The sender belongs to another cluster that was bootstrapped with the same settings.
     OtherInstance,
+    /// The sender leads this leader's term with an older membership.
+    RolledBack,
 }

@@ -18,7 +18,7 @@ use crate::{Config, ReplicaId, codec_enum, codec_struct};
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Progress {
     /// The highest index known to be replicated and durable on the follower. It decreases only if
-    /// the follower restarts.
+    /// the follower restarts or loses entries.
     pub(crate) match_index: u64,
     /// The highest index that the follower has acknowledged among the entries of this term. The
     /// value is retained when the follower restarts.

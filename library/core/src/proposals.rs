@@ -130,6 +130,9 @@ impl Leader {
         if !common.has_disk_space && !self.has_eligible_voter(common) {
             return Err(Rejection::DiskFull);
         }
+        if common.is_apply_paused && !self.has_eligible_voter(common) {
+            return Err(Rejection::ApplyPaused);
+        }
         // If a witness, a learner or a replica with a full disk is elected, it transfers leadership
         // as soon as it can, so it does not accept proposals. The exception is the agreement to
         // skip a poison entry, because replicas that wait for it are stalled and cannot take over.

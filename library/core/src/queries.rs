@@ -33,7 +33,7 @@ pub struct LeaderQuery {
 impl Raft {
     /// Delivers the state machine's response to a query. The response is dropped unless this
     /// replica is still the leader of the term in which the query was confirmed.
-    pub(crate) fn answer(&mut self, query: &LeaderQuery, answer: Bytes) {
+    pub(crate) fn answer(&mut self, query: &LeaderQuery, answer: Option<Bytes>) {
         let leads = matches!(self.state, ServerState::Leader(_));
         if !leads || query.term != self.common.term {
             return;

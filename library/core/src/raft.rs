@@ -19,7 +19,7 @@ use crate::timer::Timer;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
     Config, ConfigError, IgnoreReason, Input, Message, Now, Outputs, Position, RaftEvent,
-    ReplicaId, Restored, State, Timing, codec_enum, codec_struct,
+    ReplicaId, Restored, State, Timing, Vote, codec_enum, codec_struct,
 };
 
 /// The maximum term increase that a single message can cause.
@@ -85,13 +85,15 @@ pub(crate) struct Common {
 
     // Raft Figure 2: currentTerm, votedFor, commitIndex, log[] and lastApplied.
     pub(crate) term: u64,
-    pub(crate) vote: Option<ReplicaId>,
+    pub(crate) vote: Option<Vote>,
     pub(crate) committed: u64,
     pub(crate) log: Log,
 
     pub(crate) status: MemberStatus,
     /// See [`HardState::lost_up_to`](crate::HardState::lost_up_to).
     pub(crate) lost_up_to: Option<Position>,
+    /// How often this replica has found evidence that its cluster is a duplicate.
+    pub(crate) duplicate_evidence: u32,
     /// The leader of this term, if it is known.
     pub(crate) leader: Option<ReplicaId>,
     /// The number of term changes since there was last a leader.
@@ -118,6 +120,7 @@ pub(crate) struct Common {
     pub(crate) has_disk_space: bool,
     /// Whether the state machine has stopped making progress.
     pub(crate) is_apply_stalled: bool,
+    pub(crate) is_apply_paused: bool,
     /// The last index of each batch that the state machine is applying. Invariant: increasing, and
     /// above the applied index.
     pub(crate) applying: VecDeque<u64>,
@@ -130,7 +133,8 @@ codec_struct! {
     Common {
         config, process, now, random, peers, outbox, term, vote, committed, log, status, lost_up_to, leader,
         leaderless_terms, follower, reads, last_contact, promised_until, election_timer, heartbeat_timer, own_timing, cluster_timing,
-        no_step_down_before, disk, has_disk_space, is_apply_stalled, applying, out, reported
+        no_step_down_before, disk, has_disk_space, is_apply_stalled, is_apply_paused, applying,
+        duplicate_evidence, out, reported
      }
 }
 
@@ -161,6 +165,7 @@ impl Raft {
             status: MemberStatus::new(&hard_state),
 
             lost_up_to: hard_state.lost_up_to,
+            duplicate_evidence: 0,
             leader: None,
             leaderless_terms: 0,
             follower: FollowerState::default(),
@@ -175,6 +180,7 @@ impl Raft {
             disk: Disk::default(),
             has_disk_space: true,
             is_apply_stalled: false,
+            is_apply_paused: false,
             applying: VecDeque::new(),
             out: Outputs::default(),
             reported: None,
@@ -195,7 +201,7 @@ impl Raft {
         }
         common.begin_bootstrap();
         common.report_replacement();
-        common.report_divergence();
+        common.report_halt();
         let state = ServerState::Follower;
         Ok(Self { common, state })
     }
@@ -217,10 +223,12 @@ impl Raft {
                 self.if_leader(|leader, common| leader.handle_fetched(common, to, entries.into()));
             }
             Input::SetTiming(timing) => common.set_own_timing(timing),
+            Input::FoundOriginal(peer) => common.found_original(peer),
             Input::Compact(index) => common.compact(index),
             Input::SnapshotStored(base) => self.snapshot_stored(base),
             Input::HasDiskSpace(has_disk_space) => common.has_disk_space = has_disk_space,
             Input::ApplyStalled(is_stalled) => common.is_apply_stalled = is_stalled,
+            Input::ApplyPaused(is_paused) => common.is_apply_paused = is_paused,
             Input::Unreachable(peer) => {
                 self.if_leader(|leader, _| leader.handle_unreachable(peer));
             }
@@ -265,7 +273,7 @@ impl Raft {
     }
 
     fn wake(&mut self) {
-        if self.common.status.diverged_at().is_some() {
+        if self.common.status.is_halted() {
             self.common.heartbeat_timer.stop();
             self.common.election_timer.stop();
             return;
@@ -298,20 +306,23 @@ impl Raft {
 
     fn flushed(&mut self, write: u64) {
         self.common.flushed(write);
-        self.common.report_divergence();
+        self.common.report_halt();
         self.count_own_vote();
         self.if_leader(Leader::commit);
     }
 
     fn handle_message(&mut self, message: Box<Message>) {
         let (from, term) = (message.from, message.term);
-        if self.common.status.diverged_at().is_some() {
+        if self.common.status.is_halted() {
             return;
         }
         match self.common.admit(&message) {
             Err(reason) => return self.ignore(&message, reason),
             Ok(true) => self.if_leader(|leader, common| leader.handle_restart(common, from)),
             Ok(false) => {}
+        }
+        if self.is_from_rival(&message) {
+            return self.handle_rival(&message);
         }
         match message.body {
             // These messages are handled regardless of their term. The term of a vote request is
@@ -320,12 +331,13 @@ impl Raft {
             Body::RequestVote(request) => {
                 self.common
                     .notify_if_removed(from, message.from_directory_id);
-                self.handle_request_vote(from, term, request);
+                self.handle_request_vote(Vote::new(from, message.from_directory_id), term, request);
             }
             Body::Removed(version) => self.common.handle_removed(version),
             Body::LaterIncarnation(incarnation) => {
                 self.common.handle_later_incarnation(incarnation)
             }
+            Body::Duplicate(peer) => self.common.handle_duplicate(&message, peer),
             Body::Replaced(version) => self.common.handle_replaced(version),
             Body::ReleaseEntries(index) => self.common.handle_release_entries(index),
             // The sender's data directory has already been bound.
@@ -423,7 +435,7 @@ impl Raft {
             Body::Forward(_) | Body::ReadIndex(_) | Body::Query(..) => {}
             // `handle_message` handles these in any term.
             Body::RequestVote(_) | Body::LaterIncarnation(_) | Body::ReleaseEntries(_) => {}
-            Body::Removed(_) | Body::Replaced(_) | Body::Readmit { .. } => {}
+            Body::Removed(_) | Body::Replaced(_) | Body::Duplicate(_) | Body::Readmit { .. } => {}
         }
     }
 

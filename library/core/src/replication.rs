@@ -113,6 +113,11 @@ impl Leader {
                 self.handle_matched(common, from, index);
             }
             AppendOutcome::Rejected { prev, hint } => {
+                // The follower has lost entries if it rejects one after acknowledging it. An
+                // earlier request proves nothing, because its reply may have been delayed.
+                if prev <= progress.match_index && sent > progress.progress_at {
+                    progress.match_index = 0;
+                }
                 if progress.is_new_rejection(reply.stamp.number, prev) {
                     // Skip an entire term at a time (end of Raft §5.3).
                     let conflict = common.log.find_conflict_by_term(hint).index;
@@ -146,6 +151,7 @@ impl Leader {
             let event = is_first.then_some(RaftEvent::Matches(from));
             common.out.events.extend(event);
         }
+        let newly_matched = progress.match_index + 1..=index;
         progress.update_match_index(index, common.log.base().index);
         // Only entries from this term are committed by counting replicas, so the leader does not
         // rely on acknowledgments of entries from earlier terms.
@@ -154,6 +160,7 @@ impl Leader {
         if index > common.committed {
             self.commit(common);
         }
+        self.continue_promotions(common, newly_matched);
     }
 
     // ANCHOR: commit

@@ -132,13 +132,35 @@ impl Entry {
     pub const OVERHEAD_BYTES: usize = 48;
 }
 
+/// The recipient of a vote.
+///
+/// Two data directories with the same replica id can campaign in the same term, for example while
+/// a learner is being re-admitted, so the id alone does not identify a candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Vote {
+    /// The candidate's replica id.
+    pub candidate: ReplicaId,
+    /// The id of the candidate's data directory.
+    pub directory_id: u64,
+}
+
+impl Vote {
+    /// Creates a vote for the candidate that runs in this data directory.
+    pub const fn new(candidate: ReplicaId, directory_id: u64) -> Self {
+        Self {
+            candidate,
+            directory_id,
+        }
+    }
+}
+
 /// The persistent state other than the log (Raft Figure 2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HardState {
     /// The latest term that the replica has seen (`currentTerm`).
     pub term: u64,
     /// The candidate that received this replica's vote in the current term (`votedFor`).
-    pub vote: Option<ReplicaId>,
+    pub vote: Option<Vote>,
     /// An index that is known to be committed. It is not needed for safety and only speeds up
     /// restarts.
     pub committed: u64,
@@ -152,6 +174,9 @@ pub struct HardState {
     /// The last entry that this replica acknowledged and then lost. The replica votes as if its log
     /// still ended at that entry.
     pub lost_up_to: Option<Position>,
+    /// Whether the data directory was found to be an outdated copy. If so, the replica must not
+    /// run.
+    pub is_rolled_back: bool,
 }
 
 /// The role of a member.
@@ -227,6 +252,8 @@ pub struct Membership {
     pub timing: Option<Timing>,
     /// The cluster's instance id, once a leader has generated it.
     pub instance: Option<InstanceId>,
+    /// The hash of the cluster token, which the first leader or a restore sets.
+    pub token_hash: Option<u64>,
 }
 
 /// The identity of a replica. It is stored next to the log and checked before anything else is

@@ -36,9 +36,14 @@ impl Leader {
     /// Normally, two full replicas must have all entries. One is sufficient if the new membership
     /// has only one full replica, or if fewer than two full replicas had all entries before the
     /// change. The second exception allows a failed replica to be removed.
-    pub(crate) fn has_possible_successor(&self, common: &Common, next: &Membership) -> bool {
+    pub(crate) fn has_possible_successor(
+        &self,
+        common: &Common,
+        next: &Membership,
+        caught_up: u64,
+    ) -> bool {
         let dropped = self.progress.values().map(|peer| peer.compact_to).max();
-        let wanted = self.last_at_heartbeat.max(dropped.unwrap_or(0));
+        let wanted = caught_up.max(dropped.unwrap_or(0));
         let full = |members: &Membership| -> Vec<ReplicaId> {
             let voters = members.voters();
             voters.filter(|id| members.may_lead(*id)).collect()

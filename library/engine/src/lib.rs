@@ -31,6 +31,7 @@ pub mod storage;
 
 mod address_changes;
 mod backlog;
+pub mod callback;
 mod config;
 mod engine;
 mod flight_recorder;
@@ -62,11 +63,12 @@ pub use joining::{JOIN_TIMEOUT, check_expected, may_be_expected};
 pub use lateness::{Lateness, step_all};
 pub use log_writer::{LogOutcome, LogWork, LogWriter};
 pub use machine::applier::{
-    Applied, Applier, ApplierConfig, ApplyOutcome, ApplyWork, Batch, Export, Job, SourceRequest,
+    Applied, Applier, ApplierConfig, ApplyOutcome, ApplyTrace, ApplyWork, Batch, Export, Job,
+    SourceRequest,
 };
 pub use machine::digests::{DigestCommand, DigestReport};
 pub use machine::replicated::Replicated;
-pub use machine::retry::Pause;
+pub use machine::retry::{Pause, is_disk_full};
 pub use machine::sessions::{SessionCommand, Sessions, library_state};
 pub use machine::skips::Agreement;
 pub use machine::skips::SkipCommand;

@@ -58,6 +58,7 @@ pub(super) fn reason_to_stop(event: &RaftEvent) -> Option<StopReason> {
         RaftEvent::Removed => Some(StopReason::Removed),
         RaftEvent::Diverged(at) => Some(StopReason::ClusterLostEntries { at }),
         RaftEvent::Duplicate(peer) => Some(StopReason::ClusterConflict { peer }),
+        RaftEvent::RolledBack => Some(StopReason::RolledBack),
         RaftEvent::WitnessMismatch => Some(StopReason::RoleMismatch),
         _ => None,
     }

@@ -84,8 +84,9 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// Returns a consistent view of the current state. The library writes the view out in the
     /// background.
     ///
-    /// No commands are applied while this method runs, so it should be cheap, like cloning an `Arc`
-    /// or opening a transaction.
+    /// No commands are applied while this method runs, so it should be cheap, like opening a
+    /// transaction. Later commands must not change the view, so it must not share mutable data,
+    /// such as an `Arc<Mutex<_>>`, with the state.
     ///
     /// # Errors
     /// If this method fails, the replica reports the error, keeps its log and continues to run.
@@ -116,7 +117,8 @@ pub trait RawStateMachine: Sized + Send + 'static {
         let _ = context;
     }
 
-    /// Returns a hash of the state, which enables the detection of diverged replicas.
+    /// Returns a hash of the state, which enables the detection of diverged replicas. A durable
+    /// state machine is always [committed](DurableStateMachine::commit) before this call.
     fn digest(&self) -> Option<u64> {
         None
     }

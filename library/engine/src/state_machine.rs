@@ -14,18 +14,20 @@ use crate::raw::{self, InMemory, Snapshot};
 
 /// The nesting limit of a state.
 const STATE_DEPTH_MAX: usize = 256;
+/// The size of one write of an encoded state, which limits what the destination has to buffer.
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// The state to replicate, and the commands that change it (Raft §2).
 ///
-/// The state is kept in memory. The library logs every command, and takes snapshots by cloning the
-/// state and serializing the clone in the background. After a restart, it rebuilds the state from
-/// the latest snapshot and the log. Only [`apply`](Self::apply) is required:
+/// The state is kept in memory. The library logs every command, and occasionally serializes the
+/// state as a snapshot. After a restart, it rebuilds the state from the latest snapshot and the
+/// log. Only [`apply`](Self::apply) is required:
 ///
 /// ```
 /// use little_raft::{Context, StateMachine};
 /// use serde::{Deserialize, Serialize};
 ///
-/// #[derive(Clone, Default, Serialize, Deserialize)]
+/// #[derive(Default, Serialize, Deserialize)]
 /// struct Counter(u64);
 ///
 /// impl StateMachine for Counter {
@@ -44,7 +46,7 @@ const STATE_DEPTH_MAX: usize = 256;
 /// `Some(None)` or `Some(())` from `None`, so these values fail to encode. Encoding also fails if a
 /// value is nested more than 128 levels deep, or 256 levels for the state. To use another encoding
 /// or to keep the state on disk, implement [`RawStateMachine`](raw::RawStateMachine) instead.
-pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
+pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;
     /// The result of a command.
@@ -68,8 +70,7 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// Whether to verify that each snapshot can be decoded before the log is compacted.
     ///
     /// If decoding fails, the replica keeps its log and reports the error. The check temporarily
-    /// holds the encoded state and a decoded copy in memory, so consider disabling it if the state
-    /// is large.
+    /// holds a second copy of the state in memory, so consider disabling it if the state is large.
     const VERIFY_SNAPSHOTS: bool = true;
 
     /// Applies a committed command, and returns the response for the caller that proposed it.
@@ -99,7 +100,7 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// # use std::time::{Duration, SystemTime};
     /// # use little_raft::{Context, StateMachine};
     /// /// Leases that expire after ten seconds.
-    /// #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+    /// #[derive(Default, serde::Serialize, serde::Deserialize)]
     /// struct Leases(BTreeMap<String, SystemTime>);
     ///
     /// impl StateMachine for Leases {
@@ -126,7 +127,8 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
     /// Handles the timer, once [`Context::time`] has reached [`wake_at`](Self::wake_at).
     ///
     /// This method runs at the same log index on every replica, and must follow the same rules as
-    /// [`apply`](Self::apply).
+    /// [`apply`](Self::apply). If an operator skips a call that panics, the timer no longer fires
+    /// for that value of `wake_at`, until the cluster reaches a higher [`VERSION`](Self::VERSION).
     fn wake(&mut self, context: &Context) {
         let _ = context;
     }
@@ -142,10 +144,23 @@ pub trait StateMachine: Clone + Serialize + DeserializeOwned + Send + 'static {
 
     /// Answers a leader query (`Replica::query_leader`), which bypasses the log.
     ///
-    /// Only the leader is queried, so the answer may depend on data that is not replicated.
+    /// Only the leader is queried, so the answer may depend on data that is not replicated. A
+    /// panic fails only the query.
     fn answer(&self, query: &LeaderQuery) -> Bytes {
         let _ = query;
         Bytes::new()
+    }
+
+    /// Returns a copy of the state that the library serializes in the background.
+    ///
+    /// By default, there is no copy, and commands and reads wait while the state is serialized.
+    /// Return `Some(self.clone())` if that pause is too long and cloning is much faster.
+    ///
+    /// **Later commands must not change what the copy serializes.** A clone that shares an
+    /// `Arc<Mutex<_>>` or an atomic with the state breaks this rule, and those commands would be
+    /// applied twice after a restart. Sharing immutable data, such as an `Arc<str>`, is safe.
+    fn clone_for_snapshot(&self) -> Option<Self> {
+        None
     }
 
     /// Replaces the state with one that was decoded from a snapshot.
@@ -160,7 +175,7 @@ impl<M: StateMachine> raw::RawStateMachine for M {
     type Kind = InMemory;
     type Command = <M as StateMachine>::Command;
     type Response = <M as StateMachine>::Response;
-    type Snapshot = ClonedState<M>;
+    type Snapshot = SerdeSnapshot<M>;
 
     const COMMAND_ENCODING: Encoding<Self::Command> = Encoding::MESSAGE_PACK;
     const RESPONSE_ENCODING: Option<Encoding<Self::Response>> = Some(Encoding::MESSAGE_PACK);
@@ -170,8 +185,15 @@ impl<M: StateMachine> raw::RawStateMachine for M {
         Ok(StateMachine::apply(self, command, context))
     }
 
-    fn snapshot(&self) -> io::Result<ClonedState<M>> {
-        Ok(ClonedState(self.clone()))
+    fn snapshot(&self) -> io::Result<SerdeSnapshot<M>> {
+        Ok(SerdeSnapshot(match self.clone_for_snapshot() {
+            Some(state) => Form::Cloned(state),
+            None => {
+                let mut bytes = Vec::new();
+                serialize(self, &mut bytes, STATE_DEPTH_MAX)?;
+                Form::Encoded(bytes)
+            }
+        }))
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
@@ -206,51 +228,69 @@ impl<M: StateMachine> raw::RawStateMachine for M {
 
 /// The snapshot of a [`StateMachine`].
 #[derive(Debug)]
-pub struct ClonedState<M>(M);
+pub struct SerdeSnapshot<M>(Form<M>);
 
-impl<M: StateMachine> Snapshot for ClonedState<M> {
+#[derive(Debug)]
+enum Form<M> {
+    Encoded(Vec<u8>),
+    Cloned(M),
+}
+
+impl<M: StateMachine> Snapshot for SerdeSnapshot<M> {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        let copy = M::VERIFY_SNAPSHOTS.then(Vec::new);
-        let mut tee = BufWriter::new(Tee { out, copy });
-        serialize(&self.0, &mut tee, STATE_DEPTH_MAX)?;
-        let Tee { out, copy } = tee.into_inner().map_err(io::IntoInnerError::into_error)?;
-        let Some(bytes) = copy else { return Ok(()) };
-        // The log is compacted once this snapshot is saved, so check that the snapshot can be
-        // decoded. If the check fails, no checksum is written and the snapshot is discarded.
-        let input = BufReader::new(WhileWritable(&bytes[..], out));
-        let decoded = deserialize::<M>(input, STATE_DEPTH_MAX);
-        decoded.map(drop).map_err(|error| {
-            io::Error::other(format!("the serialized state cannot be decoded: {error}"))
-        })
+        match &self.0 {
+            Form::Cloned(state) if !M::VERIFY_SNAPSHOTS => encode(state, out),
+            Form::Cloned(state) => {
+                let mut bytes = Vec::new();
+                encode(state, WhileWritable(&mut bytes, out))?;
+                // Drop the clone before the verification creates another copy.
+                self.0 = Form::Encoded(bytes);
+                self.write_to(out)
+            }
+            Form::Encoded(bytes) => {
+                for chunk in bytes.chunks(CHUNK_BYTES) {
+                    out.write_all(chunk)?;
+                }
+                if M::VERIFY_SNAPSHOTS {
+                    verify::<M>(WhileWritable(&bytes[..], out))?;
+                }
+                Ok(())
+            }
+        }
     }
 }
 
-/// A writer that optionally keeps a copy of its output.
-struct Tee<'a> {
-    out: &'a mut dyn Write,
-    copy: Option<Vec<u8>>,
+fn encode(state: &impl Serialize, out: impl Write) -> io::Result<()> {
+    let mut out = BufWriter::new(out);
+    serialize(state, &mut out, STATE_DEPTH_MAX)?;
+    out.flush()
 }
 
-impl Write for Tee<'_> {
+/// Checks that a snapshot can be decoded, because the log is compacted once it is saved. If the
+/// check fails, no checksum is written and the snapshot is discarded.
+fn verify<M: StateMachine>(input: impl Read) -> io::Result<()> {
+    let decoded = deserialize::<M>(BufReader::new(input), STATE_DEPTH_MAX);
+    decoded.map(drop).map_err(|error| {
+        io::Error::other(format!("the serialized state cannot be decoded: {error}"))
+    })
+}
+
+/// A reader or writer that fails as soon as the snapshot's destination fails, so that a stopping
+/// replica can cancel work in memory.
+struct WhileWritable<'a, T>(T, &'a mut dyn Write);
+
+impl<T: Read> Read for WhileWritable<'_, T> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.1.write(&[]).and_then(|_| self.0.read(buffer))
+    }
+}
+
+impl<T: Write> Write for WhileWritable<'_, T> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        self.out.write_all(data)?;
-        if let Some(copy) = &mut self.copy {
-            copy.extend_from_slice(data);
-        }
-        Ok(data.len())
+        self.1.write(&[]).and_then(|_| self.0.write(data))
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.out.flush()
-    }
-}
-
-/// A reader that fails as soon as the writer fails. This lets a stopping replica cancel the
-/// verification of a snapshot.
-struct WhileWritable<'a>(&'a [u8], &'a mut dyn Write);
-
-impl Read for WhileWritable<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.1.write(&[]).and_then(|_| self.0.read(buffer))
+        self.0.flush()
     }
 }

@@ -1,6 +1,6 @@
 // A single in-memory replica of a counter, for doctests.
 
-#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+#[derive(Default, serde::Serialize, serde::Deserialize)]
 struct Counter(u64);
 
 impl little_raft::StateMachine for Counter {

@@ -10,9 +10,9 @@ pub use little_raft_engine::startup_decision::{PeerReply, is_token_of};
 pub use little_raft_engine::stopwatch::Stopwatch;
 
 pub use crate::builder::initial_member::InitialMember;
-pub use crate::builtin::WalStorage;
 #[cfg(feature = "net")]
-pub use crate::builtin::{TcpCluster, identify_peer};
+pub use crate::builtin::TcpCluster;
+pub use crate::builtin::WalStorage;
 pub use crate::client::request::{Demotion, Report};
 pub use crate::clock::now;
 pub use crate::export::ExportedSnapshot;

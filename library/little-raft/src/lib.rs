@@ -7,7 +7,7 @@
 //! use little_raft::{Context, Replica, StateMachine};
 //! use serde::{Deserialize, Serialize};
 //!
-//! #[derive(Clone, Default, Serialize, Deserialize)]
+//! #[derive(Default, Serialize, Deserialize)]
 //! struct Counter(u64);
 //!
 //! impl StateMachine for Counter {

@@ -93,7 +93,9 @@ impl MemberChange {
         self.with(Change::Remove(id.into()))
     }
 
-    /// Promotes a learner to voter. The change is rejected if the learner has not caught up.
+    /// Promotes a learner to voter once it has caught up. If the timeout expires first, it remains
+    /// a learner. With [`once_committed`](Self::once_committed), a lagging learner is rejected
+    /// immediately.
     pub fn promote(self, id: impl Into<ReplicaId>) -> Self {
         self.with(Change::SetRole(id.into(), Role::Voter))
     }

@@ -40,6 +40,9 @@ pub struct Options {
     pub uncommitted_bytes: usize,
     /// The size of the cache of recent entries, in bytes. Defaults to 32 MiB.
     pub cache_bytes: usize,
+    /// The size of a file of the built-in write-ahead log, in bytes. Some files are always
+    /// preallocated. Defaults to 64 MiB, or to 4 MiB on a witness.
+    pub segment_bytes: Option<u64>,
 
     /// How often replicas compare their [digests](crate::StateMachine::digest) while the state
     /// changes. Defaults to 20 s, and `Duration::MAX` disables the comparison.
@@ -74,6 +77,7 @@ impl Default for Options {
             retained_bytes: None,
             uncommitted_bytes: engine.proposals_bytes_max,
             cache_bytes: 32 << 20,
+            segment_bytes: None,
             digest_interval: engine.digest_interval,
             lease_duration: None,
             clock_drift: Duration::from_millis(10),
@@ -121,7 +125,8 @@ impl Options {
 #[non_exhaustive]
 pub struct BootstrapOptions {
     /// A token that distinguishes clusters with the same initial members. Use the same value on all
-    /// replicas.
+    /// replicas. A cluster rejects a [joining](crate::Builder::join) replica with a different
+    /// token, unless that token is empty or the replica has already been added.
     pub token: String,
     /// The initial members that are [witnesses](crate::cluster::Witness). Use the same value on all
     /// replicas.
@@ -164,7 +169,9 @@ impl Default for BootstrapOptions {
 #[non_exhaustive]
 pub struct HealingOptions {
     /// Whether the replica repairs itself. Defaults to `true`. If disabled, corruption stops the
-    /// replica, and an operator must replace it.
+    /// replica, and an operator must replace it. The replica then also does not scan for
+    /// corruption, keeps no member file (see [`BootstrapOptions::wait_for_all`]), and does not
+    /// record that its cluster is a duplicate. It logs a warning at startup.
     pub enabled: bool,
     /// The maximum number of repairs within 24 hours. Once the limit is reached, the replica stops
     /// instead of repairing itself again. Defaults to 3. Repeated repairs are delayed by up to a

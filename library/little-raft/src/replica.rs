@@ -383,8 +383,8 @@ impl<M: RawStateMachine> Replica<M> {
 
     /// Returns the first status that satisfies `condition`, starting with the current one.
     ///
-    /// The condition runs on the replica's internal threads, so it must not block or panic. To
-    /// follow all changes, wait for a higher [`revision`](Status::revision) in a loop.
+    /// The condition runs on the replica's internal threads, so it must not block. To follow all
+    /// changes, wait for a higher [`revision`](Status::revision) in a loop.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -398,7 +398,7 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// # Errors
     /// Returns the stop reason if the replica stops and its final status does not satisfy the
-    /// condition.
+    /// condition. If the condition panics, returns [`StopReason::Panic`], but the replica continues.
     pub fn status_when(
         &self,
         mut condition: impl FnMut(&Status) -> bool + Send + 'static,

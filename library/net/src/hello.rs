@@ -8,7 +8,7 @@ use little_raft_core::message::Class;
 use crate::{Reason, Report};
 
 /// The version of the handshake and frame formats. It is checked before anything else.
-pub const WIRE_VERSION: u16 = 6;
+pub const WIRE_VERSION: u16 = 7;
 
 const GREETING: [u8; 4] = *b"LRhi";
 const ANSWER: [u8; 4] = *b"LRan";

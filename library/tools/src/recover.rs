@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use little_raft_core::{
     Codec, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, Role,
-    SnapshotMeta, Write,
+    SnapshotMeta, Vote, Write,
 };
 use little_raft_wal::{Disk, Options, RealDisk, Rewrite, SnapshotStore};
 
@@ -357,6 +357,7 @@ impl LockedDirectory {
             members: vec![own.clone()],
             timing: self.survivor.membership.timing,
             instance: None,
+            token_hash: self.survivor.membership.token_hash,
         };
         // The id is random so that two survivors that are both recovered by mistake do not form a
         // single cluster.
@@ -397,7 +398,10 @@ impl LockedDirectory {
             number: 0,
             hard_state: HardState {
                 term,
-                vote: Some(self.survivor.replica),
+                vote: Some(Vote::new(
+                    self.survivor.replica,
+                    self.log.identity().directory_id,
+                )),
                 committed: self.survivor.last.index + entries.len() as u64,
                 ..HardState::default()
             },

@@ -23,6 +23,7 @@ use little_raft::internals::staged;
 use little_raft_engine::error::StorageError;
 use little_raft_engine::identity::cluster_id;
 use little_raft_engine::raw::{LibraryState, RawStateMachine};
+use little_raft_engine::startup_decision::token_hash;
 use little_raft_engine::storage::{Identity, Storage, save};
 use little_raft_engine::{FullSnapshot, Sessions, Versions};
 
@@ -129,7 +130,10 @@ impl Restoration {
     fn base(&self) -> SnapshotMeta {
         SnapshotMeta {
             position: self.begin,
-            membership: Membership::initial(self.members.iter().cloned()),
+            membership: Membership {
+                token_hash: Some(token_hash(&self.token)),
+                ..Membership::initial(self.members.iter().cloned())
+            },
             terms: [self.begin].into(),
         }
     }

@@ -19,6 +19,11 @@
 //! - Retrying the command in a [session](little_raft::request::Session) fails with
 //!   [`Skipped`](little_raft::error::ProposeError::Skipped).
 //!
+//! A replica cannot report the entry if its process aborts, for example with `panic = "abort"` or
+//! after a stack overflow. Create an empty file named `trace-apply` in its data directory and start
+//! it. It then records each entry before applying it, and the start after the next abort stops with
+//! `StopReason::Command`. Delete the file afterward, because tracing is slow.
+//!
 //! With a custom storage, skipping requires a [`data_dir`](little_raft::Builder::data_dir).
 
 use std::io;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use little_raft_core::{HardState, ReplicaId, Write};
+use little_raft_core::{HardState, ReplicaId, Vote, Write};
 use little_raft_wal::{Bootstrap, OpenError, Options, RealDisk, Wal};
 
 /// A directory that is removed when the test ends.
@@ -47,7 +47,7 @@ fn vote(term: u64) -> Write {
         number: term,
         hard_state: HardState {
             term,
-            vote: Some(ReplicaId(1)),
+            vote: Some(Vote::new(ReplicaId(1), 7)),
             committed: 0,
             ..HardState::default()
         },

@@ -394,6 +394,7 @@ pub fn propose_error_status(error: ProposeError) -> Status {
         ProposeError::NoLeader | ProposeError::Rejected(_) => no_leader(),
         ProposeError::Busy => too_many_requests(),
         ProposeError::DiskFull => log_full(),
+        ProposeError::ApplyPaused => Status::unavailable(format!("etcdserver: {error}")),
         ProposeError::TooLarge { .. } => rejected(Rejection::TooLarge),
         ProposeError::Stopped | ProposeError::Repairing => stopped(),
         _ => timed_out(),

@@ -52,9 +52,9 @@ pub fn members_error_status(error: MembersError) -> Status {
         MembersError::Stopped | MembersError::Repairing => stopped(),
         MembersError::Rejected(error) => change_rejected(error),
         MembersError::BadAddress { .. } => bad_member_urls(),
-        MembersError::InProgress | MembersError::OtherVersion { .. } => {
-            Status::unavailable(format!("etcdserver: {error}"))
-        }
+        MembersError::ApplyPaused
+        | MembersError::InProgress
+        | MembersError::OtherVersion { .. } => Status::unavailable(format!("etcdserver: {error}")),
         _ => timed_out(),
     }
 }
@@ -66,6 +66,7 @@ fn change_rejected(error: ChangeError) -> Status {
         ChangeError::AddressInUse(_, _) => peer_urls_exist(),
         ChangeError::NoVoters => not_enough_started(),
         ChangeError::Lagging(..) => lags(),
+        ChangeError::NoQuorum(_) | ChangeError::Unconfirmed => unhealthy(),
         error => {
             let text = MembersError::Rejected(error).to_string();
             Status::invalid_argument(format!("etcdserver: {text}"))

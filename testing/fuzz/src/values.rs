@@ -12,7 +12,7 @@ use little_raft_core::message::{
 };
 use little_raft_core::{
     Change, Codec, Entry, EntryKind, HardState, Identity, InstanceId, Member, Membership, Message,
-    Position, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing,
+    Position, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing, Vote,
 };
 
 const LIST_MAX: usize = 4;
@@ -91,6 +91,7 @@ pub fn member(u: &mut Unstructured<'_>) -> Result<Member> {
 
 pub fn membership(u: &mut Unstructured<'_>) -> Result<Membership> {
     Ok(Membership {
+        token_hash: optional(u, number)?,
         version: number(u)?,
         members: list(u, member)?,
         timing: optional(u, timing)?,
@@ -121,7 +122,8 @@ pub fn base(u: &mut Unstructured<'_>) -> Result<SnapshotMeta> {
 pub fn hard_state(u: &mut Unstructured<'_>) -> Result<HardState> {
     Ok(HardState {
         term: number(u)?,
-        vote: optional(u, id)?,
+        vote: optional(u, |u| Ok(Vote::new(id(u)?, number(u)?)))?,
+        is_rolled_back: u.arbitrary()?,
         committed: number(u)?,
         replaced_in: optional(u, number)?,
         diverged_at: optional(u, position)?,
@@ -363,7 +365,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             of: number(u)?,
             last: position(u)?,
         },
-        _ => Body::Answer(number(u)?, payload(u)?),
+        _ => Body::Answer(number(u)?, optional(u, payload)?),
     })
 }
 

@@ -90,7 +90,8 @@ pub enum Setting {
     /// Three voters. Replica 1 is the leader, and every replica has committed the first entry of
     /// its term.
     Replication,
-    /// Like `Replication`, but with voters 1 and 2 and learner 3, and with membership changes.
+    /// Like `Replication`, but with voters 1 and 2 and learner 3, and with membership changes. All
+    /// replicas have persisted the probe of each change.
     Members,
     /// Like `Replication`, with linearizable reads that are confirmed by a round of heartbeats.
     Reads,
@@ -100,17 +101,21 @@ pub enum Setting {
     /// Replica 2 is the leader. The former leader, replica 1, has two entries that no other replica
     /// has, and is missing the entries that replicas 2 and 3 have committed in the new term.
     Snapshots,
+    /// Replica 1 is the only voter, and hosts 2 and 3 run two data directories of learner 2.
+    /// Replica 1 has crashed after only host 3 received the entry that binds its directory.
+    Directories,
 }
 
 impl Setting {
     /// All settings.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Elections,
         Self::Replication,
         Self::Members,
         Self::Reads,
         Self::Leases,
         Self::Snapshots,
+        Self::Directories,
     ];
 
     /// Returns the setting's name on the command line.
@@ -122,6 +127,7 @@ impl Setting {
             Self::Reads => "reads",
             Self::Leases => "leases",
             Self::Snapshots => "snapshots",
+            Self::Directories => "directories",
         }
     }
 
@@ -150,6 +156,7 @@ impl Setting {
                 NONE.reads(1).crashes(1),
                 NONE.reads(1).timeouts(1),
             ],
+            Self::Directories => vec![NONE.timeouts(2).crashes(1)],
             Self::Leases => vec![
                 NONE.reads(1).timeouts(1),
                 NONE.reads(1).timeouts(1).slips(1),
@@ -165,6 +172,7 @@ impl Setting {
     /// Returns bounds that can be explored in minutes.
     pub fn large(self) -> Vec<Bounds> {
         let larger = match self {
+            Self::Directories => Vec::new(),
             Self::Elections => vec![NONE.timeouts(2).stragglers(1), NONE.timeouts(2).crashes(1)],
             Self::Replication => vec![
                 NONE.proposals(2).heartbeats(1).stragglers(1),
@@ -210,10 +218,18 @@ impl Setting {
         }
     }
 
+    /// Returns the id of the replica that runs on this host.
+    pub(crate) fn replica_on(self, host: ReplicaId) -> ReplicaId {
+        match self {
+            Self::Directories => host.min(ReplicaId(2)),
+            _ => host,
+        }
+    }
+
     pub(crate) fn initial_members(self) -> Membership {
-        let members = (1..=3).map(|id| {
+        let members = (1..=self.replica_on(ReplicaId(3)).0).map(|id| {
             let role = match (self, id) {
-                (Self::Members, 3) => Role::Learner,
+                (Self::Members, 3) | (Self::Directories, 2) => Role::Learner,
                 _ => Role::Voter,
             };
             Member {
@@ -244,6 +260,7 @@ impl Setting {
             Self::Elections | Self::Replication | Self::Reads | Self::Leases | Self::Snapshots => {
                 Vec::new()
             }
+            Self::Directories => vec![vec![Change::Bind(two, crate::replica::directory_id(three))]],
             Self::Members => vec![
                 vec![Change::SetRole(three, Role::Voter)],
                 vec![

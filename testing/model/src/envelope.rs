@@ -7,6 +7,8 @@ use std::sync::Arc;
 use little_raft_core::message::Body;
 use little_raft_core::{Message, ReplicaId};
 
+use crate::replica::host_of;
+
 /// A message in transit.
 #[derive(Clone)]
 pub struct Envelope {
@@ -42,9 +44,13 @@ impl Envelope {
         &self.message
     }
 
-    /// Returns the sender and the receiver.
+    /// Returns the hosts of the sender and the receiver.
     pub(crate) fn link(&self) -> (ReplicaId, ReplicaId) {
-        (self.message.from, self.message.to)
+        let to = self
+            .message
+            .to_directory_id
+            .map_or(self.message.to, host_of);
+        (host_of(self.message.from_directory_id), to)
     }
 
     /// Returns a key that identifies the message, with its timestamp relative to `now`.

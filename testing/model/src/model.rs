@@ -30,7 +30,12 @@ impl Cluster {
     fn started(&self) -> State {
         let initial_members = self.setting.initial_members();
         let replicas = IDS.map(|id| {
-            let replica = Replica::new(id, initial_members.clone(), self.setting.shared_config());
+            let replica = Replica::new(
+                id,
+                self.setting.replica_on(id),
+                initial_members.clone(),
+                self.setting.shared_config(),
+            );
             let fingerprint = replica.fingerprint();
             (Arc::new(replica), fingerprint)
         });
@@ -96,6 +101,35 @@ impl Cluster {
         state
     }
 
+    /// Returns the state after the first attempt at each change, which only appends its probe.
+    fn probed(&self) -> State {
+        let mut state = self.elected();
+        (state.left.proposals, state.left.changes) = (0, u8::MAX);
+        for which in 0..self.setting.changes().len() {
+            state = self.after(&state, Action::Change(IDS[0], which));
+        }
+        while let Some(next) = self.settle_once(&state) {
+            state = next;
+        }
+        state
+    }
+
+    /// Returns the initial state of [`Setting::Directories`].
+    fn rebound(&self) -> State {
+        let [one, _, three] = IDS;
+        let mut state = self.elected();
+        (state.left.changes, state.left.crashes) = (1, 1);
+        state = self.after(&state, Action::Change(one, 0));
+        while let Some(letter) = state.letters.first().cloned() {
+            state = self.after(&state, Action::Deliver(letter));
+        }
+        while state.replica(three).is_flushing() {
+            state = self.after(&state, Action::Flush(three));
+        }
+        state.cut_off(one);
+        self.after(&state, Action::Crash(one))
+    }
+
     /// Returns the state after the next delivery or sync that has an effect, or `None` if there is
     /// none.
     fn settle_once(&self, state: &State) -> Option<State> {
@@ -111,7 +145,11 @@ impl Cluster {
     pub(crate) fn leaders_at_start(&self) -> usize {
         match self.setting {
             Setting::Elections => 0,
-            Setting::Replication | Setting::Members | Setting::Reads | Setting::Leases => 1,
+            Setting::Replication
+            | Setting::Members
+            | Setting::Reads
+            | Setting::Leases
+            | Setting::Directories => 1,
             Setting::Snapshots => 2,
         }
     }
@@ -224,7 +262,7 @@ impl State {
 
     /// Delivers a message. Returns whether the receiver changed its state or sent a message.
     fn arrive(&mut self, letter: &Envelope) -> bool {
-        let (to, message) = (letter.message().to, letter.message().clone());
+        let (to, message) = (letter.link().1, letter.message().clone());
         let before = self.replicas[Self::place(to)].1;
         let has_said = self.step(to, |replica| replica.step(Input::Message(message.into())));
         has_said || self.replicas[Self::place(to)].1 != before
@@ -277,6 +315,8 @@ impl Model for Cluster {
         let state = match self.setting {
             Setting::Elections => self.started(),
             Setting::Snapshots => self.replaced(),
+            Setting::Members => self.probed(),
+            Setting::Directories => self.rebound(),
             _ => self.elected(),
         };
         vec![State {

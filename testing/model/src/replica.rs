@@ -20,8 +20,13 @@ pub(crate) struct SharedConfig {
     pub(crate) leases: Option<Leases>,
 }
 
-pub(crate) fn directory_id(id: ReplicaId) -> u64 {
-    100 + id.0
+/// Returns the id of a host's data directory. Hosts are numbered like replicas.
+pub(crate) fn directory_id(host: ReplicaId) -> u64 {
+    100 + host.0
+}
+
+pub(crate) fn host_of(directory_id: u64) -> ReplicaId {
+    ReplicaId(directory_id - 100)
 }
 
 #[derive(Clone, Debug)]
@@ -56,6 +61,7 @@ pub(crate) struct Effects {
 
 impl Replica {
     pub(crate) fn new(
+        host: ReplicaId,
         id: ReplicaId,
         initial_members: Membership,
         shared_config: SharedConfig,
@@ -63,7 +69,7 @@ impl Replica {
         let disk = Disk::new(initial_members.clone());
         let machine = Machine::new(initial_members);
         Self {
-            raft: start(id, 1, &disk, 0, shared_config),
+            raft: start(host, id, 1, &disk, 0, shared_config),
             incarnation: 1,
             clock: 0,
             durable: disk.clone(),
@@ -75,8 +81,9 @@ impl Replica {
         }
     }
 
+    /// Returns the id of its host, which differs from the replica's only for a second directory.
     pub(crate) fn id(&self) -> ReplicaId {
-        self.raft.config().id
+        host_of(self.raft.config().directory_id)
     }
 
     pub(crate) fn is_flushing(&self) -> bool {
@@ -216,6 +223,7 @@ impl Replica {
         };
         self.raft = start(
             self.id(),
+            config.id,
             self.incarnation,
             &self.durable,
             self.clock,
@@ -251,6 +259,7 @@ fn at(clock: u64) -> Now {
 }
 
 fn start(
+    host: ReplicaId,
     id: ReplicaId,
     incarnation: u64,
     disk: &Disk,
@@ -260,7 +269,7 @@ fn start(
     let identity = Identity {
         cluster: 1,
         replica: id,
-        directory_id: directory_id(id),
+        directory_id: directory_id(host),
         incarnation,
         initial_members: Vec::new(),
     };

@@ -1,4 +1,4 @@
-//! End-to-end tests of the `jobs` binary. They share one test binary, so that they run concurrently.
+//! End-to-end tests of the `jobs` binary. They share one test binary in order to run concurrently.
 
 #[path = "../../../group/tests/common/mod.rs"]
 mod common;

@@ -20,7 +20,7 @@ pub async fn health(State(api): State<Arc<Api>>) -> Response {
     if let Some(reason) = NotReady::of_repair(&api.service.replica.status()) {
         return (StatusCode::SERVICE_UNAVAILABLE, reason.to_string()).into_response();
     }
-    match probe_readiness(|| probe(&api)).await {
+    match probe_readiness(|| api.service.replica.status(), || probe(&api)).await {
         Ok(()) => "OK".into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason.to_string()).into_response(),
     }

@@ -12,7 +12,7 @@ codec_enum! {
     Role as "member role" { Voter = 0, Learner = 1 }
     Rejection as "refusal" {
         NoLeader = 0, Transferring = 1, Busy = 2, DiskFull = 3, OtherVersion(version) = 4, Change(error) = 5, Gap(last) = 6,
-        Witness = 7, PrefixInUse = 8,
+        Witness = 7, PrefixInUse = 8, ApplyPaused = 9,
     }
     Change as "change" {
         Add(member) = 0, Remove(id) = 1, SetRole(id, role) = 2, SetAddress(id, address) = 3,
@@ -22,6 +22,7 @@ codec_enum! {
         InProgress = 0, Unknown(id) = 1, Known(id) = 2, AddressInUse(address, by) = 3, NoVoters = 4,
         Lagging(id, entries) = 5, Timing(timing) = 6, Unreadable = 7,
         NoQuorum(absent) = 8, Witness(id) = 9, NoEligibleLeader = 10, StillActive(id) = 11, NewerLog(id) = 12,
+        Unconfirmed = 13,
     }
 }
 
@@ -29,10 +30,11 @@ codec_struct! {
     ReplicaId { 0 }
     Position { term, index }
     Member { id, directory_id, address, role, next_role, promote_when_caught_up, replaces, priority, witness }
-    Membership { version, members, timing, instance }
+    Membership { version, members, timing, instance, token_hash }
     Timing { heartbeat, election }
     Identity { cluster, replica, directory_id, incarnation, initial_members }
-    HardState { term, vote, committed, replaced_in, diverged_at, lost_up_to }
+    HardState { term, vote, committed, replaced_in, diverged_at, lost_up_to, is_rolled_back }
+    Vote { candidate, directory_id }
     SnapshotMeta { position, membership, terms }
 }
 
@@ -115,7 +117,7 @@ codec_struct! {
     Leases { longest, drift }
     Config {
         cluster, id, directory_id, incarnation, has_joined, timing, witness, leases, bootstrap_wait, requests_readmission, seed, message_bytes_max,
-        in_flight_bytes_max, in_flight_messages_max, uncommitted_bytes_max, cache_bytes_max, apply_bytes_max
+        in_flight_bytes_max, in_flight_messages_max, uncommitted_bytes_max, cache_bytes_max, apply_bytes_max, is_restored, token_hash
     }
     Now { monotonic, wall }
     LeaderQuery { from, number, term, index, time, query }
@@ -132,21 +134,23 @@ codec_enum! {
         Wake = 0, Message(message) = 1, Unreachable(peer) = 2, Propose { number, proposal } = 3, Read(ticket) = 4,
         Query(number, query) = 5, Answer(query, answer) = 6, Flushed(write) = 7, Applied(index) = 8,
         Fetched(to, entries) = 9, SetTiming(timing) = 10, Compact(index) = 11, SnapshotStored(base) = 12,
-        HasDiskSpace(has_disk_space) = 13, TransferLeadership(to) = 14, ApplyStalled(is_stalled) = 15
+        HasDiskSpace(has_disk_space) = 13, TransferLeadership(to) = 14, ApplyStalled(is_stalled) = 15, ApplyPaused(is_paused) = 16, FoundOriginal(peer) = 17
     }
     Apply as "batch" { Nothing = 0, Entries(slices) = 1, Stored { first, last } = 2 }
     RaftEvent as "event" {
         Leadership { term, leader, state } = 0, Campaigns(campaign) = 1, VoteRejected(candidate, reason) = 2,
         SteppedDown(reason) = 3, Removed = 4, Replaced(version) = 5, Diverged(at) = 6, StaleStart = 7, Matches(member) = 8,
-        LostEntries(member, at) = 9, WitnessMismatch = 10, Ignored(from, reason) = 11, Duplicate(peer) = 12
+        LostEntries(member, at) = 9, WitnessMismatch = 10, Ignored(from, reason) = 11, Duplicate(peer) = 12,
+        RolledBack = 13
     }
     Campaign as "campaign" { Silence(leader, time) = 0, Transfer(leader) = 1 }
     VoteRejection as "vote rejection reason" { HasLeader(leader) = 0, StaleLog(last) = 1, StaleTerm = 2, Voted(other) = 3, MayNotVote = 4 }
     StepDown as "step-down reason" {
-        Transferred(to) = 0, HigherTerm(by) = 1, NoContact = 2, SlowDisk = 3, NoProgress = 4, NotAVoter = 5
+        Transferred(to) = 0, HigherTerm(by) = 1, NoContact = 2, SlowDisk = 3, NoProgress = 4, NotAVoter = 5, OtherLeader(rival) = 6
     }
     IgnoreReason as "ignore reason" {
         OtherRecipient = 0, SenderDirectoryId = 1, RecipientDirectoryId = 2, StaleIncarnation = 3, DistantTerm = 4,
-        OtherInstance = 5
+        OtherInstance = 5,
+        RolledBack = 6
     }
 }

@@ -25,21 +25,28 @@ impl Common {
         known.contains(&position.index) && !self.log.contains(position)
     }
 
-    /// Reports the divergence once it is durable.
-    pub(crate) fn report_divergence(&mut self) {
-        let durable = self
-            .status
-            .diverged_at()
-            .filter(|_| self.disk.is_hard_state_durable());
-        self.out.events.extend(durable.map(RaftEvent::Diverged));
+    /// Reports why the replica has halted, once that is durable.
+    pub(crate) fn report_halt(&mut self) {
+        let event = match self.status {
+            MemberStatus::Diverged { at } => RaftEvent::Diverged(at),
+            MemberStatus::RolledBack => RaftEvent::RolledBack,
+            _ => return,
+        };
+        if self.disk.is_hard_state_durable() {
+            self.out.events.push(event);
+        }
     }
 }
 
 impl Raft {
     /// Records that the leader's entry at this position conflicts with a committed entry.
     pub(crate) fn diverge(&mut self, at: Position) {
+        self.halt(MemberStatus::Diverged { at });
+    }
+
+    pub(super) fn halt(&mut self, status: MemberStatus) {
         self.become_follower(self.common.term, None);
-        self.common.status = MemberStatus::Diverged { at };
+        self.common.status = status;
         self.common.disk.save_hard_state();
     }
 }

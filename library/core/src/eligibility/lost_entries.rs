@@ -17,7 +17,7 @@
 //! undetected, and `divergence.rs` protects the last copy.
 
 use crate::raft::Common;
-use crate::{Position, RaftEvent};
+use crate::{Position, RaftEvent, Vote};
 
 impl Common {
     /// Compares the log with the index that this replica has acknowledged to the current leader.
@@ -34,7 +34,8 @@ impl Common {
         self.disk.save_hard_state();
         if let Some(at) = lost_up_to {
             // The vote of this term may be lost too. Recording a vote for the leader is harmless.
-            self.vote = self.vote.or(self.leader);
+            let vote_for = |id| Vote::new(id, self.directory_id_of(id).unwrap_or(0));
+            self.vote = self.vote.or(self.leader.map(vote_for));
             let event = RaftEvent::LostEntries(self.config.id, at);
             self.out.events.push(event);
         }

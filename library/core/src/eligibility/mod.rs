@@ -5,16 +5,19 @@
 //! - `instance.rs`, `admission.rs` and `incarnation.rs` identify the cluster, the data directories
 //!   and the processes, and filter messages accordingly.
 //! - `bootstrap.rs` and `removal.rs` cover the start and the end of a membership.
-//! - `readmission.rs`, `lost_entries.rs` and `divergence.rs` cover data loss.
+//! - `readmission.rs`, `lost_entries.rs`, `divergence.rs`, `rollback.rs` and `duplicate.rs` cover
+//!   data loss.
 
 mod admission;
 mod bootstrap;
 mod divergence;
+mod duplicate;
 mod incarnation;
 mod instance;
 mod lost_entries;
 mod readmission;
 mod removal;
+mod rollback;
 
 use alloc::collections::BTreeSet;
 
@@ -25,7 +28,7 @@ pub use readmission::DEMOTION_SILENCE;
 use crate::raft::Common;
 use crate::{HardState, Position, ReplicaId, codec_enum};
 
-/// The status of this replica in its cluster. The last two cases are persisted in [`HardState`],
+/// The status of this replica in its cluster. The last three cases are persisted in [`HardState`],
 /// and the others are derived again after a restart.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum MemberStatus {
@@ -45,12 +48,14 @@ pub(crate) enum MemberStatus {
     Wiped { version: u64 },
     /// The leader's entry at this position conflicts with a locally committed entry.
     Diverged { at: Position },
+    /// The data directory is an outdated copy.
+    RolledBack,
 }
 
 codec_enum! {
     MemberStatus as "member status" {
         Joining = 0, Bootstrapping { silent, until } = 1, Member = 2, Removed { version } = 3,
-        Wiped { version } = 4, Diverged { at } = 5
+        Wiped { version } = 4, Diverged { at } = 5, RolledBack = 6
     }
 }
 
@@ -65,6 +70,7 @@ enum Rights {
 impl MemberStatus {
     pub(crate) fn new(hard_state: &HardState) -> Self {
         match (hard_state.diverged_at, hard_state.replaced_in) {
+            _ if hard_state.is_rolled_back => Self::RolledBack,
             (Some(at), _) => Self::Diverged { at },
             (None, Some(version)) => Self::Wiped { version },
             (None, None) => Self::Joining,
@@ -76,6 +82,11 @@ impl MemberStatus {
             return None;
         };
         Some(version)
+    }
+
+    /// Returns whether the replica has permanently stopped participating in the cluster.
+    pub(crate) fn is_halted(&self) -> bool {
+        matches!(self, Self::Diverged { .. } | Self::RolledBack)
     }
 
     pub(crate) fn diverged_at(&self) -> Option<Position> {
@@ -108,7 +119,7 @@ impl Common {
             MemberStatus::Wiped { .. } if self.is_bound_by(membership) => Rights::VoteAndCampaign,
             // An earlier data directory with this id may already have voted.
             MemberStatus::Bootstrapping { .. } | MemberStatus::Wiped { .. } => Rights::None,
-            MemberStatus::Diverged { .. } => Rights::None,
+            MemberStatus::Diverged { .. } | MemberStatus::RolledBack => Rights::None,
         }
     }
 
@@ -131,6 +142,6 @@ impl Common {
     pub(crate) fn is_eligible_to_lead(&self) -> bool {
         let (id, log) = (self.config.id, &self.log);
         let votes = log.membership().is_voter(id) || log.membership_at(self.committed).is_voter(id);
-        votes && !self.config.witness && self.has_disk_space
+        votes && !self.config.witness && self.has_disk_space && !self.is_apply_paused
     }
 }

@@ -89,22 +89,8 @@ impl Leader {
         } else if last > common.log.last() {
             // The cluster has lost entries, and this member may have the last copy.
             Err(ChangeError::NewerLog(id))
-        } else if let Some(lagging) = self.lagging_voter_without(common, id) {
-            Err(ChangeError::Lagging(lagging, self.lag(common, lagging)))
         } else {
             Ok(())
         }
-    }
-
-    /// Returns a lagging voter, unless a quorum of the voters other than `demoted` has caught up. A
-    /// demotion takes effect when it is appended, so commits would pause until that is the case.
-    fn lagging_voter_without(&self, common: &Common, demoted: ReplicaId) -> Option<ReplicaId> {
-        let wanted = common.committed.min(self.last_at_heartbeat);
-        let voters = common.log.membership().voters();
-        let (ready, lagging): (Vec<_>, Vec<_>) = voters
-            .filter(|id| *id != demoted)
-            .partition(|id| self.has_caught_up(common, *id, wanted));
-        let has_quorum = ready.len() > lagging.len();
-        lagging.first().copied().filter(|_| !has_quorum)
     }
 }

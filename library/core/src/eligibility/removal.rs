@@ -62,7 +62,9 @@ impl Common {
             return;
         }
         match self.status {
-            MemberStatus::Joining | MemberStatus::Diverged { .. } => return,
+            MemberStatus::Joining | MemberStatus::Diverged { .. } | MemberStatus::RolledBack => {
+                return;
+            }
             MemberStatus::Removed { version: known } if version <= known => return,
             MemberStatus::Member | MemberStatus::Removed { .. } => {
                 self.status = MemberStatus::Removed { version }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use little_raft_core::{
     Config, HardState, Identity, Input, InstanceId, Leases, Member, Membership, Position,
-    ReplicaId, SnapshotMeta,
+    ReplicaId, SnapshotMeta, Vote,
 };
 
 use super::machine::{Disk, Machine};
@@ -164,7 +164,9 @@ fn set_disk(disk: &mut Disk, words: &Words<'_>) {
         term: words
             .number("term")
             .unwrap_or(last.term.max(disk.hard_state.term)),
-        vote: words.number("vote").map(ReplicaId),
+        vote: words
+            .number("vote")
+            .map(|id| Vote::new(ReplicaId(id), 100 + id)),
         committed: words
             .number("committed")
             .unwrap_or(disk.hard_state.committed),

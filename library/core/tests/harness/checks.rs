@@ -78,7 +78,7 @@ impl World {
         let disk = &self.machines[&message.from.0].disk;
         let has_voted = |candidate| {
             let hard = disk.hard_state;
-            hard.term == message.term && hard.vote == Some(candidate)
+            hard.term == message.term && hard.vote.map(|vote| vote.candidate) == Some(candidate)
         };
         let is_kept = match &message.body {
             Body::RequestVote(vote) => vote.kind == VoteKind::PreVote || has_voted(message.from),

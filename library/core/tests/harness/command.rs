@@ -21,7 +21,9 @@
 //! propose 1 "x" kind=skip    proposes an entry of the agreement to skip a poison entry
 //! change 1 add:4 remove:2 voter:4 learner:2 spare:4 witness:4 address:2:x priority:2:5
 //!     timing:10ms:100ms readmit:2:5@1 [expecting=2]
-//!                            proposes a membership change; `spare` adds a learner
+//!                            proposes a membership change; `spare` adds a learner; if the leader
+//!                            appends a probe, quietly settles and retries, unless `retry=no`
+//! probe 1 remove:2           like `change`, but stops before the retry
 //! read 1 r                   starts a linearizable read named r
 //! ask 1 "x" | answer 1       sends a leader query, or responds to the oldest one
 //! transfer 1 [to 2]          transfers leadership
@@ -99,13 +101,19 @@ impl World {
                 let query = self.machine(id(1)).asked.pop_front();
                 let query = query.expect("a query should be pending");
                 let answer = query.query.to_ascii_uppercase().into();
-                self.step(id(1), Input::Answer(query, answer));
+                self.step(id(1), Input::Answer(query, Some(answer)));
             }
             "transfer" => {
                 let to = words.words.get(3).map(|id| ReplicaId(number(id)));
                 self.step(id(1), Input::TransferLeadership(to));
             }
-            "change" => self.change(&words),
+            "change" => {
+                if words.option("retry") != Some("no") && self.needs_probe(&words) {
+                    self.probe(&words);
+                }
+                self.change(&words);
+            }
+            "probe" => self.probe(&words),
             "join" => self.join(&words),
             // The safety checks assume that there is only one cluster.
             "unchecked" => self.skips_safety_checks = true,
@@ -284,7 +292,27 @@ impl World {
         (words.number("prefix").unwrap_or(own) << 32) + ticket + 1
     }
 
+    fn needs_probe(&mut self, words: &Words<'_>) -> bool {
+        let input = self.change_input(words);
+        let machine = self.machine(words.id(1));
+        let (mut copy, now) = (machine.raft().clone(), machine.now());
+        copy.step(now, input);
+        copy.last() > machine.raft().last() && copy.membership() == machine.raft().membership()
+    }
+
+    fn probe(&mut self, words: &Words<'_>) {
+        self.quietly(|world| {
+            world.change(words);
+            world.settle();
+        });
+    }
+
     fn change(&mut self, words: &Words<'_>) {
+        let input = self.change_input(words);
+        self.step(words.id(1), input);
+    }
+
+    fn change_input(&mut self, words: &Words<'_>) -> Input {
         let changes: Vec<Change> = words.words[2..].iter().map(|word| change(word)).collect();
         let ticket = self.ticket(&words.words[2..].join(" "));
         let proposal = Proposal {
@@ -292,7 +320,7 @@ impl World {
             ..Proposal::changes(&changes)
         };
         let number = self.number(words, ticket);
-        self.step(words.id(1), Input::Propose { number, proposal });
+        Input::Propose { number, proposal }
     }
 
     fn take(&mut self, words: &Words<'_>) -> Vec<Message> {

@@ -36,7 +36,7 @@ fn entries(entries: &[Entry]) -> String {
 pub fn write(write: &Write, before: (u64, Option<u64>)) -> String {
     let mut parts = Vec::new();
     let hard_state = write.hard_state;
-    let vote = hard_state.vote.map(|vote| vote.0);
+    let vote = hard_state.vote.map(|vote| vote.candidate.0);
     if (hard_state.term, vote) != before {
         let vote = vote.map_or("no vote".into(), |vote| format!("vote for {vote}"));
         parts.push(format!("term {}, {vote}", hard_state.term));
@@ -124,7 +124,9 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         Body::ReadIndex(_) => "ReadIndex".into(),
         Body::ReadIndexReply { index, .. } => format!("ReadIndex is {index}"),
         Body::Query(_, query) => format!("Query {}", payload(query)),
-        Body::Answer(_, answer) => format!("Answer {}", payload(answer)),
+        Body::Duplicate(peer) => format!("Duplicate of the cluster of {peer}"),
+        Body::Answer(_, None) => "Answer (failed)".into(),
+        Body::Answer(_, Some(answer)) => format!("Answer {}", payload(answer)),
         Body::TimeoutNow => "TimeoutNow".into(),
         Body::Replaced(version) => format!("Replaced in membership v{version}"),
     }

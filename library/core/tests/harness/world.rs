@@ -172,7 +172,7 @@ impl World {
                 .iter()
                 .filter(|entry| entry.proposal >> 32 == prefix);
             proposed.extend(own.map(|entry| (entry.proposal, Ok(entry.position))));
-            let known = (before.term, before.vote.map(|vote| vote.0));
+            let known = (before.term, before.vote.map(|vote| vote.candidate.0));
             self.print_detail(format!("{id} disk   {}", transcript::write(&write, known)));
             self.machine(id)
                 .writes
@@ -214,7 +214,7 @@ impl World {
             let what = self.tickets[ticket as usize].clone();
             self.print_answer(format!(
                 "{id} gets the response to {what}: {}",
-                transcript::payload(&answer)
+                transcript::payload(&answer.expect("query should succeed"))
             ));
         }
         if let Some(base) = outputs.install {

@@ -11,7 +11,7 @@ use little_raft_core::message::{
 use little_raft_core::{
     Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, InstanceId,
     Member, Membership, Message, Position, Proposal, Rejection, ReplicaId, Role, SnapshotMeta,
-    Timing,
+    Timing, Vote,
 };
 
 /// A generator of random values of all types.
@@ -186,6 +186,7 @@ impl Any {
             // The highest bit of the term is a flag.
             position: Position::new(index, term >> 1),
             membership: Membership {
+                token_hash: self.maybe(Self::number),
                 version: self.number(),
                 members: self.some(Self::member),
                 timing: self.maybe(Self::timing),
@@ -263,7 +264,7 @@ impl Any {
             16 => Body::BeginLogAfter(self.base().into()),
             15 => Body::LaterIncarnation(self.number()),
             13 => Body::Query(self.number(), self.payload()),
-            14 => Body::Answer(self.number(), self.payload()),
+            14 => Body::Answer(self.number(), self.maybe(Self::payload)),
             18 => Body::ReleaseEntries(self.number()),
             17 => Body::Readmit {
                 of: self.number(),
@@ -328,7 +329,8 @@ fn values_round_trip() {
         check_round_trip(&any.change());
         check_round_trip(&HardState {
             term: any.number(),
-            vote: any.maybe(Any::id),
+            vote: any.maybe(|any| Vote::new(any.id(), any.number())),
+            is_rolled_back: any.maybe(Any::id).is_some(),
             committed: any.number(),
             replaced_in: any.maybe(Any::number),
             diverged_at: any.maybe(Any::position),
@@ -462,7 +464,7 @@ fn message_encoding_is_stable() {
         bytes.collect()
     };
     let expected = [
-        "06".to_owned(),                     // version
+        "07".to_owned(),                     // version
         numbers(&[9]) + "00",                // cluster, instance
         numbers(&[2, 3, 0xf0, 0xb0]),        // from, to, from_directory_id, bound_in
         "01".to_owned() + &numbers(&[0xf1]), // to_directory_id

@@ -424,7 +424,7 @@ impl Any {
             _ => match self.below(9) {
                 0 => Body::ReadIndex(number),
                 4 => Body::Query(number, Bytes::from_static(b"?")),
-                5 => Body::Answer(number, Bytes::from_static(b"!")),
+                5 => Body::Answer(number, Some(Bytes::from_static(b"!"))),
                 1 => Body::ReadIndexReply {
                     number,
                     index: self.number(last),

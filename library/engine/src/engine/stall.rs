@@ -6,6 +6,8 @@
 //! stalled, and has stayed ahead for several election timeouts.
 
 use std::mem;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use little_raft_core::message::AppendEntriesReply;
@@ -20,6 +22,8 @@ use crate::raw::RawStateMachine;
 const STALL_TIMEOUTS: u64 = 5;
 /// The minimum number of election timeouts between an election or a transfer and the next transfer.
 const TRANSFER_TIMEOUTS: u64 = 10;
+/// How long the encoding of a snapshot counts as progress, in nanoseconds. It may be deadlocked.
+const ENCODING_MAX: u64 = 60_000_000_000;
 
 /// The state of stall detection. Times are on the monotonic clock.
 #[derive(Default)]
@@ -30,6 +34,10 @@ pub(super) struct Stall {
     is_reported: bool,
     /// When leadership last changed, or a transfer was last started.
     pub(super) last_transfer: u64,
+    /// Set by the applier while it encodes a snapshot, which counts as progress.
+    is_encoding: Arc<AtomicBool>,
+    /// When that flag was last found to be clear.
+    not_encoding_at: u64,
 }
 
 struct Work {
@@ -44,6 +52,10 @@ struct Work {
 }
 
 impl<M: RawStateMachine> Engine<M> {
+    pub(crate) fn watch_encoding(&mut self, is_encoding: Arc<AtomicBool>) {
+        self.stall.is_encoding = is_encoding;
+    }
+
     /// Restarts the stall timer, because the applier has made progress or is no longer idle.
     pub(super) fn restart_stall_timer(&mut self, now: Now) {
         self.stall.work = (self.applying > self.applied.index).then_some(Work {
@@ -57,6 +69,11 @@ impl<M: RawStateMachine> Engine<M> {
     /// replica as its successor. The check needs no timer of its own, because it always runs before
     /// this replica sends a reply.
     pub(super) fn report_stall(&mut self, now: Now) {
+        if !self.stall.is_encoding.load(Ordering::Relaxed) {
+            self.stall.not_encoding_at = now.monotonic;
+        } else if now.monotonic < self.stall.not_encoding_at + ENCODING_MAX {
+            self.restart_stall_timer(now);
+        }
         let limit = STALL_TIMEOUTS * self.election_nanos();
         let work = self.stall.work.as_ref();
         let is_stalled = work.is_some_and(|work| now.monotonic >= work.since + limit);

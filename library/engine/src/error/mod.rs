@@ -103,8 +103,8 @@ pub enum ReadError {
     /// A snapshot cannot be taken or stored. The log is kept.
     #[error("cannot take a snapshot: {0}")]
     Snapshot(Arc<str>),
-    /// The read closure panicked. The replica keeps running.
-    #[error("the read closure panicked")]
+    /// The read closure or the leader's `answer` panicked. The replica keeps running.
+    #[error("the read or query panicked; a retry would probably panic too")]
     Panicked,
 }
 
@@ -202,6 +202,9 @@ pub enum MembersError {
     /// The leader's disk is full.
     #[error("the leader's disk is full; nothing was changed; free up disk space on the leader")]
     DiskFull,
+    /// An error has paused the leader's state machine, and no other replica can take over.
+    #[error("the leader cannot apply entries; nothing was changed; see the leader's status")]
+    ApplyPaused,
     /// Another membership change was still in progress when the request timed out.
     #[error(
         "another membership change is still in progress; nothing was changed; retry when that \
@@ -282,9 +285,12 @@ fn describe(error: &ChangeError) -> String {
         ChangeError::NoQuorum(absent) => {
             let absent = list(absent);
             format!(
-                "there would be no quorum without {absent} (currently unreachable); restore \
-                 connectivity, or remove unreachable members first"
+                "there would be no quorum without {absent} (unreachable, lagging or unable to \
+                 write); repair or remove such members first"
             )
+        }
+        ChangeError::Unconfirmed => {
+            "the new voters have not confirmed in time that they can write; try again".into()
         }
         ChangeError::NoEligibleLeader => {
             "too few full replicas have caught up, and witnesses do not keep all log entries; \
@@ -408,21 +414,30 @@ pub enum StopReason {
         "the other replicas have lost committed entries: their log differs at {at}, most likely \
          because one of them was restored from an older copy of its data directory; this replica \
          may have the only complete copy of the data, so keep its directory, stop the others, and \
-         recover the cluster from it"
+         recover the cluster from it; if this replica was itself restored from an older copy, \
+         move its directory aside instead"
     )]
     ClusterLostEntries {
         /// The position at which the leader's log differs.
         at: Position,
     },
-    /// The replica lost its data and bootstrapped a new cluster, although the original cluster
+    /// The replica became leader from an outdated copy of its data directory. Its data is kept,
+    /// because clients may have written to it, and it refuses to start again.
+    #[error(
+        "this replica's data directory is an outdated copy: another leader of its term has a \
+         newer membership; save any data written since it was restored, move the directory \
+         aside, and join the cluster again"
+    )]
+    RolledBack,
+    /// A member lost its data and bootstrapped this cluster, although the original cluster
     /// still exists. Its data is kept, because clients may have written to it.
     #[error(
-        "this replica bootstrapped a new cluster, but replica {peer} belongs to an older cluster \
-         with the same settings that still lists it; save any data written since, move the data \
-         directory aside, and join the older cluster"
+        "this cluster was bootstrapped after a loss of data, but replica {peer} belongs to an \
+         older cluster with the same settings that is still running; save any data written \
+         since, move the data directory aside, and join the older cluster"
     )]
     ClusterConflict {
-        /// The member of the original cluster that contacted this replica.
+        /// A member of the original cluster.
         peer: ReplicaId,
     },
     /// The replica started empty while its peers were down, and they have since turned out to
@@ -476,11 +491,13 @@ pub enum StopReason {
         /// The index at which the states were compared.
         index: u64,
     },
-    /// The state machine panicked while applying a command. Restart with a fixed binary, or skip
-    /// the entry.
-    #[error("the state machine panicked at entry {entry}: {text}")]
+    /// The state machine panicked while applying a command or handling its timer.
+    #[error(
+        "the state machine panicked at entry {entry}: {text}; restart with a fixed binary, or \
+         skip the entry on each replica that stops at it"
+    )]
     Command {
-        /// The entry that contains the command.
+        /// The entry that was being applied.
         entry: EntryId,
         /// The panic message.
         text: Arc<str>,

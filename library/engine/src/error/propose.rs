@@ -32,6 +32,9 @@ pub enum ProposeError {
     /// The leader's disk is full, and no other replica can take over. Nothing was proposed.
     #[error("the leader's disk is full; nothing was proposed; free up disk space on the leader")]
     DiskFull,
+    /// An error has paused the leader's state machine, and no other replica can take over.
+    #[error("the leader cannot apply entries; nothing was proposed; see the leader's status")]
+    ApplyPaused,
     /// The command cannot be encoded, or the encoded command cannot be decoded. Nothing was
     /// proposed.
     #[error("the command could not be encoded and decoded: {0}; nothing was proposed")]
@@ -72,8 +75,8 @@ pub enum ProposeError {
     /// sessions. This attempt was not applied, and the outcome of earlier attempts can no longer be
     /// determined.
     #[error(
-        "session {session} has expired or was never registered; this attempt was not applied; \
-         register a new session"
+        "session {session} has expired or was never registered; this attempt was not applied, but \
+         an earlier one may have been; check the state before retrying in a new session"
     )]
     SessionExpired {
         /// The session id.
@@ -84,7 +87,7 @@ pub enum ProposeError {
     /// an earlier attempt may have been.
     #[error(
         "the response to command {number} of the session is no longer cached; this attempt was \
-         not applied"
+         not applied, but an earlier one may have been"
     )]
     Settled {
         /// The command's sequence number.
@@ -94,8 +97,8 @@ pub enum ProposeError {
     /// this attempt was not applied. A retry must encode to the same bytes. For example, a rebuilt
     /// `HashMap` may encode its entries in a different order.
     #[error(
-        "sequence number {number} was already used for a different command; this command was not \
-         applied; use a new number"
+        "a command with sequence number {number} was already applied, but had a different \
+         encoding; this attempt was not applied; if it is a retry, do not propose it again"
     )]
     NumberTaken {
         /// The command's sequence number.

@@ -93,6 +93,9 @@ pub enum StartError {
         /// The position at which the leader's log differs.
         at: Position,
     },
+    /// During an earlier run, the data directory was found to be an outdated copy.
+    #[error("{}", StopReason::RolledBack)]
+    RolledBack,
     /// The storage cannot be opened or used.
     #[error("{0}{hint}", hint = hint(.0))]
     Storage(#[from] StorageError),

@@ -141,7 +141,8 @@ impl Observer {
     pub fn emit(&self, event: &Event) {
         self.log(event);
         if let Some(listener) = &self.listener {
-            listener(event);
+            // The panic has been logged, and there is no request to fail.
+            drop(crate::callback::read_only("observer", || listener(event)));
         }
     }
 
@@ -158,7 +159,10 @@ impl Observer {
             Event::Sent(..) | Event::Received(..) | Event::Unreachable(_) => {}
             // Followed by a `Stopped` event, which has more detail.
             Event::Raft(
-                RaftEvent::Removed | RaftEvent::Diverged(_) | RaftEvent::WitnessMismatch,
+                RaftEvent::Removed
+                | RaftEvent::Diverged(_)
+                | RaftEvent::RolledBack
+                | RaftEvent::WitnessMismatch,
             ) => {}
             // These events are frequent, because a partitioned replica campaigns repeatedly and its
             // peers reject every vote request.

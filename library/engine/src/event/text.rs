@@ -123,6 +123,13 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
                 "stepped down: could neither commit nor transfer leadership for five election \
                  timeouts"
             }
+            StepDown::OtherLeader(rival) => {
+                return write!(
+                    f,
+                    "stepped down: {rival} leads the same term, so a member was restored from an \
+                     old copy; the states may have diverged, so keep all data directories"
+                );
+            }
             StepDown::NotAVoter => "stepped down: no longer a voter",
             other => return write!(f, "stepped down: {other:?}"),
         }),
@@ -137,6 +144,7 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
             f,
             "the leader's log conflicts with the committed entry at {at}"
         ),
+        RaftEvent::RolledBack => f.write_str("the data directory is an outdated copy"),
         RaftEvent::StaleStart => f.write_str(
             "peers have seen a later incarnation of this replica: either the clock went \
              backwards, or a second process is running with a copy of the data directory and must \
@@ -221,6 +229,9 @@ pub(crate) fn explain(reason: IgnoreReason) -> &'static str {
         IgnoreReason::StaleIncarnation => {
             "its messages are from an earlier incarnation, or a second process is running with a \
              copy of its data directory and must be stopped"
+        }
+        IgnoreReason::RolledBack => {
+            "it leads the same term from an outdated copy of its data directory, and must stop"
         }
         IgnoreReason::DistantTerm => {
             "its term is at least a million ahead, so this replica raises its own term in bounded \

@@ -5,12 +5,13 @@ use crate::raw::Kind;
 use std::collections::VecDeque;
 use std::io::{self, SeekFrom};
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use little_raft_core::{Apply, Entry as LogEntry, LeaderQuery, Position, ReplicaId, SnapshotMeta};
 
+use crate::callback::read_only;
 use crate::entry_id::EntryId;
 use crate::error::{ProposeError, ReadError, StopReason, StorageError, UnknownCause};
 use crate::event::Observer;
@@ -20,10 +21,10 @@ use crate::machine::retry::{Pause, Retry};
 use crate::machine::versions::Versions;
 use crate::pending::Answer;
 use crate::raw::RawStateMachine;
-use crate::requests::outcome::Waiter;
+use crate::requests::outcome::{ProposalResult, Waiter};
 use crate::requests::reads::ReadTask;
 use crate::snapshots::source::Source;
-use crate::snapshots::stream::{FullSnapshot, unless_panicking};
+use crate::snapshots::stream::FullSnapshot;
 use crate::storage::{LogReader, SnapshotFiles};
 
 /// The maximum size of one read from the log, in bytes.
@@ -47,6 +48,11 @@ pub struct Applier<M: RawStateMachine> {
     since_count: u64,
     since_bytes: usize,
     saving: bool,
+    /// Set while an in-memory state is being copied or encoded for a snapshot.
+    pub(crate) is_encoding: Arc<AtomicBool>,
+    /// The reason why the last attempt to take or save a snapshot failed, if it did.
+    snapshot_error: Option<Arc<str>>,
+    trace: Option<Box<dyn ApplyTrace>>,
     /// Pending snapshot requests, each with the index that the snapshot must cover.
     asked: Vec<(u64, Answer<u64, ReadError>)>,
     /// The newest saved snapshot. Always `None` for a durable state machine.
@@ -68,6 +74,14 @@ pub struct Applier<M: RawStateMachine> {
     reported_versions: Versions,
     /// Receives warnings about non-fatal failures.
     pub observer: Option<Observer>,
+}
+
+/// Records the entry that is being applied, so that it is known even if the process aborts.
+pub trait ApplyTrace: Send + Sync {
+    /// Called before the entry is applied. An error stops the replica.
+    fn begin(&self, entry: EntryId) -> Result<(), StopReason>;
+    /// Called afterward, unless applying has panicked. An error stops the replica.
+    fn end(&self, entry: EntryId) -> Result<(), StopReason>;
 }
 
 /// The snapshot policy and the session limit.
@@ -180,8 +194,8 @@ pub struct ApplyOutcome<M: RawStateMachine> {
     pub job: Option<Job<M::Snapshot>>,
     /// The follower for which no snapshot could be created.
     pub source_failed: Option<ReplicaId>,
-    /// A leader query and the state machine's answer.
-    pub answered: Option<(LeaderQuery, Bytes)>,
+    /// A leader query and the state machine's answer, which is `None` after a panic.
+    pub answered: Option<(LeaderQuery, Option<Bytes>)>,
 }
 
 /// A long-running job that only needs a view of the state.
@@ -221,6 +235,9 @@ impl<M: RawStateMachine> Applier<M> {
             since_count: 0,
             since_bytes: 0,
             saving: false,
+            is_encoding: Arc::default(),
+            snapshot_error: None,
+            trace: None,
             asked: Vec::new(),
             until_install: None,
             observer: None,
@@ -281,13 +298,21 @@ impl<M: RawStateMachine> Applier<M> {
             // not need an answer.
             ApplyWork::LeaderQuery(_) if self.until_install.is_some() => {}
             ApplyWork::LeaderQuery(query) => {
-                let answer = self.state.machine.answer(&query);
+                let answer = read_only("answer", || self.state.machine.answer(&query)).ok();
                 done.answered = Some((query, answer));
             }
-            ApplyWork::Source(wanted) => match self.source(wanted) {
-                Some(source) => done.job = Some(Job::Serve(wanted.to, source)),
-                None => done.source_failed = Some(wanted.to),
-            },
+            ApplyWork::Source(wanted) => {
+                done.job = self
+                    .source(wanted)
+                    .map(|source| Job::Serve(wanted.to, source));
+                done.source_failed = done.job.is_none().then_some(wanted.to);
+                // These are the only snapshots that a durable state machine takes.
+                if self.state.is_durable() {
+                    let text =
+                        |to| format!("cannot create a snapshot for {to}; see the log").into();
+                    self.snapshot_error = done.source_failed.map(text);
+                }
+            }
             ApplyWork::Fetch(wanted, found) => {
                 if let Some(source) = self.source(wanted) {
                     // The member may have disconnected.
@@ -307,7 +332,7 @@ impl<M: RawStateMachine> Applier<M> {
             ApplyWork::Saved(saved) => {
                 self.saving = false;
                 match saved {
-                    Ok(base) => self.newest = Some(base),
+                    Ok(base) => (self.newest, self.snapshot_error) = (Some(base), None),
                     Err(cause) => self.reject_snapshots(cause),
                 }
                 self.plan_next();
@@ -384,6 +409,16 @@ impl<M: RawStateMachine> Applier<M> {
         self.state.retry = Retry(Some(Box::new(pause)));
     }
 
+    /// Reports each entry to `trace`.
+    pub fn trace_with(&mut self, trace: impl ApplyTrace + 'static) {
+        self.trace = Some(Box::new(trace));
+    }
+
+    /// Returns the reason why the last attempt to take or save a snapshot failed, if it did.
+    pub fn snapshot_error(&self) -> Option<&Arc<str>> {
+        self.snapshot_error.as_ref()
+    }
+
     /// Marks an entry to be skipped instead of applied.
     pub fn skip(&mut self, entry: EntryId) {
         self.state.to_skip.push(entry);
@@ -444,7 +479,16 @@ impl<M: RawStateMachine> Applier<M> {
 
     /// Returns a view of the applied state.
     pub fn snapshot(&self) -> io::Result<FullSnapshot<M::Snapshot>> {
-        unless_panicking(|| self.state.snapshot())
+        self.take_view(|| self.state.snapshot())
+    }
+
+    fn take_view<T>(&self, view: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        // A durable state machine only opens a view, so a long call means that its disk is stalled.
+        self.is_encoding
+            .store(!self.state.is_durable(), Ordering::Relaxed);
+        let view = read_only("snapshot", view);
+        self.is_encoding.store(false, Ordering::Relaxed);
+        view?
     }
 
     fn apply_batch(
@@ -519,7 +563,7 @@ impl<M: RawStateMachine> Applier<M> {
     ) -> Result<bool, StopReason> {
         let (mut answers, mut has_yielded) = (Vec::new(), false);
         for entry in runs.iter().flat_map(|run| run.iter()) {
-            let ended = self.state.apply(entry)?;
+            let ended = self.apply_entry(entry)?;
             self.since_count += 1;
             self.since_bytes += entry.bytes();
             if waiters
@@ -540,6 +584,21 @@ impl<M: RawStateMachine> Applier<M> {
             waiter.end(index, ended);
         }
         Ok(has_yielded)
+    }
+
+    fn apply_entry(
+        &mut self,
+        entry: &LogEntry,
+    ) -> Result<Option<ProposalResult<M::Response>>, StopReason> {
+        let id = EntryId::of(entry);
+        let trace = self.trace.as_ref();
+        let Some(trace) = trace.filter(|_| self.state.runs_user_code(entry)) else {
+            return self.state.apply(entry);
+        };
+        trace.begin(id)?;
+        let outcome = self.state.apply(entry);
+        trace.end(id)?;
+        outcome
     }
 
     fn serve(&self, read: Box<dyn ReadTask<M>>) {
@@ -612,7 +671,8 @@ impl<M: RawStateMachine> Applier<M> {
         let warn = |error: &io::Error| {
             self.warn(format!("cannot create a snapshot for {to}: {error}"));
         };
-        let view = unless_panicking(|| self.state.snapshot_for(to))
+        let view = self
+            .take_view(|| self.state.snapshot_for(to))
             .inspect_err(warn)
             .ok()?;
         Some(Source::made(self.state.base(), wanted.number, view))
@@ -696,7 +756,7 @@ impl<M: RawStateMachine> Applier<M> {
     fn take_snapshot(&mut self) -> Option<Job<M::Snapshot>> {
         (self.since_count, self.since_bytes) = (0, 0);
         self.covered = self.state.position().index;
-        match unless_panicking(|| self.state.snapshot()) {
+        match self.snapshot() {
             Ok(snapshot) => {
                 self.saving = true;
                 Some(Job::Save(self.state.base(), snapshot))
@@ -728,6 +788,7 @@ impl<M: RawStateMachine> Applier<M> {
     fn reject_snapshots(&mut self, cause: Arc<str>) {
         let asked = std::mem::take(&mut self.asked).into_iter();
         asked.for_each(|(_, answer)| answer.send(Err(ReadError::Snapshot(cause.clone()))));
+        self.snapshot_error = Some(cause);
     }
 }
 

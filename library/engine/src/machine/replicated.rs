@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicU64;
 use bytes::Bytes;
 use little_raft_core::{Codec, Entry as LogEntry, EntryKind, Position, ReplicaId, SnapshotMeta};
 
+use crate::callback::read_only;
 use crate::context::{Context, to_unix_nanos};
 use crate::entry_id::EntryId;
 use crate::error::{ProposeError, StopReason, StorageError};
@@ -39,6 +40,8 @@ pub struct Replicated<M> {
     /// A digest that has not been reported yet.
     digest_report: Option<DigestReport>,
     is_durable: bool,
+    /// Whether an entry has been applied since the last commit.
+    has_uncommitted: bool,
     /// The entries that the cluster has agreed to skip.
     pub(super) to_skip: Vec<EntryId>,
     /// The entry that is being applied.
@@ -60,6 +63,7 @@ impl<M: RawStateMachine> Replicated<M> {
             sessions_max,
             digests: Digests::default(),
             digest_report: None,
+            has_uncommitted: false,
             to_skip: Vec::new(),
             applying: None,
             retry: Retry::default(),
@@ -117,7 +121,21 @@ impl<M: RawStateMachine> Replicated<M> {
 
     /// Returns the time of the state machine's timer, in nanoseconds since the Unix epoch.
     pub fn wake_at(&self) -> Option<u64> {
-        self.machine.wake_at().map(to_unix_nanos)
+        read_only("wake_at", || self.timer()).ok().flatten()
+    }
+
+    /// A skipped timer is still set in the state, and would panic again if it fired.
+    fn timer(&self) -> Option<u64> {
+        let at = self.machine.wake_at().map(to_unix_nanos);
+        at.filter(|at| !self.sessions.has_skipped_timer(*at))
+    }
+
+    /// Returns whether applying `entry` may call `apply` or `wake`.
+    pub(super) fn runs_user_code(&self, entry: &LogEntry) -> bool {
+        matches!(
+            entry.kind,
+            EntryKind::Command | EntryKind::Session | EntryKind::Wake
+        ) && !self.to_skip.contains(&EntryId::of(entry))
     }
 
     /// Returns whether the state machine persists its own state.
@@ -164,6 +182,7 @@ impl<M: RawStateMachine> Replicated<M> {
     ///
     /// Returns any error from the state machine.
     pub fn commit(&mut self) -> Result<(), StopReason> {
+        self.has_uncommitted = false;
         if !self.is_durable {
             return Ok(());
         }
@@ -237,6 +256,12 @@ impl<M: RawStateMachine> Replicated<M> {
                 .into(),
             ));
         }
+        // `digest` and `wake_at` may read only committed data, and their results must not depend on
+        // where a replica's batches end.
+        if self.has_uncommitted && matches!(entry.kind, EntryKind::Digest | EntryKind::Wake) {
+            self.commit()?;
+        }
+        self.has_uncommitted = true;
         let decoded = self.sessions.versions.apply(entry);
         decoded.ok_or_else(|| unreadable("membership or version", new))?;
         self.check_version()?;
@@ -245,7 +270,9 @@ impl<M: RawStateMachine> Replicated<M> {
             self.digests.state_changed();
         }
         if self.to_skip.contains(&EntryId::of(entry)) {
-            self.sessions.skip(new.index, session_key(entry));
+            let timer = (entry.kind == EntryKind::Wake).then(|| self.wake_at());
+            self.sessions
+                .skip(new.index, session_key(entry), timer.flatten());
             return Ok(Some(Err(ProposeError::Skipped)));
         }
         Ok(match entry.kind {
@@ -261,12 +288,7 @@ impl<M: RawStateMachine> Replicated<M> {
                 None
             }
             EntryKind::Wake => {
-                let time = self.sessions.advance_time(entry.time);
-                // An earlier wake entry may already have fired this timer.
-                if self.wake_at().is_some_and(|at| at <= time) {
-                    let context = Context::at(new, time, self.versions().cluster());
-                    self.machine.wake(&context);
-                }
+                self.wake(entry);
                 None
             }
             EntryKind::Skip => {
@@ -280,6 +302,17 @@ impl<M: RawStateMachine> Replicated<M> {
         })
     }
 
+    fn wake(&mut self, entry: &LogEntry) {
+        let time = self.sessions.advance_time(entry.time);
+        self.applying = Some(EntryId::of(entry));
+        // An earlier wake entry may already have fired this timer.
+        if self.timer().is_some_and(|at| at <= time) {
+            let context = Context::at(entry.position, time, self.versions().cluster());
+            self.machine.wake(&context);
+        }
+        self.applying = None;
+    }
+
     fn apply_command(
         &mut self,
         entry: &LogEntry,
@@ -289,7 +322,7 @@ impl<M: RawStateMachine> Replicated<M> {
         let context = Context::at(entry.position, time, self.versions().cluster());
         let attempt = || {
             self.applying = Some(EntryId::of(entry));
-            let command = (M::COMMAND_ENCODING.decode)(payload).map_err(needs_upgrade);
+            let command = (M::COMMAND_ENCODING.decode)(payload).map_err(undecodable);
             let response = command.and_then(|command| self.machine.apply(command, &context));
             self.applying = None;
             response
@@ -314,7 +347,7 @@ impl<M: RawStateMachine> Replicated<M> {
         let command = DigestCommand::from_bytes(entry.payload.clone());
         match command.map_err(|_| unreadable("digest", entry.position))? {
             DigestCommand::Take => {
-                let digest = self.machine.digest();
+                let digest = read_only("digest", || self.machine.digest()).ok().flatten();
                 self.digest_report = digest.map(|digest| DigestReport { index, digest });
                 match self.digest_report {
                     Some(report) => self.digests.take(report),
@@ -343,8 +376,12 @@ impl<M: RawStateMachine> Replicated<M> {
         let command = SessionCommand::from_bytes(entry.payload.clone());
         match command.map_err(|_| unreadable("session command", position))? {
             SessionCommand::Register => {
-                self.sessions.register(position.index, self.sessions_max);
-                Ok(Ok(Outcome::Session(position.index)))
+                // The index alone would collide with the sessions of a rebuilt cluster.
+                let instance = self.at.membership.instance;
+                let id = position.index ^ instance.map_or(0, |instance| instance.random);
+                self.sessions
+                    .register(id, position.index, self.sessions_max);
+                Ok(Ok(Outcome::Session(id)))
             }
             SessionCommand::Once(once, payload) => self.apply_once(entry, once, &payload),
         }
@@ -369,7 +406,8 @@ impl<M: RawStateMachine> Replicated<M> {
                 Ok(Err(error))
             }
             Ok(Some(kept)) => {
-                let response = kept.and_then(|kept| (codec.decode)(&kept).ok());
+                let decode = |kept| read_only("decode", || (codec.decode)(&kept)).ok()?.ok();
+                let response = kept.and_then(decode);
                 let number = once.number;
                 Ok(response
                     .map(Outcome::Response)
@@ -379,7 +417,8 @@ impl<M: RawStateMachine> Replicated<M> {
                 let response = self.apply_command(entry, payload)?;
                 // Ignore an encoding error, because a response that cannot be encoded must not stop
                 // the cluster.
-                let kept = (codec.encode)(&response).ok();
+                let encoded = read_only("encode", || (codec.encode)(&response));
+                let kept = encoded.ok().and_then(Result::ok);
                 self.sessions.answered(once, checksum, kept);
                 Ok(Ok(Outcome::Response(response)))
             }
@@ -399,9 +438,12 @@ fn session_key(entry: &LogEntry) -> Option<Once> {
 }
 
 /// Returns the error for a command that cannot be decoded. The proposing replica was able to decode
-/// the command, so this replica must be running an older binary.
-fn needs_upgrade(error: io::Error) -> io::Error {
-    let message = format!("cannot decode the command, so this replica needs an upgrade: {error}");
+/// the command, so this replica must be running a different binary, which may be older or newer.
+fn undecodable(error: io::Error) -> io::Error {
+    let message = format!(
+        "cannot decode the command: {error}; run a binary that is compatible with the one that \
+         proposed it"
+    );
     io::Error::new(io::ErrorKind::Unsupported, message)
 }
 

@@ -40,7 +40,7 @@ impl Retry {
 }
 
 /// Returns whether the disk or the user's quota is full.
-pub(super) fn is_disk_full(error: &io::Error) -> bool {
+pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded

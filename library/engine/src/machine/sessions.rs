@@ -23,7 +23,7 @@ const OVERHEAD_BYTES: usize = 16;
 /// The payload of an entry of kind [`EntryKind::Session`](little_raft_core::EntryKind::Session).
 #[derive(Debug, PartialEq, Eq)]
 pub enum SessionCommand {
-    /// Registers a session, whose id is the entry's index.
+    /// Registers a session.
     Register,
     /// Applies a session's command exactly once.
     Once(Once, Bytes),
@@ -54,6 +54,8 @@ struct Skipped {
     index: u64,
     /// The session key of the entry's command, if it has one.
     once: Option<Once>,
+    /// The time of the timer that the entry would have fired, if any, and the cluster version then.
+    timer: Option<(u64, u32)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -89,21 +91,30 @@ impl Sessions {
 
     /// Registers a session at `index`. If there are then more than `most` sessions, evicts the
     /// least recently used session.
-    pub fn register(&mut self, index: u64, most: usize) {
+    pub fn register(&mut self, id: u64, index: u64, most: usize) {
         let known = SessionState {
             used: index,
             ..SessionState::default()
         };
-        self.by_id.insert(index, known);
-        self.by_use.insert(index, index);
+        self.by_id.insert(id, known);
+        self.by_use.insert(index, id);
         while self.by_id.len() > most {
             self.forget_oldest();
         }
     }
 
     /// Records that the entry at `index` is skipped. Retries of its command are rejected.
-    pub fn skip(&mut self, index: u64, once: Option<Once>) {
-        self.skipped.push(Skipped { index, once });
+    pub fn skip(&mut self, index: u64, once: Option<Once>, timer: Option<u64>) {
+        let timer = timer.map(|at| (at, self.versions.cluster()));
+        self.skipped.push(Skipped { index, once, timer });
+    }
+
+    /// Returns whether the timer for this time was skipped. A later cluster version retries it,
+    /// because that version may have fixed the bug.
+    pub fn has_skipped_timer(&self, at: u64) -> bool {
+        self.skipped
+            .iter()
+            .any(|skipped| skipped.timer == Some((at, self.versions.cluster())))
     }
 
     /// Returns whether the entry at `index` was skipped.
@@ -216,7 +227,7 @@ impl CachedResponse {
 codec_struct! {
     SessionState { used, settled, answered }
     CachedResponse { checksum, response }
-    Skipped { index, once }
+    Skipped { index, once, timer }
 }
 
 impl Codec for Sessions {
@@ -302,7 +313,7 @@ mod tests {
     #[test]
     fn p56_retry_returns_the_first_response() {
         let mut sessions = Sessions::default();
-        sessions.register(5, MOST);
+        sessions.register(5, 5, MOST);
         let first = propose(&mut sessions, 6, once(5, 1, 1), 77, b"first");
         assert_eq!(first.as_deref(), Ok(&b"first"[..]));
         check(&sessions);
@@ -316,7 +327,7 @@ mod tests {
     #[test]
     fn invalid_attempts_are_rejected() {
         let mut sessions = Sessions::default();
-        sessions.register(5, MOST);
+        sessions.register(5, 5, MOST);
         propose(&mut sessions, 6, once(5, 1, 1), 77, b"1").expect("new command should apply");
         propose(&mut sessions, 7, once(5, 2, 2), 78, b"2").expect("new command should apply");
         let cases = [
@@ -345,9 +356,9 @@ mod tests {
     fn least_recently_used_session_is_evicted() {
         let mut sessions = Sessions::default();
         let count = MOST as u64;
-        (1..=count).for_each(|index| sessions.register(index, MOST));
+        (1..=count).for_each(|index| sessions.register(index, index, MOST));
         propose(&mut sessions, count + 1, once(1, 1, 1), 7, b"used").expect("session should exist");
-        sessions.register(count + 2, MOST);
+        sessions.register(count + 2, count + 2, MOST);
         check(&sessions);
         let expired = propose(&mut sessions, count + 3, once(2, 1, 1), 7, b"");
         assert_eq!(expired, Err(ProposeError::SessionExpired { session: 2 }));
@@ -358,7 +369,7 @@ mod tests {
     #[test]
     fn cached_responses_are_limited_by_count_and_size() {
         let mut sessions = Sessions::default();
-        sessions.register(1, MOST);
+        sessions.register(1, 1, MOST);
         let count = ANSWERED_MAX as u64 + 1;
         for number in 1..=count {
             propose(&mut sessions, 1 + number, once(1, number, 1), 7, b"")
@@ -368,7 +379,7 @@ mod tests {
         let oldest = propose(&mut sessions, 2 * count, once(1, 1, 1), 7, b"");
         assert_eq!(oldest, Err(ProposeError::Settled { number: 1 }));
         let large: &'static [u8] = &[7; BYTES_MAX / 2];
-        sessions.register(3 * count, MOST);
+        sessions.register(3 * count, 3 * count, MOST);
         for (number, settled) in [(1, 1), (2, 1), (3, 1)] {
             let (index, once) = (3 * count + number, once(3 * count, number, settled));
             propose(&mut sessions, index, once, 7, large).expect("new command should apply");

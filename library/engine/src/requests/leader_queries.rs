@@ -70,10 +70,10 @@ impl LeaderQueries {
     }
 
     /// Delivers the leader's response, if the caller is still waiting.
-    pub fn answered(&mut self, number: u64, text: Bytes, ended: &mut Completions) {
+    pub fn answered(&mut self, number: u64, text: Option<Bytes>, ended: &mut Completions) {
         if let Some((query, answer)) = self.asked.remove(&number) {
             self.bytes -= query.len();
-            ended.add(move || answer.send(Ok(text)));
+            ended.add(move || answer.send(text.ok_or(ReadError::Panicked)));
         }
     }
 

@@ -254,6 +254,9 @@ impl<R: Send + 'static> Proposals<R> {
         }
         match rejection {
             Rejection::Busy => self.fail_sent(first_lost.., ProposeError::Busy, ended),
+            Rejection::ApplyPaused => {
+                self.fail_sent(first_lost.., ProposeError::ApplyPaused, ended)
+            }
             Rejection::DiskFull => self.fail_sent(first_lost.., ProposeError::DiskFull, ended),
             Rejection::Gap(_) => self.requeue(first_lost),
             _ => {

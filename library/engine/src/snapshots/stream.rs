@@ -5,11 +5,12 @@ use std::io::{self, BufReader, Read, Write};
 use bytes::Bytes;
 use little_raft_core::Codec;
 
+use crate::callback::read_only;
 use crate::machine::sessions::Sessions;
 use crate::raw::{Kind, RawStateMachine, Snapshot};
 
 /// The magic number at the start of a stream, which includes the format version.
-const MAGIC: [u8; 4] = *b"LRS4";
+const MAGIC: [u8; 4] = *b"LRS5";
 /// The size of the checksum at the end of a stream.
 pub const TRAILER_BYTES: usize = 4;
 const COPY_BYTES: usize = 256 << 10;
@@ -34,7 +35,7 @@ impl<V: Snapshot> Snapshot for FullSnapshot<V> {
         summed.write_all(&MAGIC)?;
         summed.write_all(&(self.sessions.len() as u32).to_le_bytes())?;
         summed.write_all(&self.sessions)?;
-        unless_panicking(|| self.view.write_to(&mut summed))?;
+        read_only("write_to", || self.view.write_to(&mut summed))??;
         let checksum = summed.checksum;
         out.write_all(&checksum.to_le_bytes())?;
         out.flush()
@@ -106,13 +107,6 @@ fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
     stream.take(length).read_to_end(&mut sessions)?;
     let sessions = Sessions::from_bytes(sessions.into());
     sessions.map_err(|_| invalid("the snapshot is corrupt: cannot decode its sessions"))
-}
-
-/// Turns a panic into an error. Taking a snapshot does not change the state, so the replica can
-/// keep its log and continue.
-pub(crate) fn unless_panicking<T>(snapshot: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(snapshot));
-    outcome.unwrap_or_else(|_| Err(io::Error::other("the state machine panicked")))
 }
 
 fn invalid(text: &str) -> io::Error {
@@ -293,7 +287,7 @@ mod tests {
 
     fn sessions() -> Sessions {
         let mut sessions = Sessions::default();
-        sessions.register(7, 1);
+        sessions.register(7, 7, 1);
         sessions
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use little_raft_core::{Config, Identity, Now};
 
+use crate::callback::read_only;
 use crate::config::EngineConfig;
 use crate::engine::Engine;
 use crate::error::StartError;
@@ -65,6 +66,9 @@ impl StartingReplica {
         if let Some(at) = opened.restored.hard_state.diverged_at {
             return Err(StartError::ClusterLostEntries { at });
         }
+        if opened.restored.hard_state.is_rolled_back {
+            return Err(StartError::RolledBack);
+        }
         let snapshots = storage.snapshots();
         let mut recovery = recover(machine, &opened, &*snapshots)?;
         if let Some(reset) = recovery.reset.take() {
@@ -109,18 +113,21 @@ impl StartingReplica {
         let saved = self.opened.snapshots.iter().map(|base| base.position.index);
         let mut engine = Engine::new(config, engine, restored, at.position.index, saved, now)
             .map_err(StartError::Config)?;
-        if machine.digest().is_some() {
+        if !matches!(read_only("digest", || machine.digest()), Ok(None)) {
             engine.compare_digests();
         }
         engine.support_version(M::Kind::version(&machine));
         engine.versions_changed(sessions.versions.clone());
         let (reader, snapshots) = (self.storage.reader(), self.snapshots);
         let state = Replicated::new(machine, at, sessions, applier.sessions_max);
+        let scrubber = Scrubber::new(reader.clone(), snapshots.clone(), state.is_durable());
+        let applier = Applier::new(state, applier, reader.clone(), snapshots.clone(), newest);
+        engine.watch_encoding(applier.is_encoding.clone());
         Ok(ReplicaParts {
             engine,
-            files: FileWorker::new(reader.clone(), snapshots.clone()),
-            scrubber: Scrubber::new(reader.clone(), snapshots.clone(), state.is_durable()),
-            applier: Applier::new(state, applier, reader, snapshots.clone(), newest),
+            files: FileWorker::new(reader, snapshots.clone()),
+            scrubber,
+            applier,
             snapshots,
             log: LogWriter::new(self.storage),
         })

@@ -75,7 +75,8 @@ pub struct PeerReply {
     pub cluster: u64,
     /// The committed instance id.
     pub instance: Option<InstanceId>,
-    /// The [`token_hash`] of the peer's settings, or `None` if it has joined without a token.
+    /// The [`token_hash`] of the peer's cluster, or else of its settings. It is `None` if the peer
+    /// is joining without a token.
     pub token_hash: Option<u64>,
     /// Whether the peer has a leader.
     pub has_leader: bool,
@@ -148,13 +149,13 @@ pub fn is_in_wrong_cluster(facts: &Facts<'_>, cluster: u64) -> bool {
     }
 }
 
-/// Returns a member of the original cluster, if the single-member cluster `own` is a duplicate that
-/// this replica bootstrapped after losing its disk.
+/// Returns a member of the original cluster, if the cluster with the membership `own` is a
+/// duplicate that this replica bootstrapped after losing its disk.
 ///
-/// The Raft core detects a duplicate only if it has the cluster id of the original, which is not
-/// the case after a restore or a recovery. Only a cluster that was bootstrapped can be a duplicate.
+/// The Raft core applies the same rule to messages, but receives none from an original that was
+/// restored or recovered, because that cluster has another id.
 pub fn original_of(
-    own: InstanceId,
+    own: &Membership,
     stored: &Identity,
     settings: &Settings,
     peers: &[PeerReply],
@@ -170,15 +171,14 @@ pub fn original_of(
         member_file: None,
         peers,
     };
-    let peer = facts
-        .running_cluster()
-        .filter(|peer| facts.is_bound_in(peer))?;
-    let is_original = peer
-        .instance
-        .is_some_and(|other| other.created < own.created);
-    let was_bootstrapped = Some(own.cluster) == facts.configured_cluster();
-    let mut others = peer.members.iter().map(|member| member.id);
-    others.find(|id| is_original && was_bootstrapped && *id != settings.id)
+    let (instance, peer) = (own.instance?, facts.running_cluster()?);
+    let has_bootstrapped = Some(instance.cluster) == facts.configured_cluster();
+    let is_younger = instance.created > peer.instance?.created;
+    let is_replaced = !facts.listed_in(&peer.members)?.may_be(stored.directory_id);
+    // The other cluster has the same evidence against this one, unless it has more members.
+    let is_mutual = own.members.len() >= peer.members.len();
+    let original = peer.members.iter().find(|it| own.member(it.id).is_none())?;
+    (has_bootstrapped && is_younger && is_replaced && !is_mutual).then_some(original.id)
 }
 
 impl Facts<'_> {

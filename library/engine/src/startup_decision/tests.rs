@@ -288,9 +288,12 @@ fn only_a_younger_bootstrapped_cluster_is_a_duplicate() {
     };
     let original = |cluster, created, peer| {
         original_of(
-            InstanceId {
-                created,
-                ..instance(cluster)
+            &Membership {
+                instance: Some(InstanceId {
+                    created,
+                    ..instance(cluster)
+                }),
+                ..Membership::initial(members(2))
             },
             &stored,
             &restarted.settings,
@@ -299,11 +302,19 @@ fn only_a_younger_bootstrapped_cluster_is_a_duplicate() {
     };
     assert_eq!(
         original(configured(), 2, peer(RESTORED)),
-        Some(ReplicaId(2))
+        Some(ReplicaId(3))
     );
     assert_eq!(original(configured(), 0, peer(RESTORED)), None);
     assert_eq!(original(RESTORED, 2, peer(configured())), None);
     let mut unbound = peer(RESTORED);
     unbound.members[0].directory_id = None;
     assert_eq!(original(configured(), 2, unbound), None);
+    let leaderless = PeerReply {
+        has_leader: false,
+        ..peer(RESTORED)
+    };
+    assert_eq!(original(configured(), 2, leaderless), None);
+    let mut mutual = peer(RESTORED);
+    mutual.members.remove(1);
+    assert_eq!(original(configured(), 2, mutual), None);
 }

@@ -1,5 +1,7 @@
 //! Leadership transfers away from a stalled state machine.
 
+use std::sync::atomic::AtomicBool;
+
 use little_raft_core::{Change, Role};
 
 use super::cluster::{Cluster, ELECTION, FOREVER, TICK};
@@ -100,4 +102,17 @@ fn command_that_is_slow_everywhere_causes_no_transfer() {
     cluster.pass(35 * ELECTION);
     assert_eq!(cluster.nodes[leader].applier.applied().index, slow);
     assert_eq!(transfers(&cluster), []);
+}
+
+#[test]
+fn encoding_a_snapshot_is_a_stall_only_after_a_minute() {
+    let (mut cluster, leader, _) = Cluster::start();
+    let is_encoding = std::sync::Arc::new(AtomicBool::new(true));
+    cluster.nodes[leader].engine.watch_encoding(is_encoding);
+    hang(&mut cluster, &[leader]);
+    cluster.pass(30 * ELECTION);
+    assert_eq!(transfers(&cluster), []);
+    // The encoding never ends.
+    cluster.pass(150 * ELECTION);
+    assert_ne!(cluster.leader(), leader);
 }

@@ -44,6 +44,7 @@ impl<M: RawStateMachine> Builder<M> {
             address: address.clone(),
             witness: M::Kind::IS_WITNESS,
             version: M::VERSION,
+            token_hash: self.token_hash(),
         })
     }
 }

@@ -43,6 +43,7 @@ use crate::witness::Witness;
 use little_raft_engine::error::{StartError, StorageError};
 use little_raft_engine::event::{Event, Listener, Observer};
 
+use little_raft_engine::identity::cluster_id;
 use little_raft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
 use little_raft_engine::startup_decision::token_hash;
 use little_raft_engine::storage::Storage;
@@ -108,6 +109,8 @@ pub struct Builder<M> {
 /// The default size of a snapshot chunk.
 const CHUNK_BYTES: usize = 512 << 10;
 const CHUNK_BYTES_MIN: usize = 1 << 10;
+/// Witnesses use small segments, because they store little data and may have small disks.
+const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
 
 impl<M: RawStateMachine> Builder<M> {
     fn new(id: ReplicaId) -> Self {
@@ -274,6 +277,10 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Uses a custom [`Storage`] instead of the built-in write-ahead log.
+    ///
+    /// The replica then neither scans for corruption nor [repairs](Self::healing) it, and logs a
+    /// warning about that at startup. It also has no member file, so enable
+    /// [`wait_for_all`](BootstrapOptions::wait_for_all) if its storage can be lost.
     pub fn storage(mut self, storage: impl Storage) -> Self {
         self.storage = Some(Box::new(storage));
         self.has_custom_storage = true;
@@ -290,7 +297,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// frequent events are also logged.
     ///
     /// The listener runs on the replica's internal threads, possibly concurrently, so it must not
-    /// block. If it panics, the replica stops.
+    /// block. A panic is logged, and does not stop the replica.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -374,6 +381,13 @@ impl<M: RawStateMachine> Builder<M> {
         self.relay = self.cluster.take().map(Relay::new);
         self.cluster = self.relay.as_ref().map(Relay::link);
         self.healing = self.plan_healing();
+        if self.healing.is_none() {
+            tracing::warn!(
+                id = %self.id,
+                "self-healing is off or the storage is custom, so corruption is not repaired, and \
+                 no member file prevents a second bootstrap"
+            );
+        }
         Supervisor::start(self, Box::new(factory))
     }
 
@@ -416,11 +430,9 @@ impl<M: RawStateMachine> Builder<M> {
                 discovery,
             )
         });
-        let token = &self.bootstrap.token;
         let aux_writers = AuxWriters {
             record,
             notes,
-            token_hash: (!self.joins || !token.is_empty()).then(|| token_hash(token)),
             member_file,
         };
         Runtime::start(begun, cluster, observer, chunk_bytes, aux_writers)
@@ -447,6 +459,9 @@ impl<M: RawStateMachine> Builder<M> {
         self.options
             .configure(is_durable, &mut config, &mut self.engine, &mut self.applier);
         config.seed = random();
+        config.token_hash = self.token_hash();
+        config.is_restored =
+            identity.cluster != cluster_id(&self.bootstrap.token, &identity.initial_members);
         config.requests_readmission = self.healing_options.enabled;
         if let Some(wait) = self.bootstrap_wait(identity) {
             config.bootstrap_wait = wait;
@@ -471,6 +486,12 @@ impl<M: RawStateMachine> Builder<M> {
         None
     }
 
+    /// Returns the hash of the token, unless the replica joins without one.
+    fn token_hash(&self) -> Option<u64> {
+        let token = &self.bootstrap.token;
+        (!self.joins || !token.is_empty()).then(|| token_hash(token))
+    }
+
     fn has_data_dir(&self) -> bool {
         !self.has_custom_storage || self.data_dir.is_some()
     }
@@ -485,10 +506,10 @@ impl<M: RawStateMachine> Builder<M> {
             return Ok(storage);
         }
         let dir = self.chosen_data_dir();
-        Ok(Box::new(if M::Kind::IS_WITNESS {
-            crate::builtin::WalStorage::for_witness(dir)
-        } else {
-            crate::builtin::WalStorage::new(dir)
+        let default = M::Kind::IS_WITNESS.then_some(WITNESS_SEGMENT_BYTES);
+        Ok(Box::new(match self.options.segment_bytes.or(default) {
+            Some(bytes) => crate::builtin::WalStorage::with_segments(dir, bytes),
+            None => crate::builtin::WalStorage::new(dir),
         }))
     }
 }

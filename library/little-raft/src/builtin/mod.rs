@@ -11,7 +11,5 @@ pub(crate) use dialer::Dialer;
 pub use memory_cluster::MemoryCluster;
 #[cfg(feature = "net")]
 pub use tcp::TcpCluster;
-#[cfg(all(feature = "net", feature = "internals"))]
-pub use tcp::identify_peer;
 pub use wal::WalStorage;
 pub use wal::open_failed;

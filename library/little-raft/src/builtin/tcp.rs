@@ -119,16 +119,6 @@ impl TcpCluster {
     }
 }
 
-/// Returns the id of the replica whose peer port is at `address`, a `host:port`, or `None` if there
-/// is no response within `timeout`.
-///
-/// This function blocks. `tls` is required if the replicas use TLS.
-#[cfg(feature = "internals")]
-pub fn identify_peer(address: &str, timeout: Duration, tls: Option<&Tls>) -> Option<ReplicaId> {
-    let hello = little_raft_net::ask(address, timeout, tls).ok()?;
-    Some(hello.replica)
-}
-
 impl Cluster for TcpCluster {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         let listener = self.listener.take();

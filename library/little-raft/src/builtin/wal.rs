@@ -18,9 +18,6 @@ use little_raft_engine::storage::{
 
 /// The maximum number of appended bytes between two maintenance runs.
 const UPKEEP_BYTES: usize = 256 << 10;
-/// Witnesses use small segments, because they store little data and may have small disks.
-const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
-
 /// Durable storage in a directory. Each append costs one write and one fsync.
 pub struct WalStorage {
     disk: Arc<dyn Disk>,
@@ -64,10 +61,10 @@ impl WalStorage {
         Self::on(Arc::new(RealDisk), dir, Options::default())
     }
 
-    /// Creates a storage with small segments, for a witness.
-    pub(crate) fn for_witness(dir: impl Into<PathBuf>) -> Self {
+    /// Creates a storage with this segment size.
+    pub(crate) fn with_segments(dir: impl Into<PathBuf>, segment_bytes: u64) -> Self {
         let options = Options {
-            segment_bytes: WITNESS_SEGMENT_BYTES,
+            segment_bytes,
             ..Options::default()
         };
         Self::on(Arc::new(RealDisk), dir, options)

@@ -113,7 +113,7 @@ pub(super) fn read<T: Codec>(reply: Bytes) -> Result<T, ClientError> {
 impl From<Failure> for ClientError {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::Rejected(text) => Self::Rejected(text),
+            Failure::Rejected(text) | Failure::Lagging(text) => Self::Rejected(text),
             Failure::Transient(text) => Self::Unavailable(text),
             Failure::Unknown(text) => Self::Unknown(text),
             done @ Failure::NoReply(_) => Self::Unknown(done.to_string()),

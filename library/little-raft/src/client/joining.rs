@@ -102,7 +102,12 @@ fn call<T: Codec>(
     timeout: Duration,
 ) -> io::Result<Result<T, Failure>> {
     Ok(
-        match exchange(cluster, address, request.encode_with(timeout), timeout)? {
+        match exchange(
+            cluster,
+            address,
+            request.encode_with(timeout, None),
+            timeout,
+        )? {
             Ok(response) => Ok(T::from_bytes(response).map_err(io::Error::other)?),
             Err(failure) => Err(failure),
         },

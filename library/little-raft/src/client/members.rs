@@ -123,6 +123,10 @@ fn attempt(
         Ok(_) => Ok(ChangeOutcome::Committed),
         Err(Failure::Unknown(_)) => Ok(ChangeOutcome::Uncertain(version)),
         Err(Failure::Transient(_)) => Ok(outcome),
+        Err(Failure::Lagging(_)) if change.awaits_voters && Instant::now() + 2 * CATCH_UP < end => {
+            thread::sleep(CATCH_UP);
+            Ok(outcome)
+        }
         // An earlier attempt may have succeeded.
         Err(rejected) if outcome != ChangeOutcome::NotApplied => {
             Err(final_error(outcome, &rejected.to_string()))

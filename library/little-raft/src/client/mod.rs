@@ -57,6 +57,10 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// # }
 /// ```
 ///
+/// A client belongs to the first cluster that responds to it, and skips addresses at which another
+/// cluster responds. A cluster that was rebuilt, restored or recovered needs a new client, because
+/// it may lack writes that the old client has seen acknowledged.
+///
 /// No method blocks. Up to 32 requests run concurrently on background threads, in no particular
 /// order. Up to 4,096 more, totaling at most 64 MiB, are queued, and further requests fail with
 /// [`ClientError::Busy`]. Clones are cheap, and share the connections and these limits.
@@ -91,8 +95,10 @@ impl<M: RawStateMachine> Client<M> {
         addresses: impl IntoIterator<Item = impl Into<String>>,
         cluster: impl Cluster,
     ) -> Self {
+        let mut blocking = BlockingClient::new(Arc::new(cluster), addresses);
+        blocking.router.pins_instance = true;
         Self {
-            blocking: Arc::new(BlockingClient::new(Arc::new(cluster), addresses)),
+            blocking: Arc::new(blocking),
             pool: Arc::default(),
             timeout: DEFAULT_TIMEOUT,
             machine: PhantomData,

@@ -13,11 +13,11 @@ use little_raft_engine::session::Once;
 
 use crate::command::EncodedCommand;
 
-/// A request to a replica, preceded on the wire by its timeout. The response is either a
-/// [`Failure`] or the result described for each variant.
+/// A request to a replica. The response is either a [`Failure`] or the result described for each
+/// variant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// Returns the members' addresses according to this replica.
+    /// Returns the committed instance id and the members' addresses according to this replica.
     Addresses,
     /// Registers a session.
     Register,
@@ -49,9 +49,9 @@ pub(crate) enum Request {
 }
 
 impl Request {
-    /// Encodes the request with its timeout.
-    pub(super) fn encode_with(&self, timeout: Duration) -> Bytes {
-        (timeout, self.clone()).to_bytes()
+    /// Encodes the request with its timeout, and with the only instance that may execute it.
+    pub(super) fn encode_with(&self, timeout: Duration, instance: Option<InstanceId>) -> Bytes {
+        (timeout, instance, self.clone()).to_bytes()
     }
 }
 
@@ -65,6 +65,8 @@ pub(crate) struct Newcomer {
     pub(crate) witness: bool,
     /// The highest version that the joining replica's state machine supports.
     pub(crate) version: u32,
+    /// The hash of its token, or `None` if it adopts the cluster's.
+    pub(crate) token_hash: Option<u64>,
 }
 
 /// A stopped member's request to be demoted to learner.
@@ -109,13 +111,14 @@ pub struct Report {
     pub members: Vec<Member>,
     /// The timeouts in effect.
     pub timing: Timing,
-    /// A description of a repair in progress, or of an error that has paused applying.
+    /// A description of a repair or a promotion in progress, or of an error in applying or in
+    /// taking snapshots.
     pub problem: Option<String>,
 }
 
 codec_struct! {
     Demotion { cluster, id, instance, last }
-    Newcomer { cluster, id, address, witness, version }
+    Newcomer { cluster, id, address, witness, version, token_hash }
     Report { cluster, id, leader, term, committed, applied, members, timing, problem }
 }
 
@@ -140,6 +143,9 @@ pub(crate) enum Failure {
     /// The joining replica was not added, because it does not support this cluster version.
     #[error("this binary is too old to join: the cluster is at version {0}")]
     TooOld(u32),
+    /// The membership was not changed, because a learner has not caught up.
+    #[error("{0}")]
+    Lagging(String),
 }
 
 impl Failure {
@@ -157,5 +163,6 @@ codec_enum! {
     }
     Failure as "failure" {
         Rejected(text) = 0, Transient(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4, TooOld(version) = 5,
+        Lagging(text) = 6,
     }
 }

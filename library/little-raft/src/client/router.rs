@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft_core::Codec;
+use little_raft_core::{Codec, InstanceId};
 
 use super::request::{Failure, Request};
 use crate::transport::Cluster;
@@ -27,6 +27,9 @@ pub(super) struct Router {
     /// The addresses that the user supplied, which are never removed.
     seeds: Vec<String>,
     state: Mutex<State>,
+    /// Whether requests go only to the first cluster instance that responds.
+    pub(super) pins_instance: bool,
+    instance: OnceLock<InstanceId>,
 }
 
 struct State {
@@ -45,6 +48,8 @@ impl Router {
             cluster,
             seeds,
             state,
+            pins_instance: false,
+            instance: OnceLock::new(),
         }
     }
 
@@ -52,14 +57,14 @@ impl Router {
     pub(super) fn call(&self, request: &Request, end: Instant) -> Result<Bytes, Failure> {
         let left = end.saturating_duration_since(Instant::now());
         let time = left.clamp(Duration::from_millis(1), ATTEMPT);
-        let request = request.encode_with(time);
+        let current = self.lock().current.clone();
+        let address = current.map_or_else(|| self.find_replica(time), Ok)?;
+        let request = request.encode_with(time, self.instance.get().copied());
         let (bytes, limit) = (request.len(), self.cluster.max_message_bytes());
         if bytes > limit {
             let text = format!("request is too large ({bytes} bytes, limit: {limit})");
             return Err(Failure::Rejected(text));
         }
-        let current = self.lock().current.clone();
-        let address = current.map_or_else(|| self.find_replica(time), Ok)?;
         let response = exchange(&*self.cluster, &address, request, time + TRANSIT);
         let at = |text| format!("{address}: {text}");
         let failure = match response.unwrap_or_else(|error| Err(failure_of(&error))) {
@@ -82,7 +87,7 @@ impl Router {
         let response = exchange(
             &*self.cluster,
             address,
-            request.encode_with(timeout),
+            request.encode_with(timeout, self.instance.get().copied()),
             timeout,
         );
         response.unwrap_or_else(|error| Err(failure_of(&error)))
@@ -91,15 +96,20 @@ impl Router {
     /// Returns the first address that responds to a probe. Probing first avoids sending the actual
     /// request to a failed replica, which would leave the outcome of that request unknown.
     fn find_replica(&self, time: Duration) -> Result<String, Failure> {
-        let mut errors = Vec::new();
+        let (mut errors, mut foreign) = (Vec::new(), 0);
         let known = self.lock().known.clone();
         let timeout = PROBE.min(time + TRANSIT);
         for address in known {
-            let probe = Request::Addresses.encode_with(time);
+            let probe = Request::Addresses.encode_with(time, None);
             let error = match exchange(&*self.cluster, &address, probe, timeout) {
-                Ok(Ok(members)) => {
-                    self.select(&address, Vec::from_bytes(members).unwrap_or_default());
-                    return Ok(address);
+                Ok(Ok(reply)) => {
+                    let (instance, members) = Codec::from_bytes(reply).unwrap_or_default();
+                    let Err(reason) = self.check_instance(instance) else {
+                        self.select(&address, members);
+                        return Ok(address);
+                    };
+                    foreign += usize::from(instance.is_some());
+                    reason.into()
                 }
                 Ok(Err(failure)) => failure.to_string(),
                 Err(error) if error.kind() == ErrorKind::Unsupported => {
@@ -110,7 +120,23 @@ impl Router {
             errors.push(format!("{address}: {error}"));
             self.leave(&address);
         }
-        Err(Failure::Transient(errors.join(", ")))
+        let text = errors.join(", ");
+        if foreign > 0 && foreign == errors.len() {
+            return Err(Failure::Rejected(format!(
+                "{text}; if the cluster was rebuilt, restored or recovered, create a new client"
+            )));
+        }
+        Err(Failure::Transient(text))
+    }
+
+    /// Pins the first committed instance id, and rejects all others.
+    fn check_instance(&self, instance: Option<InstanceId>) -> Result<(), &'static str> {
+        match instance {
+            _ if !self.pins_instance => Ok(()),
+            None => Err("the replica has not had a leader yet"),
+            Some(instance) if *self.instance.get_or_init(|| instance) == instance => Ok(()),
+            Some(_) => Err("the replica belongs to another cluster"),
+        }
     }
 
     /// Moves `address` to the end of the probe order.

@@ -55,7 +55,7 @@ impl Healing {
             self.write_marker(DIVERGED, *index)
                 .map_err(StorageError::from)?;
         }
-        if old.hard_state.diverged_at.is_some() {
+        if old.hard_state.diverged_at.is_some() || old.hard_state.is_rolled_back {
             return Err(HealError::LastCopy);
         }
         self.check_rate(&file, now)?;

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use little_raft_core::Membership;
+use little_raft_core::{Input, Membership};
+use little_raft_engine::EngineInput;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::event::Event;
 use little_raft_engine::raw::RawStateMachine;
@@ -71,27 +72,29 @@ pub(super) fn run<M: RawStateMachine>(
 fn update<M: RawStateMachine>(runtime: &Runtime<M>, keeper: &mut MemberFileKeeper) {
     let status = runtime.status.get();
     let members = Membership {
-        version: status.members_version,
-        members: status.members.to_vec(),
         timing: Some(status.timing),
-        instance: status.instance,
+        ..status.membership()
     };
     let events = keeper.update(members, unix_time());
     events.iter().for_each(|event| runtime.observer.emit(event));
     runtime.status.set_repair(keeper.last_repair());
 }
 
-/// Returns the reason to stop, if an empty or single-member replica belongs to another cluster.
+/// Returns the reason to stop, if an empty replica belongs to another cluster. Evidence of a
+/// duplicate cluster goes to the Raft core instead, which also stops the other members.
 fn check_cluster<M: RawStateMachine>(
     runtime: &Runtime<M>,
     keeper: &MemberFileKeeper,
     discovery: &Discovery,
 ) -> Option<StopReason> {
     let status = runtime.status.get();
-    if let Some(own) = status.instance.filter(|_| status.members.len() == 1) {
-        let peers = discovery.probe_foreign_peers();
-        let peer = original_of(own, &keeper.identity, &discovery.settings, &peers)?;
-        return Some(StopReason::ClusterConflict { peer });
+    if status.instance.is_some() && !keeper.identity.initial_members.is_empty() {
+        let (own, peers) = (status.membership(), discovery.probe_foreign_peers());
+        let peer = original_of(&own, &keeper.identity, &discovery.settings, &peers)?;
+        runtime
+            .inbox
+            .push(EngineInput::Raft(Input::FoundOriginal(peer)));
+        return None;
     }
     let peers = (status.last == 0).then(|| discovery.probe())?;
     let status = runtime.status.get();

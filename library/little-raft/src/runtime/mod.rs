@@ -38,7 +38,6 @@ mod stop;
 mod workers;
 
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 
@@ -75,7 +74,6 @@ pub(crate) type RecordWriter = Box<dyn FnMut(RecordingChunk) -> io::Result<()> +
 pub(crate) struct AuxWriters {
     pub(crate) record: Option<RecordWriter>,
     pub(crate) notes: Option<SkipNotes>,
-    pub(crate) token_hash: Option<u64>,
     pub(crate) member_file: Option<(MemberFileKeeper, Discovery)>,
 }
 
@@ -110,8 +108,6 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     pub(crate) status: Arc<SharedStatus>,
     /// The user-defined version of the state machine.
     pub(crate) version: String,
-    /// A hash of the cluster token, which is reported to empty members.
-    pub(crate) token_hash: Option<u64>,
     downloads: downloads::Downloads,
     /// The size of outgoing snapshot chunks.
     chunk_bytes: usize,
@@ -140,7 +136,6 @@ impl<M: RawStateMachine> Runtime<M> {
             blocked: Mutex::default(),
             status: Arc::new(status),
             version: String::new(),
-            token_hash: None,
             downloads: downloads::Downloads::new(),
             chunk_bytes: 0,
             observer,
@@ -171,7 +166,6 @@ impl<M: RawStateMachine> Runtime<M> {
         let AuxWriters {
             record,
             notes,
-            token_hash,
             member_file,
         } = aux_writers;
         scrubber.observer = Some(observer.clone());
@@ -193,7 +187,6 @@ impl<M: RawStateMachine> Runtime<M> {
         let version = scrub.as_ref().map(|scrub| scrub.healing.version.clone());
         let runtime = Arc::new(Self {
             version: version.unwrap_or_default(),
-            token_hash,
             chunk_bytes,
             is_repairable: member_file.is_some(),
             ..Self::new(status, observer)
@@ -350,12 +343,7 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn emit(&self, event: &Event) {
-        // The listener may panic. Catch the panic and stop the replica explicitly, because an
-        // uncaught panic would end only this transport thread and leave the replica running.
-        let emit = || self.observer.emit(event);
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(emit)) {
-            self.fail(panicked(&*panic));
-        }
+        self.observer.emit(event);
     }
 }
 

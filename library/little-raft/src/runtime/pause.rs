@@ -1,6 +1,6 @@
 //! Pauses the apply thread while the state machine reports an I/O error.
 //!
-//! The replica keeps replicating and voting, but behaves as if its disk were full. If it is the
+//! The replica keeps replicating and voting, but is not eligible to lead. If it is the
 //! leader, it transfers leadership, or rejects proposals if no other replica is eligible.
 
 use std::io;
@@ -13,7 +13,7 @@ use super::Runtime;
 use super::stop::lock;
 use crate::shared_status::ApplyError;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{EngineInput, Pause};
+use little_raft_engine::{EngineInput, Pause, is_disk_full};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
@@ -54,11 +54,20 @@ impl<M: RawStateMachine> Backoff<M> {
         let delay = None;
         Self { runtime, delay }
     }
+
+    fn report(&self, is_disk_full: bool, has_other_error: bool) {
+        let runtime = &self.runtime;
+        runtime.update_blocked(|blocked| blocked.state_machine = is_disk_full);
+        runtime
+            .inbox
+            .push(EngineInput::Raft(Input::ApplyPaused(has_other_error)));
+    }
 }
 
 impl<M: RawStateMachine> Pause for Backoff<M> {
     fn wait(&mut self, index: u64, error: &io::Error) -> bool {
         let runtime = &self.runtime;
+        let is_disk_full = is_disk_full(error);
         let error = ApplyError {
             index,
             kind: error.kind(),
@@ -66,8 +75,8 @@ impl<M: RawStateMachine> Pause for Backoff<M> {
         };
         if self.delay.is_none() {
             runtime.observer.warn(error.to_string());
-            runtime.update_blocked(|blocked| blocked.state_machine = true);
         }
+        self.report(is_disk_full, !is_disk_full);
         runtime.status.set_apply_error(Some(error));
         let delay = self
             .delay
@@ -79,8 +88,7 @@ impl<M: RawStateMachine> Pause for Backoff<M> {
     fn resume(&mut self) {
         self.delay = None;
         tracing::info!(id = %self.runtime.status.get().id, "applying has resumed");
-        self.runtime
-            .update_blocked(|blocked| blocked.state_machine = false);
+        self.report(false, false);
         self.runtime.status.set_apply_error(None);
     }
 }

@@ -128,9 +128,7 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     pub(super) fn report_stop(&self, reason: StopReason) {
-        // A panic in the listener must not interrupt the shutdown.
-        let emit = || self.observer.emit(&Event::Stopped(reason));
-        drop(catch_unwind(AssertUnwindSafe(emit)));
+        self.observer.emit(&Event::Stopped(reason));
     }
 
     /// Rejects the inputs in `waiting` and in the inbox.

@@ -13,7 +13,7 @@ use super::stop::panicked;
 use super::{RecordWriter, Runtime, SharedCluster};
 use crate::clock;
 use crate::platform::coarse_uptime;
-use crate::skip::{PoisonEntries, SkipFacts, SkipNotes, SkipStep};
+use crate::skip::{PoisonEntries, SkipFacts, SkipNotes, SkipStep, TRACE_FILE};
 use little_raft_engine::error::StopReason;
 use little_raft_engine::event::Event;
 use little_raft_engine::raw::RawStateMachine;
@@ -141,6 +141,11 @@ pub(super) fn apply<M: RawStateMachine>(
     notes: Option<&SkipNotes>,
 ) -> Result<(), StopReason> {
     applier.retry_with(Backoff::new(runtime.clone()));
+    if let Some(notes) = notes.filter(|notes| notes.is_tracing()) {
+        let text = format!("applying is slow because it is traced; delete `{TRACE_FILE}` to stop");
+        runtime.observer.warn(text);
+        applier.trace_with(notes.clone());
+    }
     let mut works = VecDeque::new();
     let outcome = catch_unwind(AssertUnwindSafe(|| match notes {
         Some(notes) if !handle_poison_entries(runtime, &mut applier, notes)? => Ok(()),
@@ -204,6 +209,7 @@ fn apply_all<M: RawStateMachine>(
     snapshots: &Arc<dyn SnapshotFiles>,
     works: &mut VecDeque<ApplyWork<M>>,
 ) -> Result<(), StopReason> {
+    let mut snapshot_error = None;
     while let Some(taken) = runtime.apply.take(Duration::MAX) {
         works.extend(taken);
         while !runtime.cancellation.is_cancelled() {
@@ -214,6 +220,10 @@ fn apply_all<M: RawStateMachine>(
                 works.push_front(rest);
             }
             report(runtime, snapshots, done);
+            if snapshot_error.as_ref() != applier.snapshot_error() {
+                snapshot_error = applier.snapshot_error().cloned();
+                runtime.status.set_snapshot_error(snapshot_error.clone());
+            }
         }
     }
     // During a graceful shutdown, committed entries continue to be applied for a short time.

@@ -1,8 +1,8 @@
 //! Handles join requests.
 
-use little_raft_core::{ChangeError, Codec, Member};
-use little_raft_engine::error::MembersError;
-use little_raft_engine::raw::RawStateMachine;
+use little_raft_core::{Codec, Member};
+use little_raft_engine::identity::canonical_address;
+use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::{JOIN_TIMEOUT, check_expected, may_be_expected};
 
 use super::Reply;
@@ -32,6 +32,14 @@ pub(super) fn add<M: RawStateMachine>(
         witness: newcomer.witness,
         ..Member::voter(newcomer.id, newcomer.address)
     };
+    if newcomer.token_hash.is_some() && status.instance.is_none() {
+        let text = "the replica has not received the cluster token yet";
+        return Some(Err(Failure::Transient(text.into())));
+    }
+    if newcomer.token_hash.is_some() && newcomer.token_hash != status.token_hash {
+        let accepted = accept_other_token(replica, &member)?;
+        return Some(accepted.map(|()| cluster_id.to_bytes()));
+    }
     let change = MemberChange::to_join(member.clone());
     let changed = replica()?.change_members(change);
     let added = match changed.wait() {
@@ -48,10 +56,29 @@ pub(super) fn add<M: RawStateMachine>(
                 )),
             }
         }
-        Err(error @ MembersError::Rejected(ChangeError::InProgress | ChangeError::NoQuorum(_))) => {
-            Err(Failure::Transient(error.to_string()))
-        }
         Err(error) => Err(error.into()),
     };
     Some(added.map(|()| cluster_id.to_bytes()))
+}
+
+/// Accepts a replica with a different token only in place of a member that has already been added
+/// with its id and its address.
+fn accept_other_token<M: RawStateMachine>(
+    replica: &dyn Fn() -> Option<Replica<M>>,
+    newcomer: &Member,
+) -> Option<Result<(), Failure>> {
+    // The barrier makes a recent addition visible. A witness cannot read.
+    if !M::Kind::IS_WITNESS {
+        let barrier = replica()?.read(|_| ());
+        if let Err(error) = barrier.wait() {
+            return Some(Err(error.into()));
+        }
+    }
+    let mut added = replica()?.status().members.to_vec();
+    added.retain(|member| {
+        canonical_address(&member.address) == canonical_address(&newcomer.address)
+    });
+    let text = "the cluster has a different token; check the address to join and the token";
+    let checked = check_expected(&added, newcomer).unwrap_or_else(|| Err(text.into()));
+    Some(checked.map_err(Failure::Rejected))
 }

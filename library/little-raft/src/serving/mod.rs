@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Change, Codec, Membership, ReplicaId};
+use little_raft_core::{Change, ChangeError, Codec, Membership, ReplicaId, Role};
 use little_raft_engine::startup_decision::PeerReply;
 
 use crate::client::request::{Demotion, Failure, Report, Request};
 use crate::members::MemberChange;
 use crate::replica::Replica;
 use crate::runtime::Runtime;
+use little_raft_engine::callback::read_only;
 use little_raft_engine::error::{MembersError, ProposeError, ReadError, TransferError};
 use little_raft_engine::proposal::ProposeOptions;
 use little_raft_engine::raw::RawStateMachine;
@@ -30,12 +31,19 @@ pub(crate) fn answer<M: RawStateMachine>(
     replica: &dyn Fn() -> Option<Replica<M>>,
     request: Bytes,
 ) -> Option<Bytes> {
+    let own = replica()?.runtime().status.instance();
     let reply = match Codec::from_bytes(request) {
-        Ok((time, request)) if !M::Kind::IS_WITNESS => serve(replica, request, time)?,
-        Ok((_, Request::Addresses)) => Ok(addresses(&replica()?)),
-        Ok((_, Request::About)) => Ok(about(&replica()?)),
-        Ok((_, Request::Report)) => Ok(report(&replica()?)),
-        Ok((_, Request::Join(newcomer))) => joining::add(replica, newcomer)?,
+        // A report has no effect, and is also needed from a replica that has lost its data.
+        Ok((_, _, Request::Report)) if own.is_none() => Ok(report(&replica()?)),
+        Ok((_, Some(_), _)) if own.is_none() => Err(Failure::Transient(
+            "the replica has not had a leader yet".into(),
+        )),
+        Ok((_, pinned @ Some(_), _)) if own != pinned => Err(other_cluster()),
+        Ok((time, _, request)) if !M::Kind::IS_WITNESS => serve(replica, request, time)?,
+        Ok((_, _, Request::Addresses)) => Ok(addresses(&replica()?)),
+        Ok((_, _, Request::About)) => Ok(about(&replica()?)),
+        Ok((_, _, Request::Report)) => Ok(report(&replica()?)),
+        Ok((_, _, Request::Join(newcomer))) => joining::add(replica, newcomer)?,
         Ok(_) => Err(Failure::Transient(
             "replica is a witness; try another replica".into(),
         )),
@@ -59,13 +67,15 @@ fn serve<M: RawStateMachine>(
             registered.map(|session| session.id().to_bytes())
         }
         Request::Propose { once, mut command } => {
-            let Ok(decoded) = (M::COMMAND_ENCODING.decode)(&command.bytes) else {
-                let text = "the replicas cannot decode this command; upgrade them first";
+            let decode = || (M::COMMAND_ENCODING.decode)(&command.bytes);
+            let min_version = || decode().map(|decoded| M::min_version(&decoded));
+            let Ok(Ok(min_version)) = read_only("decode", min_version) else {
+                let text = "the replica cannot decode the command; check the binaries' versions";
                 return Some(Err(Failure::Rejected(text.into())));
             };
             let options = ProposeOptions::new().once(once).within(time);
             let replica = replica()?;
-            command.min_version = command.min_version.max(M::min_version(&decoded));
+            command.min_version = command.min_version.max(min_version);
             let (answer, proposed) = Answer::new();
             replica.submit_encoded(command, options, Waiter::Response(answer), None);
             let bytes_max = replica.command_bytes_max();
@@ -73,7 +83,8 @@ fn serve<M: RawStateMachine>(
             proposed.wait().map_err(Failure::from).and_then(|response| {
                 let codec = M::RESPONSE_ENCODING
                     .expect("session commands should require a response encoding");
-                let response = (codec.encode)(&response).map_err(|error| {
+                let encoded = read_only("encode", || (codec.encode)(&response));
+                let response = encoded.unwrap_or_else(Err).map_err(|error| {
                     Failure::NoReply(format!("cannot encode the response: {error}"))
                 })?;
                 if response.len() > bytes_max {
@@ -175,7 +186,7 @@ fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     let about = PeerReply {
         cluster: status.cluster_id,
         instance: status.instance,
-        token_hash: replica.runtime().token_hash,
+        token_hash: status.token_hash,
         members: status.members.to_vec(),
         version: replica.runtime().version.clone(),
         has_leader: status.leader.is_some(),
@@ -188,6 +199,13 @@ fn report<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     let status = replica.status();
     let repair = status.repair.filter(|repair| repair.ended.is_none());
     let repair = repair.map(|repair| format!("repairing: {}", repair.cause));
+    let snapshots = status
+        .snapshot_error
+        .map(|error| format!("snapshots fail: {error}"));
+    let own = status.members.iter().find(|member| member.id == status.id);
+    let stays_learner =
+        own.is_some_and(|it| it.next_role == Some(Role::Learner) && !it.promote_when_caught_up);
+    let promotion = (!status.is_voter && !stays_learner).then(|| "not a voter yet".into());
     let report = Report {
         cluster: status.cluster_id,
         id: status.id,
@@ -197,18 +215,24 @@ fn report<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
         applied: status.applied,
         members: status.members.to_vec(),
         timing: status.timing,
-        problem: status.apply_error.map(|error| error.to_string()).or(repair),
+        problem: status
+            .apply_error
+            .map(|error| error.to_string())
+            .or(repair)
+            .or(snapshots)
+            .or(promotion),
     };
     report.to_bytes()
 }
 
 fn addresses<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
-    let members = replica.status().members;
-    let addresses: Vec<String> = members
+    let status = replica.status();
+    let addresses: Vec<String> = status
+        .members
         .iter()
         .map(|member| member.address.clone())
         .collect();
-    addresses.to_bytes()
+    (status.instance, addresses).to_bytes()
 }
 
 /// Returns the committed membership. The replica's latest membership is not used, because it may
@@ -230,12 +254,7 @@ fn members<M: RawStateMachine>(
         (now.term, now.members_version) == (known.term, known.members_version)
     };
     Some(match now.filter(is_known) {
-        Some(now) => Ok(Membership {
-            version: now.members_version,
-            members: now.members.to_vec(),
-            timing: now.cluster_timing,
-            instance: now.instance,
-        }),
+        Some(now) => Ok(now.membership()),
         None => Err(Failure::Transient(
             "a membership change is in progress".into(),
         )),
@@ -264,7 +283,7 @@ impl From<ProposeError> for Failure {
 impl From<ReadError> for Failure {
     fn from(error: ReadError) -> Self {
         match error {
-            ReadError::TooLong { .. } => Self::Rejected(error.to_string()),
+            ReadError::TooLong { .. } | ReadError::Panicked => Self::Rejected(error.to_string()),
             _ => Self::Transient(error.to_string()),
         }
     }
@@ -284,6 +303,8 @@ impl From<MembersError> for Failure {
         use MembersError::{BadAddress, Empty, NotCaughtUp, Rejected, Undone, Unknown, ZeroId};
         let text = error.to_string();
         match error {
+            Rejected(ChangeError::Lagging(..)) => Self::Lagging(text),
+            Rejected(ChangeError::Unconfirmed) => Self::Transient(text),
             Empty | ZeroId | BadAddress { .. } | Rejected(_) => Self::Rejected(text),
             NotCaughtUp { .. } | Undone { .. } | Unknown => Self::Unknown(text),
             _ => Self::Transient(text),

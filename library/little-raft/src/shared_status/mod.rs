@@ -4,12 +4,13 @@ mod latency;
 mod repair;
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use little_raft_core::State;
-use little_raft_core::{InstanceId, Member, Raft, ReplicaId, Role, Timing};
+use little_raft_core::{InstanceId, Member, Membership, Raft, ReplicaId, Role, Timing};
 
 use self::latency::LatencyTracker;
 use crate::clock;
@@ -29,6 +30,8 @@ pub struct Status {
     pub cluster_id: u64,
     /// The committed instance id.
     pub(crate) instance: Option<InstanceId>,
+    /// The hash of the cluster's token, or of the configured one until the membership has it.
+    pub(crate) token_hash: Option<u64>,
     /// A counter that increases whenever leadership, membership, timing or an error changes, but
     /// not when only the indices advance.
     pub revision: u64,
@@ -59,6 +62,9 @@ pub struct Status {
     pub members: Arc<[Member]>,
     /// The version of the membership, which increases with every change.
     pub members_version: u64,
+    /// Whether this replica's role as a voter is committed. After adding or repairing a member,
+    /// wait for this and for a [`leader`](Self::leader) before taking down another one.
+    pub is_voter: bool,
     /// The [version](crate::StateMachine::VERSION) of the state machine that is in effect at the
     /// applied index. A witness applies nothing, so it always reports 0.
     pub cluster_version: u32,
@@ -89,6 +95,8 @@ pub struct Status {
     /// The I/O error that is preventing entries from being applied. It is cleared when a retry
     /// succeeds.
     pub apply_error: Option<ApplyError>,
+    /// The reason why the last snapshot failed. The log keeps growing until a snapshot succeeds.
+    pub snapshot_error: Option<Arc<str>>,
     /// The reason why the replica has stopped permanently. It remains `None` during a repair.
     pub stopped: Option<StopReason>,
 }
@@ -96,9 +104,10 @@ pub struct Status {
 /// An I/O error from the state machine that has [paused the application of
 /// entries](crate::raw::RawStateMachine::apply).
 ///
-/// The replica keeps replicating and voting, but its reads wait and may time out. It behaves as if
-/// its disk were full: a leader transfers leadership or, if no other replica is eligible, rejects
-/// proposals with [`DiskFull`](crate::error::ProposeError::DiskFull).
+/// The replica keeps replicating and voting, but its reads wait and may time out. A leader
+/// transfers leadership or, if no other replica is eligible, rejects proposals with
+/// [`DiskFull`](crate::error::ProposeError::DiskFull) or
+/// [`ApplyPaused`](crate::error::ProposeError::ApplyPaused), depending on the error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ApplyError {
@@ -135,6 +144,17 @@ pub struct Follower {
 }
 
 impl Status {
+    /// Returns the latest membership, with the committed instance id.
+    pub(crate) fn membership(&self) -> Membership {
+        Membership {
+            version: self.members_version,
+            members: self.members.to_vec(),
+            timing: self.cluster_timing,
+            instance: self.instance,
+            token_hash: self.token_hash,
+        }
+    }
+
     /// Returns whether this replica is the leader and another member is eligible to replace it.
     pub(crate) fn has_successor(&self) -> bool {
         let could_lead = self.members.iter().filter(|member| could_lead(member));
@@ -217,6 +237,8 @@ impl SharedStatus {
             id: raft.config().id,
             cluster_id: raft.config().cluster,
             instance: raft.instance(),
+            token_hash: membership.token_hash.or(raft.config().token_hash),
+            is_voter: raft.is_committed_voter(),
             revision: 1,
             time: SystemTime::UNIX_EPOCH,
             state: raft.state(),
@@ -241,6 +263,7 @@ impl SharedStatus {
             rejected: None,
             repair: None,
             apply_error: None,
+            snapshot_error: None,
             stopped: None,
         };
         Self {
@@ -288,9 +311,17 @@ impl SharedStatus {
     }
 
     pub(crate) fn set_apply_error(&self, error: Option<ApplyError>) {
+        self.set(|status| &mut status.apply_error, error);
+    }
+
+    pub(crate) fn set_snapshot_error(&self, error: Option<Arc<str>>) {
+        self.set(|status| &mut status.snapshot_error, error);
+    }
+
+    fn set<T: PartialEq>(&self, field: fn(&mut Status) -> &mut T, value: T) {
         let mut inner = self.lock();
-        if inner.status.apply_error != error && inner.status.stopped.is_none() {
-            inner.status.apply_error = error;
+        if *field(&mut inner.status) != value && inner.status.stopped.is_none() {
+            *field(&mut inner.status) = value;
             inner.status.revision += 1;
             drop(inner);
             self.evaluate_conditions();
@@ -306,7 +337,9 @@ impl SharedStatus {
         let mut answer = Some(answer);
         let condition = move |status: &Status| {
             let stopped = || status.stopped.clone().map(Err);
-            let Some(outcome) = find(status).map(Ok).or_else(stopped) else {
+            let found = catch_unwind(AssertUnwindSafe(|| find(status)));
+            let found = found.map_err(|_| StopReason::Panic("in a status condition".into()));
+            let Some(outcome) = found.transpose().or_else(stopped) else {
                 return !answer.as_ref().is_some_and(Answer::is_awaited);
             };
             if let Some(answer) = answer.take() {
@@ -372,6 +405,8 @@ impl SharedStatus {
         status.durable = raft.durable();
         status.committed = raft.committed();
         status.instance = raft.instance();
+        status.token_hash = membership.token_hash.or(raft.config().token_hash);
+        status.is_voter = raft.is_committed_voter();
         status.applied_term = raft.term_at(raft.applied()).unwrap_or(0);
         status.followers.clear();
         let round_trips = &known.latency.round_trips;
@@ -447,6 +482,10 @@ impl SharedStatus {
             self.evaluate_conditions();
         }
         is_first
+    }
+
+    pub(crate) fn instance(&self) -> Option<InstanceId> {
+        self.lock().status.instance
     }
 
     pub(crate) fn stop_reason(&self) -> Option<StopReason> {

@@ -11,7 +11,7 @@
 mod notes;
 
 use std::collections::BTreeMap;
-use std::io;
+
 use std::time::Duration;
 
 use little_raft_core::{Member, ReplicaId};
@@ -19,6 +19,8 @@ use little_raft_engine::error::{EntryId, StopReason, StorageError};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Agreement, Applier, SkipCommand};
 
+pub(crate) use self::notes::TRACE_FILE;
+use self::notes::unusable;
 pub use self::notes::{SkipNote, SkipNotes};
 
 /// The number of election timeouts that a replica waits for a skip decision before it retries the
@@ -95,7 +97,8 @@ impl PoisonEntries {
     /// [`SkipStep::Done`].
     ///
     /// # Errors
-    /// Fails if the notes or the log cannot be accessed.
+    /// Fails if the notes or the log cannot be accessed, or if the previous process has aborted at
+    /// a traced entry.
     pub fn poll<M: RawStateMachine>(
         &mut self,
         applier: &mut Applier<M>,
@@ -104,6 +107,9 @@ impl PoisonEntries {
         while let Some((&entry, &note)) = self.remaining.first_key_value() {
             if entry.position.index <= applier.applied().index {
                 self.notes.remove(entry, note).map_err(unusable)?;
+            } else if note == SkipNote::Applying {
+                let text = "the previous process aborted there (if it was killed, just restart)";
+                return Err(self.notes.record_panic(entry, text));
             } else if note == SkipNote::Skipped {
                 applier.skip(entry);
             } else {
@@ -205,9 +211,4 @@ impl Wait {
              replicas have applied that entry, replace this replica"
         ))
     }
-}
-
-fn unusable(error: io::Error) -> StopReason {
-    let text = format!("cannot access `skips` in the data directory: {error}");
-    StopReason::Storage(text.into())
 }

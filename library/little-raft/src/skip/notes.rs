@@ -10,12 +10,19 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use little_raft_engine::ApplyTrace;
 use little_raft_engine::error::{EntryId, StopReason};
 use little_raft_wal::{Disk, RealDisk};
+
+/// The file in the data directory that makes a replica record each entry before applying it. It is
+/// a file instead of an option, so that an operator can use it without changing the application.
+pub(crate) const TRACE_FILE: &str = "trace-apply";
 
 /// The state of an entry at which the state machine has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipNote {
+    /// The entry is being applied, or was when the process ended. Written only while tracing.
+    Applying,
     /// The last attempt to apply the entry failed. The replica removes this note before it retries
     /// the entry.
     Failed,
@@ -26,10 +33,11 @@ pub enum SkipNote {
 }
 
 impl SkipNote {
-    const ALL: [Self; 3] = [Self::Failed, Self::Agreed, Self::Skipped];
+    const ALL: [Self; 4] = [Self::Applying, Self::Failed, Self::Agreed, Self::Skipped];
 
     fn extension(self) -> &'static str {
         match self {
+            Self::Applying => "applying",
             Self::Failed => "failed",
             Self::Agreed => "agreed",
             Self::Skipped => "skipped",
@@ -71,8 +79,18 @@ impl SkipNotes {
         Ok(self.all()?.remove(&entry))
     }
 
+    /// Returns whether the operator has enabled tracing, by creating [`TRACE_FILE`].
+    pub(crate) fn is_tracing(&self) -> bool {
+        self.disk
+            .device(&self.dir.with_file_name(TRACE_FILE))
+            .is_some()
+    }
+
     /// Records that the state machine has failed at an entry.
     pub fn add_failed(&self, entry: EntryId) -> io::Result<()> {
+        if self.change(entry, SkipNote::Applying, SkipNote::Failed)? {
+            return Ok(());
+        }
         self.disk.create_dir(&self.dir)?;
         self.disk.create(&self.path(entry, SkipNote::Failed))?;
         self.sync()
@@ -142,6 +160,27 @@ impl SkipNotes {
         let name = format!("{entry}.{}", note.extension());
         self.dir.join(name.replace(':', "-"))
     }
+}
+
+/// The notes are not synced, because they only have to survive the end of the process.
+impl ApplyTrace for SkipNotes {
+    fn begin(&self, entry: EntryId) -> Result<(), StopReason> {
+        if self.disk.device(&self.dir).is_none() {
+            self.disk.create_dir(&self.dir).map_err(unusable)?;
+        }
+        let created = self.disk.create(&self.path(entry, SkipNote::Applying));
+        created.map(drop).map_err(unusable)
+    }
+
+    fn end(&self, entry: EntryId) -> Result<(), StopReason> {
+        let removed = self.disk.remove(&self.path(entry, SkipNote::Applying));
+        removed.map_err(unusable)
+    }
+}
+
+pub(super) fn unusable(error: io::Error) -> StopReason {
+    let text = format!("cannot access `skips` in the data directory: {error}");
+    StopReason::Storage(text.into())
 }
 
 fn parse(name: &str) -> Option<(EntryId, SkipNote)> {

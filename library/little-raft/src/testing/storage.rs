@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, SnapshotMeta, Write,
+    Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, SnapshotMeta, Vote, Write,
 };
 
 use super::{Violation, ensure, violation};
@@ -144,7 +144,7 @@ impl StorageCheck<'_> {
             number: self.number,
             hard_state: HardState {
                 term,
-                vote: Some(ReplicaId(1)),
+                vote: Some(Vote::new(ReplicaId(1), 7)),
                 committed,
                 ..HardState::default()
             },
@@ -175,7 +175,7 @@ impl StorageCheck<'_> {
         let state = opened.restored.hard_state;
         let found = || format!("term and vote are {state:?}");
         ensure(
-            (state.term, state.vote) == (3, Some(ReplicaId(1))),
+            (state.term, state.vote) == (3, Some(Vote::new(ReplicaId(1), 7))),
             DURABLE,
             found,
         )?;

@@ -147,7 +147,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
                 let proposed = outcome(cluster[0].propose_with("x".into(), options));
                 proposed.expect_err("the attempt should fail").to_string()
             },
-            "register a new session",
+            "check the state before retrying",
         ),
         ("connect without a certificate", &without_certificate, "TLS"),
     ];

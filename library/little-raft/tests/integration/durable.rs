@@ -234,7 +234,10 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let reason = until("the replica stops", || replica.status().stopped);
     assert!(reason.is_failure());
     let checksum = crc32c::crc32c(b"panic");
-    let text = format!("the state machine panicked at entry 4@1:{checksum:08x}: injected panic");
+    let text = format!(
+        "the state machine panicked at entry 4@1:{checksum:08x}: injected panic; restart with a \
+         fixed binary, or skip the entry on each replica that stops at it"
+    );
     assert_eq!(reason.to_string(), text);
     stop([replica]);
     // The command is still in the log, so the state machine panics again after a restart.

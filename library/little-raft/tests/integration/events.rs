@@ -164,7 +164,7 @@ fn writes_report_latency_of_each_stage() {
 
 /// The transport's threads also report events.
 #[test]
-fn panicking_observer_stops_replica() {
+fn panicking_observer_does_not_stop_replica() {
     let (_watchdog, dir) = (Watchdog::new(), Dir::new("panics"));
     let cluster = members(3);
     let replicas = cluster.iter().map(|(id, _)| {
@@ -182,8 +182,9 @@ fn panicking_observer_stops_replica() {
             .expect("replica should start")
     });
     let replicas: Vec<_> = replicas.collect();
-    let reason = until("the replica stops", || replicas[0].status().stopped);
-    assert_eq!(reason, StopReason::Panic("no observer".into()));
+    until("a command is applied", || {
+        outcome(replicas[0].propose("a".into())).ok()
+    });
     stop(replicas);
 }
 

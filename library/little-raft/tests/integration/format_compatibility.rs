@@ -98,7 +98,7 @@ fn data_directory_fixture_is_readable() {
     // The snapshot contains the session and its first response. The second response is in the log.
     for (number, count) in [(1, 11), (2, 51)] {
         let once = Once {
-            session: 2,
+            session: 18_221_036_056_502_535_011,
             number,
             settled: 1,
         };

@@ -135,7 +135,7 @@ fn failed_command_is_retried_without_repeating_others() {
     assert_eq!(paused(&replica).kind, ErrorKind::Other);
     assert_eq!(
         outcome(replica.propose("more".into())),
-        Err(ProposeError::DiskFull)
+        Err(ProposeError::ApplyPaused)
     );
 
     host.fault.clear();

@@ -7,6 +7,7 @@ mod common;
 
 mod bad_input;
 mod batching;
+mod callbacks;
 mod client;
 mod conformance;
 mod conformance_suites;
@@ -20,6 +21,7 @@ mod events;
 mod fetch;
 mod format_compatibility;
 mod heal;
+mod identity;
 mod io_errors;
 mod joining;
 mod leadership;

@@ -235,6 +235,32 @@ fn wiped_first_member_stops_its_duplicate_cluster() {
     assert_stays_stopped(&hosts, duplicate, &disk);
 }
 
+#[test]
+fn duplicate_with_several_members_stops() {
+    for is_restored in [false, true] {
+        let mut hosts = Hosts::new("rejoin-grown-duplicate");
+        hosts.members = members(4);
+        stop(if is_restored {
+            restore_grow_and_wipe_first(&hosts)
+        } else {
+            grow_and_wipe_first(&hosts, start(hosts.alone(1), &run_alone(hosts.alone(1))))
+        });
+        let duplicate = [hosts.alone(1), hosts.joining(4, 1)].map(|it| start(it, &Disk::default()));
+        outcome(duplicate[1].status_when(|it| it.is_voter)).expect("replica should be promoted");
+
+        let original = [2, 3].map(|id| start(hosts.joining(id, 1), &Disk::default()));
+        for replica in &duplicate {
+            let reason = until("the duplicate stops", || replica.status().stopped);
+            assert!(
+                matches!(reason, StopReason::ClusterConflict { .. }),
+                "{reason}"
+            );
+        }
+        assert!(count(&original[0]) > 0);
+        stop(original);
+    }
+}
+
 #[track_caller]
 fn assert_stays_stopped(hosts: &Hosts, duplicate: Replica<Counter>, disk: &Disk) {
     let stopped = outcome(duplicate.stop());

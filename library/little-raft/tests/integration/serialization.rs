@@ -114,6 +114,10 @@ impl<const VERIFY: bool> StateMachine for Fragile<VERIFY> {
 
     const VERIFY_SNAPSHOTS: bool = VERIFY;
 
+    fn clone_for_snapshot(&self) -> Option<Self> {
+        Some(self.clone())
+    }
+
     fn apply(&mut self, defect: Option<Defect>, _: &Context) -> u64 {
         self.defect = defect;
         self.post = (defect == Some(Defect::Undecodable)).then(Post::default);

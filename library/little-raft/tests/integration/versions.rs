@@ -410,7 +410,10 @@ fn undecodable_command_pauses_only_the_old_replica() {
     });
     let error = paused.apply_error.unwrap();
     assert_eq!(error.kind, io::ErrorKind::Unsupported);
-    assert!(error.message.contains("needs an upgrade"), "{error}");
+    assert!(
+        error.message.contains("cannot decode the command"),
+        "{error}"
+    );
 
     // Replica 2 now needs the paused replica's vote and acknowledgments.
     stop([two, three]);
@@ -419,7 +422,7 @@ fn undecodable_command_pauses_only_the_old_replica() {
         match outcome(two.propose(NumberOrText::Number(1))) {
             // If the paused replica is elected, it rejects proposals until it has transferred
             // leadership.
-            Err(ProposeError::DiskFull) => None,
+            Err(ProposeError::ApplyPaused) => None,
             result => Some(result),
         }
     })

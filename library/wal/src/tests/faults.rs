@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft_core::{Entry, HardState, Member, Position, ReplicaId, Write};
+use little_raft_core::{Entry, HardState, Member, Position, ReplicaId, Vote, Write};
 
 use super::disk::{Op, TestDisk};
 use super::harness::*;
@@ -289,7 +289,7 @@ fn vote_and_base_survive_compaction() {
     let vote = Write {
         hard_state: HardState {
             term: 42,
-            vote: Some(ReplicaId(3)),
+            vote: Some(Vote::new(ReplicaId(3), 7)),
             ..HardState::default()
         },
         ..write(1, 0, 1)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use little_raft_core::{
     Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, SnapshotMeta,
-    Write,
+    Vote, Write,
 };
 
 use super::disk::TestDisk;
@@ -52,7 +52,7 @@ pub(super) fn write(first: u64, count: u64, term: u64) -> Write {
         number: 0,
         hard_state: HardState {
             term,
-            vote: Some(ReplicaId(term)),
+            vote: Some(Vote::new(ReplicaId(term), 7)),
             committed: first.saturating_sub(1),
             ..HardState::default()
         },

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use little_raft_core::{
-    Codec, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, Write,
+    Codec, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, Vote,
+    Write,
 };
 
 use super::disk::TestDisk;
@@ -41,7 +42,7 @@ fn alone() -> Write {
         number: 0,
         hard_state: HardState {
             term: 9,
-            vote: Some(ReplicaId(2)),
+            vote: Some(Vote::new(ReplicaId(2), 7)),
             committed: 14,
             ..HardState::default()
         },

@@ -45,7 +45,7 @@ impl Cluster for Api {
         let before = self.fresh_status().await?;
         let member = find(&before, id)?;
         if member.role == Some(Role::Voter) {
-            self.check_removal(&before, id).await?;
+            self.check_removal(&before, id)?;
         }
         let change = MemberChange::new().remove(id);
         let left = self.node.change_members(change).await?;
@@ -99,7 +99,8 @@ impl Cluster for Api {
         if find(&before, id)?.role == Some(Role::Voter) {
             return Err(status::not_a_learner());
         }
-        let change = MemberChange::new().promote(id);
+        // As in etcd, a lagging learner is rejected instead of awaited.
+        let change = MemberChange::new().promote(id).once_committed();
         self.node.change_members(change).await?;
         Ok(Response::new(MemberPromoteResponse {
             header: self.header_of_members(),
@@ -140,9 +141,7 @@ impl Api {
                 return Err(status::too_many_learners());
             }
             NewMemberRole::Learner => {}
-            NewMemberRole::Voter | NewMemberRole::Witness(_) => {
-                self.check_addition(&before).await?
-            }
+            NewMemberRole::Voter | NewMemberRole::Witness(_) => self.check_addition(&before)?,
         }
         let change = MemberChange::new();
         let (name, change) = match &part {

@@ -23,7 +23,6 @@ use tonic::Status;
 
 use super::witness::Witness;
 use super::{Api, http::json_page};
-use crate::metrics::is_learner;
 use crate::status;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,6 +31,8 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Failure reasons, worded as in etcd.
 const NO_LEADER: &str = "RAFT NO LEADER";
 const NO_SPACE: &str = "ALARM NOSPACE";
+/// A member counts as a learner until its promotion is committed.
+const LEARNER: &str = "this member is a learner";
 /// The query parameter that restricts the check to this member.
 const LOCALLY: &str = "serializable=true";
 /// The query parameter that makes the health check ignore the NOSPACE alarm.
@@ -78,9 +79,7 @@ impl Check {
                 read.err().map(|rejection| rejection.to_string())
             }
             Self::LinearizableRead => read_failure(api).await,
-            Self::NonLearner => {
-                is_learner(&api.node.status()).then(|| "this member is a learner".into())
-            }
+            Self::NonLearner => (!api.node.status().is_voter).then(|| LEARNER.into()),
         }
     }
 }
@@ -139,11 +138,14 @@ pub fn witness_pages() -> Router<Arc<Witness>> {
     };
     let ready = |State(witness): State<Arc<Witness>>| async move {
         let status = witness.status();
-        if status.leader.is_some() {
+        let text = if status.leader.is_none() {
+            let reason = waiting_repair(&status).unwrap_or_else(|| "no leader".into());
+            format!("[-]leader failed: {reason}\n")
+        } else if !status.is_voter {
+            format!("[-]non_learner failed: {LEARNER}\n")
+        } else {
             return "ok\n".into_response();
-        }
-        let reason = waiting_repair(&status).unwrap_or_else(|| "no leader".into());
-        let text = format!("[-]leader failed: {reason}\n");
+        };
         (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
     };
     Router::new()

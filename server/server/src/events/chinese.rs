@@ -148,6 +148,7 @@ fn ignored(reason: IgnoreReason) -> &'static str {
         IgnoreReason::OtherInstance => {
             "它属于另一个设置相同的集群，该集群是在成员丢失数据后新建的；请保留所有数据目录，并决定保留哪个集群"
         }
+        IgnoreReason::RolledBack => "它用数据目录的过期副本在同一任期担任领导者，必须停止",
         IgnoreReason::DistantTerm => {
             "它的任期超前了一百万次选举，这个副本正在逐步接近；如果这里没有发生过这样的事，就是有人在冒用它的名义发送消息"
         }
@@ -164,7 +165,8 @@ fn stopped(reason: &StopReason) -> String {
         }
         StopReason::ClusterLostEntries { at } => format!(
             "其他副本丢失了已经提交的条目：它们在 {} 处的条目不同。很可能其中一个是从数据目录的旧拷贝恢复的。\
-             这个副本可能有唯一完整的数据：请保留它的目录，停止其他副本，并从它恢复组",
+             这个副本可能有唯一完整的数据：请保留它的目录，停止其他副本，并从它恢复组。\
+             如果从旧拷贝恢复的正是这个副本，请改为挪开它的目录",
             at
         ),
         StopReason::Storage(error) => format!("它的存储出错：{error}"),

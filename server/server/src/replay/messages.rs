@@ -128,6 +128,7 @@ fn kind(body: &Body) -> &'static str {
         Body::ReadIndex(_) => "ReadIndex",
         Body::ReadIndexReply { .. } => "ReadIndex reply",
         Body::Query(..) => "Query",
+        Body::Duplicate(_) => "Duplicate",
         Body::Answer(..) => "Query reply",
         Body::TimeoutNow => "TimeoutNow",
         Body::Removed(_) => "Removed",

@@ -121,6 +121,7 @@ impl ServeError {
                 StopReason::Corrupt(_)
                 | StopReason::CorruptState(_)
                 | StopReason::Diverged { .. }
+                | StopReason::RolledBack
                 | StopReason::ClusterConflict { .. },
             )
             | Self::Start(
@@ -129,6 +130,7 @@ impl ServeError {
                 | StartError::CorruptState(_)
                 | StartError::Diverged { .. }
                 | StartError::ClusterConflict { .. }
+                | StartError::RolledBack
                 | StartError::ForeignState,
             )
             | Self::Restart {

@@ -156,8 +156,8 @@ fn a_replica_listens_on_all_its_peer_urls() {
     block_on(count(&server));
     let received = [first, second].map(|url| {
         let address = url.trim_start_matches("http://");
-        little_raft::internals::identify_peer(address, TIMEOUT, None)
-            .expect("server should respond")
+        let replies = little_raft::internals::RemotePeers::tcp().probe(&[address.into()], TIMEOUT);
+        replies.first().expect("server should respond").cluster
     });
     assert_eq!(received[0], received[1]);
 }

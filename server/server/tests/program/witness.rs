@@ -30,7 +30,11 @@ fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
             return answer;
         }
         assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(20));
+        std::thread::sleep(
+            begun
+                .elapsed()
+                .clamp(Duration::from_millis(20), Duration::from_millis(200)),
+        );
     }
 }
 
@@ -298,4 +302,29 @@ fn member_started_as_wrong_kind_reports_mismatch() {
             && logged.contains("start it with --witness"),
         "{logged}"
     );
+}
+
+#[test]
+fn wiped_witness_is_ready_only_once_it_votes() {
+    let mut three = Server::two_and_a_witness();
+    let is_ready =
+        |server: &Server| crate::common::http(server.address(), "/readyz").ends_with("\r\nok\n");
+    put_all(&three[0], ["key1".into()], "x");
+    let data_dir = three[WITNESS].flag("--data-dir").to_owned();
+    let member_file = format!("{data_dir}.member");
+    until("the witness's binding", || {
+        std::fs::metadata(&member_file).ok()
+    });
+    three[WITNESS].kill();
+    std::fs::remove_dir_all(&data_dir).expect("directory should be removable");
+    three[WITNESS].restart();
+    until("the witness's port", || status(&three[WITNESS]));
+    // Poll without a backoff, because the witness is a learner only briefly.
+    let begun = Instant::now();
+    while !is_ready(&three[WITNESS]) {
+        assert!(begun.elapsed() < TIMEOUT, "the witness should become ready");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    three[1].kill();
+    put_all(&three[0], ["key2".into()], "x");
 }

@@ -42,11 +42,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(())
     }
 
-    fn commit_without(&mut self, id: u64, others: &[u64]) -> Result<(), Violation> {
+    pub(super) fn commit_without(&mut self, id: u64, others: &[u64]) -> Result<(), Violation> {
         let (before, until) = (self.clients.counts.applied, self.now + WITHOUT_NANOS);
         while self.clients.counts.applied == before {
             if self.now > until {
-                let text = format!("{others:?} cannot commit while the disk of {id} hangs");
+                let text = format!("{others:?} cannot commit without {id}");
                 self.violate("liveness", text);
             }
             if self.clients.open.is_empty() {

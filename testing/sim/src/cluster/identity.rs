@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use little_raft::error::{StartError, StopReason};
+use little_raft::error::StartError;
 use little_raft::internals::{Corruption, MemberFile, cluster_id};
 use little_raft::raw::RawStateMachine;
-use little_raft_core::{Identity, Message};
+use little_raft_core::{Identity, Input, Message};
+use little_raft_engine::EngineInput;
 use little_raft_engine::startup_decision::{
     Decision, Directory, Facts, PeerReply, Settings, decide, is_in_wrong_cluster, original_of,
 };
@@ -79,29 +80,31 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Checks once per second whether an empty or single-member replica belongs to another cluster.
+    /// Checks once per second whether an empty or initial member belongs to another cluster.
     pub(super) fn check_cluster(&mut self, id: u64, start: u64) {
         let host = &self.hosts[&id];
         let running = host.running.as_ref().filter(|_| host.start == start);
         let raft = running.map(|replica| replica.raft());
-        let is_alone = raft.is_some_and(|raft| raft.membership().members.len() == 1);
+        let is_initial = raft.is_some_and(|raft| !raft.config().has_joined);
         let (Some(raft), Some(healing)) = (
-            raft.filter(|it| it.last().index == 0 || is_alone),
+            raft.filter(|it| it.last().index == 0 || is_initial),
             self.healing(id),
         ) else {
             return;
         };
+        if raft.last().index > 0 && host.foreign_peers.is_empty() {
+            return self.at(SECOND, SimEvent::CheckCluster { id, start });
+        }
         let file = healing.member_file().ok().flatten();
         let (settings, peers) = (self.settings(id), self.probe(id, file.as_ref()));
         let facts = facts(&settings, Directory::Empty, file.as_ref(), &peers);
-        let own = raft
-            .instance()
-            .filter(|_| is_alone && !host.foreign_peers.is_empty());
+        let own = raft.instance().map(|_| raft.membership());
         let is_unused = raft.last().index == 0 && raft.leader().is_none();
         let stored = running.map(|replica| replica.identity());
         if let Some(peer) = own.and_then(|own| original_of(own, stored?, &settings, &peers)) {
             self.reach("duplicate of a restored cluster stopped");
-            self.ended(id, &StopReason::ClusterConflict { peer });
+            self.give(id, EngineInput::Raft(Input::FoundOriginal(peer)));
+            self.at(SECOND, SimEvent::CheckCluster { id, start });
         } else if is_unused && is_in_wrong_cluster(&facts, raft.config().cluster) {
             self.begin_repair(id, RepairStep::MoveAside(Corruption::WrongCluster));
         } else {

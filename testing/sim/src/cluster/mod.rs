@@ -56,7 +56,9 @@ mod supervisor;
 mod torn_change;
 mod transfers;
 mod twin;
+mod two_directories;
 mod upgrade;
+mod voter_change;
 mod world;
 
 use std::fmt;

@@ -132,6 +132,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         let config = |config: Config| Config {
             requests_readmission: setup.heals,
+            is_restored: config.cluster != cluster_id(TOKEN, &setup.bootstrap.initial_members),
             bootstrap_wait: match setup.bootstrap.initial_members.len() {
                 _ if !waits_for_all => config.bootstrap_wait,
                 1 => Duration::from_secs(3),

@@ -362,7 +362,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.clients.check(applied.min().unwrap_or(0));
         self.check_digests();
         self.check()?;
-        self.leave_one_copy()
+        // Each of these scenarios leaves the cluster unfit for another one.
+        match self.random.below(5) {
+            0 => self.campaign_with_two_directories(),
+            1 => self.remove_beside_a_fault(),
+            _ => self.leave_one_copy(),
+        }
     }
 
     pub(super) fn settle(&mut self) -> Result<(), Violation> {

@@ -1,8 +1,9 @@
 //! Which data directories and incarnations a replica accepts messages from.
 
-use little_raft_core::{Change, InstanceId, Membership, Message, Proposal, RaftEvent, ReplicaId};
+use little_raft_core::message::{Body, RequestVote, VoteKind};
+use little_raft_core::{Change, Membership, Message, Position, Proposal, ReplicaId, Role};
 
-use super::replica::{INSTANCE, Replica, members, pre_vote, rebound};
+use super::replica::{Replica, members, members_of, pre_vote, rebound};
 
 /// Returns a message from a directory of member 3 that claims to be bound in this version.
 fn claim(directory_id: u64, bound_in: u64) -> Message {
@@ -106,14 +107,48 @@ fn instance_id_from_before_a_restore_is_not_adopted() {
 }
 
 #[test]
-fn older_instance_does_not_stop_a_cluster_with_several_members() {
-    let instance = Some(InstanceId {
-        created: 0,
-        ..INSTANCE
-    });
-    let effects = Replica::new(members(1)).receive(Message {
-        instance,
-        ..pre_vote(3)
-    });
-    assert!(!effects.reported(|event| matches!(event, RaftEvent::Duplicate(_))));
+fn two_directories_do_not_share_a_vote() {
+    let recipient_of_vote = |voter: &mut Replica, message: Message| {
+        let request = RequestVote {
+            number: 1,
+            kind: VoteKind::Vote,
+            last: Position::new(100, 1),
+        };
+        let reply = voter
+            .receive(Message {
+                body: Body::RequestVote(request),
+                ..message
+            })
+            .messages
+            .pop()?;
+        let is_granted = matches!(reply.body, Body::RequestVoteReply(reply) if reply.granted);
+        is_granted.then_some(reply.to_directory_id)
+    };
+    // The voter may have missed the addition of the candidate.
+    for membership in [members(1), members_of(1, &[1, 2])] {
+        let mut voter = Replica::new(membership.clone());
+        assert_eq!(
+            recipient_of_vote(&mut voter, claim(103, 1)),
+            Some(Some(103))
+        );
+        let mut voter = Replica::with(membership, |_, state| *state = voter.hard_state);
+        assert_eq!(
+            recipient_of_vote(&mut voter, claim(103, 1)),
+            Some(Some(103))
+        );
+        assert_eq!(recipient_of_vote(&mut voter, claim(903, 2)), None);
+    }
+}
+
+#[test]
+fn voter_is_ready_once_its_promotion_is_committed() {
+    assert!(!Replica::new(rebound(1, 1)).raft.is_committed_voter());
+    let mut joint = members(1);
+    joint.members[0].role = Some(Role::Learner);
+    let mut replica = Replica::new(joint);
+    assert!(!replica.raft.is_committed_voter());
+    replica.append(members(2), 0);
+    assert!(!replica.raft.is_committed_voter());
+    replica.append(members(3), 1);
+    assert!(replica.raft.is_committed_voter());
 }

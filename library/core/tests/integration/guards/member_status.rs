@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use little_raft_core::message::{AppendEntries, Body};
-use little_raft_core::{Input, Membership, Position, RaftEvent, ReplicaId};
+use little_raft_core::{Input, Membership, Position, RaftEvent, ReplicaId, Vote};
 
 use super::replica::{Replica, empty_append, from, members, members_of, pre_vote, rebound};
 
@@ -28,7 +28,7 @@ fn only_a_new_initial_member_waits_before_voting() {
         replica.grants_pre_vote()
     };
     assert!(!votes(members(1), None));
-    assert!(votes(members(1), Some(ReplicaId(3))));
+    assert!(votes(members(1), Some(Vote::new(ReplicaId(3), 103))));
     assert!(votes(members_of(1, &[2, 3]), None));
 }
 
@@ -140,7 +140,7 @@ fn leader_can_withdraw_its_report_of_lost_entries() {
 
 #[test]
 fn lost_entries_do_not_change_an_existing_vote() {
-    let vote = Some(ReplicaId(3));
+    let vote = Some(Vote::new(ReplicaId(3), 103));
     let mut replica = Replica::with(members(1), |_, state| (state.term, state.vote) = (1, vote));
     replica.receive(from(2, acknowledged(Some(9))));
     assert_eq!(replica.hard_state.vote, vote);

@@ -2,7 +2,9 @@
 //! single replica into a state that would take a long scenario to reach.
 
 mod admission;
+mod duplicates;
 mod leases;
 mod member_status;
 mod readmission;
 mod replica;
+mod rollback;

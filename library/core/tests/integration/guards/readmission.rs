@@ -70,11 +70,14 @@ fn leader(membership: Membership) -> Replica {
     leader
 }
 
-/// Requests that member 3 replace the directory `of`, and returns whether the leader demotes it.
+/// Requests that member 3 replace the directory `of`, and returns whether the leader demotes it
+/// after member 2 has persisted the probe.
 fn demotes(leader: &mut Replica, of: u64) -> bool {
     let last = Position::default();
     let mut request = from(3, Body::Readmit { of, last });
     request.from_directory_id = 903;
+    leader.receive(request.clone());
+    leader.acknowledge(2, leader.clock, 0);
     leader.receive(request);
     leader.raft.membership().is_joint()
 }
@@ -94,25 +97,11 @@ fn demotion_waits_for_a_leadership_transfer() {
 }
 
 #[test]
-fn demotion_does_not_wait_for_uncommitted_entries() {
-    let mut leader = leader(members(1));
-    leader.propose_command();
-    leader.step(Input::Wake);
-    assert!(demotes(&mut leader, 103));
-}
-
-#[test]
-fn demotion_does_not_wait_for_entries_since_the_last_heartbeat() {
-    let mut leader = leader(members(1));
-    leader.propose_command();
-    leader.acknowledge(3, 0, 0);
-    assert!(demotes(&mut leader, 103));
-}
-
-#[test]
 fn demotion_needs_only_a_quorum_of_the_remaining_voters() {
     let mut leader = leader(members_of(1, &[1, 2, 3, 4, 5]));
     assert!(!demotes(&mut leader, 103));
+    leader.acknowledge(4, leader.clock, 0);
+    assert!(!demotes(&mut leader, 103), "member 4 lacks the probe");
     leader.acknowledge(4, leader.clock, 0);
     assert!(demotes(&mut leader, 103));
 }

@@ -26,7 +26,7 @@ pub struct ChangeRequest {
     pub expecting: Option<u64>,
     /// The timeout.
     pub within: Duration,
-    /// Whether to wait until the members that are added as voters have been promoted.
+    /// Whether to wait for new voters to catch up, and until they have been promoted.
     pub awaits_voters: bool,
     /// Receives the new membership.
     pub answer: Answer<Membership, MembersError>,

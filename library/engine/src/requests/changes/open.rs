@@ -208,6 +208,7 @@ impl PendingChange {
                 (MembersError::NoLeader, true)
             }
             Rejection::Busy => (MembersError::Busy, true),
+            Rejection::ApplyPaused => (MembersError::ApplyPaused, self.awaits_only_promotion()),
             Rejection::DiskFull => (MembersError::DiskFull, self.awaits_only_promotion()),
             Rejection::Change(ChangeError::InProgress) => (MembersError::InProgress, true),
             Rejection::OtherVersion(found) => {
@@ -216,7 +217,14 @@ impl PendingChange {
                 (error, self.awaits_only_promotion())
             }
             Rejection::Change(error) => {
-                let is_transient = self.awaits_only_promotion() && is_transient(&error);
+                let is_transient = match error {
+                    ChangeError::Unconfirmed => true,
+                    ChangeError::Lagging(..) => self.request.awaits_voters,
+                    ChangeError::NoQuorum(_) | ChangeError::NoEligibleLeader => {
+                        self.awaits_only_promotion()
+                    }
+                    _ => false,
+                };
                 (MembersError::Rejected(error), is_transient)
             }
             // An unrecognized rejection does not guarantee that nothing was changed.
@@ -241,12 +249,6 @@ impl PendingChange {
             _ => MembersError::Unknown,
         }
     }
-}
-
-/// Returns whether the error is transient.
-fn is_transient(error: &ChangeError) -> bool {
-    use ChangeError::{Lagging, NoEligibleLeader, NoQuorum};
-    matches!(error, Lagging(..) | NoQuorum(_) | NoEligibleLeader)
 }
 
 /// Returns the membership without this replica. The result is derived from the previous membership,

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::RawStateMachine;
 
-use crate::clock::{MILLI, SECOND};
+use crate::clock::{HOUR, MILLI, SECOND};
 use crate::cluster::world::{SimEvent, World};
 use crate::random::Random;
 use crate::report::Violation;
@@ -55,6 +55,11 @@ impl Layout {
         }
     }
 
+    /// Returns whether the first two members can start a duplicate while the others keep a quorum.
+    pub(super) fn is_grown_to_five(self) -> bool {
+        self.origin == Origin::Grown && self.size >= 5
+    }
+
     /// Returns the number of initial members.
     pub(in crate::cluster) fn initial_members(self) -> u64 {
         match self.origin {
@@ -77,6 +82,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         for host in self.hosts.values() {
             host.disk.set_mounted(has_mount_points);
         }
+        // Leave room for the clock of a duplicate to be earlier.
+        self.host(1).wall_offset = HOUR * u64::from(self.disks().layout.is_grown_to_five());
         if is_restored {
             self.restore_from_backup();
         }

@@ -7,6 +7,7 @@
 //! the clients.
 
 mod divergence;
+mod duplicate;
 mod ending;
 mod faults;
 mod invariants;
@@ -63,6 +64,8 @@ pub(super) const REACHED: &[&str] = &[
     "member left over from before a recovery ignored",
     "second cluster bootstrapped",
     "duplicate cluster stopped",
+    "duplicate with several members stopped",
+    "duplicate with an earlier clock ignored",
     "duplicate of a restored cluster stopped",
     "duplicate cluster refused to restart",
     "all members repaired",
@@ -129,6 +132,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let end = self.now + rough_nanos;
         if self.random.chance(150) {
             self.run_poison_episode()?;
+        } else if self.disks().layout.is_grown_to_five() {
+            self.run_duplicate_episode()?;
         }
         while self.now < end {
             self.run_episode()?;

@@ -1,0 +1,136 @@
+//! The admission of a change of voters.
+//!
+//! A membership takes effect when it is appended, and cannot be undone without its own quorum. The
+//! new voters must therefore first show that they can commit: the leader appends a no-op, the
+//! *probe*, and rejects the change until a quorum of them has persisted it. Replies to heartbeats
+//! are not enough, because a replica with a full or stalled disk still sends them.
+
+use alloc::vec::Vec;
+use core::ops::RangeInclusive;
+
+use bytes::Bytes;
+
+use crate::leader::Leader;
+use crate::raft::Common;
+use crate::{ChangeError, EntryKind, Membership, Proposal, ReplicaId, codec_struct};
+
+/// The probe that all attempts at one change share.
+///
+/// It fails after an election timeout without progress. If its request is abandoned, it expires
+/// after a second one, so that it cannot admit a later request.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct Probe {
+    index: u64,
+    /// The index that a member needed in order to count as caught up at the first attempt.
+    caught_up: u64,
+    /// When the probe was appended, or when a voter that it waits for last made progress.
+    pub(crate) progress_at: u64,
+}
+
+codec_struct! { Probe { index, caught_up, progress_at } }
+
+impl Leader {
+    /// Checks that the voters of `next` can commit entries, and appends a probe if there is none.
+    pub(crate) fn admit_voters(
+        &mut self,
+        common: &mut Common,
+        next: &Membership,
+    ) -> Result<(), ChangeError> {
+        let (now, election) = (common.now.monotonic, common.config.timing.election_nanos());
+        self.probes
+            .retain(|_, probe| now < probe.progress_at + 2 * election);
+        let voters = Vec::from_iter(next.voters());
+        let caught_up = self
+            .probes
+            .get(&voters)
+            .map_or(self.last_at_heartbeat, |it| it.caught_up);
+        self.check_new_voters(common, next, caught_up)?;
+
+        // From here on, any result except `Unconfirmed` ends the request, and its probe with it.
+        let probe = self.probes.remove(&voters);
+        check_quorum(next, |id| self.has_caught_up(common, id, 0))?;
+        if !self.has_possible_successor(common, next, caught_up) {
+            return Err(ChangeError::NoEligibleLeader);
+        }
+        let mut probe = probe.unwrap_or_else(|| self.append_probe(common));
+        let Err(error) = self.check_probe(common, next, probe) else {
+            return Ok(());
+        };
+        let peers = voters.iter().filter_map(|id| self.progress.get(id));
+        let lagging = peers.filter(|peer| peer.match_index < probe.index);
+        probe.progress_at = lagging
+            .map(|peer| peer.progress_at)
+            .fold(probe.progress_at, u64::max);
+        if now >= probe.progress_at + election {
+            return Err(error);
+        }
+        self.probes.insert(voters, probe);
+        Err(ChangeError::Unconfirmed)
+    }
+
+    /// Retries automatic promotions as soon as a follower has persisted a probe, which leaves less
+    /// time for a fault than waiting for the next heartbeat.
+    pub(crate) fn continue_promotions(
+        &mut self,
+        common: &mut Common,
+        matched: RangeInclusive<u64>,
+    ) {
+        let has_probe = self.probes.values().any(|it| matched.contains(&it.index));
+        if has_probe && self.transfer.is_none() {
+            self.bind_and_promote_members(common);
+        }
+    }
+
+    fn check_new_voters(
+        &self,
+        common: &Common,
+        next: &Membership,
+        caught_up: u64,
+    ) -> Result<(), ChangeError> {
+        // A new voter must have replicated the entry that added it to the cluster. Without that
+        // entry, the voter would never start an election, even if no other replica were eligible to
+        // lead.
+        let wanted = caught_up.max(common.log.membership_index());
+        let mut new_voters = next
+            .voters()
+            .filter(|id| !common.log.membership().is_voter(*id));
+        match new_voters.find(|id| !self.has_caught_up(common, *id, wanted)) {
+            Some(id) => Err(ChangeError::Lagging(id, self.lag(common, id))),
+            None => Ok(()),
+        }
+    }
+
+    fn append_probe(&mut self, common: &mut Common) -> Probe {
+        self.append(common, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
+        Probe {
+            index: common.log.last().index,
+            caught_up: self.last_at_heartbeat,
+            progress_at: common.now.monotonic,
+        }
+    }
+
+    fn check_probe(
+        &self,
+        common: &Common,
+        next: &Membership,
+        probe: Probe,
+    ) -> Result<(), ChangeError> {
+        let durable = self.member_value(common, common.log.durable(), |peer| peer.match_index);
+        check_quorum(next, |id| durable(id) >= probe.index)
+    }
+
+    /// Returns the number of entries that a member lacks, or `None` if it is not in contact.
+    fn lag(&self, common: &Common, id: ReplicaId) -> Option<u64> {
+        let peer = self.progress.get(&id);
+        let peer = peer.filter(|peer| peer.is_in_contact(common))?;
+        Some(common.log.last().index - peer.match_index)
+    }
+}
+
+fn check_quorum(next: &Membership, holds: impl Fn(ReplicaId) -> bool) -> Result<(), ChangeError> {
+    if next.has_quorum(&holds) {
+        return Ok(());
+    }
+    let absent = next.voters().filter(|id| !holds(*id));
+    Err(ChangeError::NoQuorum(absent.collect()))
+}

@@ -1,0 +1,139 @@
+//! Clients and joining replicas belong to one cluster.
+
+use little_raft::cluster::{MemberChange, ReplicaId};
+use little_raft::error::{ClientError, ProposeError, StartError};
+use little_raft::request::ProposeOptions;
+use little_raft::storage::{HardState, Identity, MemoryStorage, Storage, Write};
+use little_raft::{Builder, Client, Replica};
+
+use crate::common::{Journal, TestCluster, members, outcome, stop, timing};
+
+type Host = (u64, String);
+
+fn builder(id: u64, token: &str) -> Builder<Journal> {
+    Replica::builder(id)
+        .storage(MemoryStorage::new())
+        .timing(timing())
+        .bootstrap(|it| it.token = token.into())
+}
+
+fn bootstrap(host: &Host, token: &str) -> Replica<Journal> {
+    let replica = builder(host.0, token)
+        .members([host.clone()])
+        .start(Journal::default)
+        .unwrap();
+    assert_eq!(count(&replica), 0);
+    replica
+}
+
+fn join(host: &Host, at: &Host, token: &str) -> Result<Replica<Journal>, StartError> {
+    builder(host.0, token)
+        .address(&host.1)
+        .join([&at.1])
+        .start(Journal::default)
+}
+
+fn count(replica: &Replica<Journal>) -> usize {
+    outcome(replica.read(|it| it.commands.len())).unwrap()
+}
+
+fn add_learner(leader: &Replica<Journal>, host: &Host) {
+    outcome(leader.change_members(MemberChange::new().add_learner(host.0, &host.1))).unwrap();
+}
+
+#[test]
+fn client_skips_an_address_that_another_cluster_reuses() {
+    let hosts = members(2);
+    let ours = bootstrap(&hosts[0], "");
+    add_learner(&ours, &hosts[1]);
+    let learner = join(&hosts[1], &hosts[0], "").unwrap();
+    assert_eq!(count(&learner), 0);
+    let client = Client::<Journal>::new([&hosts[1].1]);
+    assert_eq!(outcome(client.propose("a".into())), Ok(1));
+    stop([learner]);
+    let theirs = bootstrap(&hosts[1], "other");
+    assert_eq!(outcome(client.propose("b".into())), Ok(2));
+    assert_eq!((count(&ours), count(&theirs)), (2, 0));
+}
+
+#[test]
+fn rebuilt_cluster_rejects_old_clients_and_sessions() {
+    let hosts = members(1);
+    let replica = bootstrap(&hosts[0], "");
+    let once = outcome(replica.register_session()).unwrap().once();
+    let client = Client::<Journal>::new([&hosts[0].1]);
+    assert_eq!(outcome(client.propose("a".into())), Ok(1));
+    stop([replica]);
+
+    let rebuilt = bootstrap(&hosts[0], "");
+    outcome(rebuilt.register_session()).unwrap();
+    let result = outcome(rebuilt.propose_with("b".into(), ProposeOptions::new().once(once)));
+    assert!(matches!(result, Err(ProposeError::SessionExpired { .. })));
+    // The first attempt may use the broken connection, which leaves its outcome unknown.
+    let error = outcome(client.propose("b".into())).unwrap_err();
+    assert!(error.to_string().contains("create a new client"), "{error}");
+    assert!(matches!(
+        outcome(client.propose("b".into())),
+        Err(ClientError::Rejected(_))
+    ));
+    assert_eq!(count(&rebuilt), 0);
+}
+
+#[test]
+fn join_requires_the_token_unless_it_is_omitted_or_the_member_was_added() {
+    let hosts = members(4);
+    let first = bootstrap(&hosts[0], "production");
+    let _without_token = join(&hosts[1], &hosts[0], "").unwrap();
+    add_learner(&first, &hosts[2]);
+    join(&(3, hosts[3].1.clone()), &hosts[0], "staging").expect_err("the address differs");
+    let _added = join(&hosts[2], &hosts[0], "staging").unwrap();
+    // Both have adopted the cluster's token.
+    for at in &hosts[..3] {
+        let error = join(&hosts[3], at, "staging").unwrap_err();
+        assert!(error.to_string().contains("different token"), "{error}");
+    }
+    assert_eq!(first.status().members.len(), 3);
+    join(&hosts[3], &hosts[2], "production").unwrap();
+}
+
+#[test]
+fn promotion_waits_for_the_learner() {
+    let hosts = members(3);
+    let first = bootstrap(&hosts[0], "");
+    hosts[1..].iter().for_each(|host| add_learner(&first, host));
+    let promote = |id: u64| MemberChange::new().promote(id);
+    let client = Client::<Journal>::new([&hosts[0].1]);
+    let (second, third) = (
+        first.change_members(promote(2)),
+        client.change_members(promote(3)),
+    );
+    outcome(client.change_members(promote(3).once_committed())).unwrap_err();
+    let _learners = [1, 2].map(|at| join(&hosts[at], &hosts[0], "").unwrap());
+    assert!(outcome(second).unwrap().is_voter(ReplicaId(2)));
+    assert!(outcome(third).unwrap().is_voter(ReplicaId(3)));
+}
+
+#[test]
+fn rolled_back_replica_refuses_to_start() {
+    let mut cluster = TestCluster::new(1);
+    cluster.kill(1);
+    let mut storage = cluster.storages[0].clone();
+    let identity: Identity = storage.identity().unwrap().unwrap();
+    let hard_state = HardState {
+        is_rolled_back: true,
+        ..storage.open(&identity).unwrap().restored.hard_state
+    };
+    storage
+        .append(&[Write {
+            number: 0,
+            hard_state,
+            base: None,
+            entries: [].into(),
+        }])
+        .unwrap();
+    drop(storage);
+    assert!(matches!(
+        cluster.builder(1).start(Journal::default),
+        Err(StartError::RolledBack)
+    ));
+}
