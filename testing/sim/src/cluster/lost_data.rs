@@ -24,7 +24,7 @@ const VOTERS_MIN: usize = 3;
 pub(super) const LOG_DIR: &str = "replica";
 pub(super) const SNAPSHOTS_DIR: &str = "replica/snapshots";
 /// The time after which no message related to a membership change can still be in flight.
-const QUIET_NANOS: u64 = 2 * SECOND;
+pub(super) const QUIET_NANOS: u64 = 2 * SECOND;
 
 /// The state of the replica that has lost data.
 #[derive(Clone, Debug, PartialEq, Eq)]

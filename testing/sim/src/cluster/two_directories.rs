@@ -30,7 +30,7 @@ struct Candidate<M: RawStateMachine<Response: Debug>> {
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn campaign_with_two_directories(&mut self) -> Result<(), Violation> {
         let is_allowed = self.faults.allows(Fault::Twin) && !self.faults.allows(Fault::Move);
-        let Some(leader) = self.leader_of_full_voters().filter(|_| is_allowed) else {
+        let Some(leader) = self.leader_of_full_voters()?.filter(|_| is_allowed) else {
             return Ok(());
         };
         let Some(mut candidates) = self.bind_two_directories(leader)? else {

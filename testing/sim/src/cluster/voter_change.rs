@@ -8,24 +8,33 @@ use little_raft::raw::RawStateMachine;
 use little_raft_core::Change;
 
 use super::fault::Fault;
+use super::lost_data::QUIET_NANOS;
 use super::world::World;
 use crate::clock::SECOND;
 use crate::report::Violation;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn remove_beside_a_fault(&mut self) -> Result<(), Violation> {
-        let leader = self.leader_of_full_voters();
+        let leader = self.leader_of_full_voters()?;
         let Some(leader) = leader.filter(|_| self.faults.allows(Fault::Members)) else {
             return Ok(());
         };
         let mut members = self.members();
         let followers = Vec::from_iter(members.iter().copied().filter(|id| *id != leader));
         let (failed, removed) = (self.random.pick(&followers), self.random.pick(&members));
-        let kind = self
-            .random
-            .pick(&[Fault::Kill, Fault::Pause, Fault::HungDisk, Fault::Isolated]);
+        let kind = self.random.pick(&[
+            Fault::Kill,
+            Fault::Pause,
+            Fault::HungDisk,
+            Fault::FullDisk,
+            Fault::Isolated,
+        ]);
         self.log_event(format!("{kind:?} at {failed}, before {removed} is removed"));
-        self.break_down(failed, kind);
+        match kind {
+            Fault::FullDisk if self.fill_disk(failed, leader)? => {}
+            Fault::FullDisk => return Ok(()),
+            _ => self.break_down(failed, kind),
+        }
         let delay = self.random.pick(&[0, 0, SECOND]);
         self.pass(delay)?;
 
@@ -44,11 +53,29 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.commit_without(failed, &members)
     }
 
+    /// Submits commands until the replica has used up its preallocated space, and returns whether
+    /// it has. Compaction may free space as fast as the commands use it.
+    fn fill_disk(&mut self, id: u64, leader: u64) -> Result<bool, Violation> {
+        self.hosts[&id].disk.set_room(Some(0));
+        let blocked_writes =
+            |world: &Self| world.reached.get("write blocked by a full disk").copied();
+        let before = blocked_writes(self);
+        for _ in 0..300 {
+            self.ask_for_command(leader);
+            self.step_until(|world| world.clients.open.is_empty())?;
+            if blocked_writes(self) != before {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the leader if all members are full voters, and the cluster can lose any one of them.
-    pub(super) fn leader_of_full_voters(&self) -> Option<u64> {
+    pub(super) fn leader_of_full_voters(&mut self) -> Result<Option<u64>, Violation> {
+        self.pass((self.last_change + QUIET_NANOS).saturating_sub(self.now))?;
         let is_spare =
             |id: &u64| self.can_be_spared(*id) && self.checks.members().may_lead(ReplicaId(*id));
-        self.leader()
-            .filter(|leader| is_spare(leader) && self.members().iter().all(is_spare))
+        let leader = self.leader().filter(is_spare);
+        Ok(leader.filter(|_| self.members().iter().all(is_spare)))
     }
 }
